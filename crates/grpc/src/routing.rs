@@ -147,9 +147,7 @@ impl Routing {
                         }
                     };
                 }
-                if consistency == Consistency::Consistent
-                    && let Some(confirmation) = context.leadership.confirm()
-                {
+                if let Some(confirmation) = context.confirmation(consistency) {
                     confirmation.await.map_err(|fault| options::unknown(&fault))?;
                 }
             }

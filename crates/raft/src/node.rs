@@ -85,7 +85,10 @@ pub(crate) struct Node {
     /// Wakes the task that keeps time.
     timer: Notify,
     started: Instant,
-    /// End of the leader's lease in microseconds since the start; 0: it has none. Every read looks at it, without a lock.
+    /// Time until which this server [serves](crate::Raft::serves), in microseconds since the start; 0: it does not. Every call looks at
+    /// it, without a lock.
+    serves_until: AtomicU64,
+    /// The same for the lease that vouches for reads. It equals `serves_until`, or is 0 after a `TimeoutNow`.
     lease_end: AtomicU64,
     /// See [`Raft::is_behind_leader`](crate::Raft::is_behind_leader). Every call looks at it, without a lock.
     pub(crate) is_behind_leader: AtomicBool,
@@ -132,14 +135,16 @@ impl Node {
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state();
         let result = change(&mut state);
-        let lease_end = match state.confirmed_at().filter(|_| state.is_serving()) {
+        let serves_until = match state.confirmed_at().filter(|_| state.is_serving()) {
             Some(_) if state.is_alone() => u64::MAX,
             Some(_) => state.tenure.as_ref().and_then(|tenure| tenure.lease_end).map_or(0, |end| self.micros(end)),
             None if state.is_read_only() => u64::MAX,
             None => 0,
         };
-        let former_end = self.lease_end.swap(lease_end, SeqCst);
-        let begins_serving = lease_end > former_end && former_end <= self.micros(state.now);
+        let has_lease = state.tenure.as_ref().is_none_or(|tenure| !tenure.has_sent_timeout_now);
+        self.lease_end.store(if has_lease { serves_until } else { 0 }, SeqCst);
+        let former_end = self.serves_until.swap(serves_until, SeqCst);
+        let begins_serving = serves_until > former_end && former_end <= self.micros(state.now);
         let begins_holding =
             !self.holds_snapshot_back.swap(state.holds_snapshot_back(), SeqCst) && state.holds_snapshot_back();
         let is_behind = state.holds_snapshot_back() && state.leader.is_some();
@@ -182,8 +187,16 @@ impl Node {
         time + (period - Duration::from_nanos(into_period.unwrap_or_default() as u64))
     }
 
+    pub(crate) fn serves(&self) -> bool {
+        self.is_before(&self.serves_until)
+    }
+
     pub(crate) fn leads(&self) -> bool {
-        match self.lease_end.load(SeqCst) {
+        self.is_before(&self.lease_end)
+    }
+
+    fn is_before(&self, end: &AtomicU64) -> bool {
+        match end.load(SeqCst) {
             0 => false,
             u64::MAX => true,
             end => self.micros(Instant::now()) < end,
@@ -191,7 +204,7 @@ impl Node {
     }
 
     pub(crate) fn lease_left(&self) -> Duration {
-        Duration::from_micros(self.lease_end.load(SeqCst).saturating_sub(self.micros(Instant::now())))
+        Duration::from_micros(self.serves_until.load(SeqCst).saturating_sub(self.micros(Instant::now())))
     }
 
     /// Waits until the state satisfies `condition`, or the server stops.

@@ -75,7 +75,7 @@ impl Raft {
         self.0.view.subscribe()
     }
 
-    /// Signals whenever the [`view`](Self::view) may have changed, and whenever [`leads`](Self::leads) or
+    /// Signals whenever the [`view`](Self::view) may have changed, and whenever [`serves`](Self::serves) or
     /// [`is_behind_leader`](Self::is_behind_leader) has become true. A call that waits for a leader need not poll. The end of a lease
     /// is not signalled.
     pub fn leader_changes(&self) -> watch::Receiver<()> {
@@ -100,21 +100,28 @@ impl Raft {
         }
     }
 
-    /// True if this server leads, has applied all that earlier leaders committed, and holds its lease at this moment. The
-    /// only voter also leads while a full disk keeps it from beginning a term: it serves reads, and refuses commands.
+    /// True if this server is the leader, has applied all that earlier leaders committed, and has been answered by a quorum within the
+    /// time of a lease. It then accepts commands, and can [`confirm`](Self::confirm) reads. The only voter also serves while a full disk
+    /// keeps it from beginning a term: it serves reads, and refuses commands.
+    pub fn serves(&self) -> bool {
+        self.0.serves()
+    }
+
+    /// True if this server [serves](Self::serves) and holds its lease at this moment, so that no other server leads, and a read needs
+    /// no confirmation. After a failed [`transfer`](Self::transfer), it can stay false for the rest of the term.
     pub fn leads(&self) -> bool {
         self.0.leads()
     }
 
-    /// Time for which this server still [leads](Self::leads) if no follower answers again; zero if it does not lead. A transfer of
+    /// Time for which this server still [serves](Self::serves) if no follower answers again; zero if it does not. A transfer of
     /// leadership ends it earlier.
     pub fn lease_left(&self) -> Duration {
         self.0.lease_left()
     }
 
-    /// Time since a leader was heard; zero while this server [leads](Self::leads). `None`: none was since the start.
+    /// Time since a leader was heard; zero while this server [serves](Self::serves). `None`: none was since the start.
     pub fn last_contact(&self) -> Option<Duration> {
-        if self.leads() {
+        if self.serves() {
             return Some(Duration::ZERO);
         }
         let state = self.0.state();
@@ -157,7 +164,7 @@ impl Raft {
     /// Age to report with a stale read: the [`last_contact`](Self::last_contact) or, while a snapshot is held back, the time since
     /// this server last had all that was committed. `None`: the state machine has not caught up since the start.
     pub fn state_age(&self) -> Option<Duration> {
-        if self.leads() {
+        if self.serves() {
             return Some(Duration::ZERO);
         }
         let state = self.0.state();
@@ -210,6 +217,9 @@ impl Raft {
 
     /// Transfers leadership to the voter with the id `to`, or to the voter with the longest log. Earlier commands end first;
     /// later ones are refused.
+    ///
+    /// The request to take over may arrive after the transfer has failed. So once it is sent, this server no longer
+    /// [holds a lease](Self::leads) in this term, and must [`confirm`](Self::confirm) each read.
     ///
     /// # Errors
     /// This server does not lead, or no such voter took over within the heartbeat timeout.

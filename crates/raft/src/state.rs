@@ -1,15 +1,10 @@
 //! Everything that a server knows of its cluster, and the decisions that follow from it.
-use std::{
-    cmp::Reverse,
-    collections::VecDeque,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
 use crate::{
-    Configuration, Entry, Image, Position, Role, Server, View,
+    Configuration, Entry, Position, Role, Server, View,
     storage::{SnapshotMeta, Vote, promises::Floor},
     tail::Tail,
     tenure::{Follower, Stamp, Tenure},
@@ -55,8 +50,6 @@ pub(crate) struct State {
     pub(crate) tenure: Option<Tenure>,
     /// Other server that leads this term, until it falls silent.
     pub(crate) leader: Option<Header>,
-    /// End of the short time after a leader's exit in which the survivors keep to an order of succession.
-    succession_until: Option<Instant>,
     /// Term of the last request that the engine accepted, and the position up to which that request showed the log to match.
     pub(crate) acknowledged: Option<(u64, Position)>,
     /// Term of the last leader that this server heard while its disk was full.
@@ -108,7 +101,6 @@ impl State {
             unapplied_servers: VecDeque::new(),
             tenure: None,
             leader: None,
-            succession_until: None,
             acknowledged: None,
             overheard_term: 0,
             contact: None,
@@ -139,47 +131,13 @@ impl State {
         self.granted_lease = self.timing.lease.min(lease);
     }
 
-    /// Records that the process of the leader `id` has ended, and its lease with it, and schedules a campaign.
-    ///
-    /// All followers notice the exit at about the same moment. So that they do not split the vote, they campaign in the order of the
-    /// configuration, a quarter of a step apart. The first waits a little too, as the others deny their votes until they have noticed.
-    pub(crate) fn leader_ended(&mut self, id: &str) {
-        (self.inherited_lease, self.succession_until) = (self.now, Some(self.now + self.timing.step * 5));
-        self.forget_leader();
-        let survivors = self.configuration().voters().filter(|voter| voter.id != id);
-        let (rank, step) = (survivors.take_while(|voter| voter.id != self.own.id).count() as u32, self.timing.step);
-        self.campaign_in(step / 50 + step / 4 * rank, step / 50);
-    }
-
-    /// Decides on a pre-vote, and moves this server's own campaign so that two elections do not split the vote.
-    ///
-    /// Right after a leader's exit, the campaigns of two survivors can overlap in spite of their order, if handshakes or disks are slow.
-    /// So the server with the longer log, or else the earlier one in the configuration, denies the other's pre-vote and campaigns at
-    /// once. The other grants its pre-vote, and leaves it time for an election. Neither rule outlasts the succession, as the preferred
-    /// server may be unable to reach a quorum.
+    /// Decides on a pre-vote. After granting one, this server delays its own campaign, so that two elections do not split the vote.
     pub(crate) fn answer_pre_vote(&mut self, request: &VoteRequest, voter_id: &str) -> bool {
-        let (step, is_succession) = (self.timing.step, self.succession_until.is_some_and(|until| self.now < until));
-        if is_succession && self.is_preferred_to(request) {
-            if self.elections == 0 {
-                (self.campaign_at, self.view_changed) = (self.now, true);
-            }
-            return false;
-        }
         let granted = self.would_vote(request, voter_id);
         if granted {
-            self.campaign_at = self.campaign_at.max(self.now + if is_succession { step * 2 } else { step / 2 });
+            self.campaign_at = self.campaign_at.max(self.now + self.timing.step / 2);
         }
         granted
-    }
-
-    /// True if this server can campaign, and comes before a candidate in the order of succession.
-    fn is_preferred_to(&self, candidate: &VoteRequest) -> bool {
-        let rank = |id: &str| self.configuration().voters().position(|voter| voter.id == id).map(Reverse);
-        let (Some(own), Some(other)) = (rank(&self.own.id), rank(&candidate.header.id)) else { return false };
-        (self.tail.last(), own) > (candidate.last(), other)
-            && self.is_eligible()
-            && self.disk_error.is_none()
-            && !self.reluctant
     }
 
     /// Highest index that this server has applied and that every responsive follower has. No entry up to it is likely to be read again.
@@ -278,7 +236,6 @@ impl State {
         let is_new = vote != self.vote;
         let has_won = decided && vote.candidate == self.own.id && !self.stopped;
         (self.vote, self.decided, self.leader, self.overheard_term) = (vote, decided, None, 0);
-        self.succession_until.take_if(|_| decided || self.vote.candidate != self.own.id);
         // A leader of a later term shows that the lease is over. The lease's own holder still counts on it.
         if decided && is_new {
             self.inherited_lease = self.now;
@@ -303,7 +260,7 @@ impl State {
         if self.leader.as_ref() != Some(from) || self.overheard_term > 0 {
             (self.leader, self.overheard_term, self.view_changed) = (Some(from.clone()), 0, true);
         }
-        (self.contact, self.elections, self.succession_until) = (Some(self.now), 0, None);
+        (self.contact, self.elections) = (Some(self.now), 0);
         self.campaign_in(self.timing.timeout, self.timing.timeout / 4);
         true
     }

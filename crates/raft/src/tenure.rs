@@ -69,6 +69,9 @@ pub(crate) struct Tenure {
     pub(crate) followers: BTreeMap<String, Follower>,
     /// Leadership is being handed over, or the state restored: nothing is served.
     pub(crate) paused: bool,
+    /// This leader has asked another server to take over. Even after a failed transfer the request may still arrive, at any time,
+    /// and voters do not hold that server's election to the lease. So the lease vouches for no further read of this term.
+    pub(crate) has_sent_timeout_now: bool,
     /// Bytes that proposals may still take.
     pub(crate) budget: Arc<Semaphore>,
     /// Tells proposers that the outcome of their entries is unknown.
@@ -89,6 +92,7 @@ impl Tenure {
             since: now,
             followers: BTreeMap::new(),
             paused: false,
+            has_sent_timeout_now: false,
             budget: Arc::new(Semaphore::new(PROPOSED_BYTES_MAX)),
             lost: Latch::default(),
             confirmed: None,

@@ -14,7 +14,6 @@ pub trait Connect: Send + Sync + 'static {
     /// Opens a stream to the server with `id`, which the configuration lists with `address`.
     ///
     /// # Errors
-    /// [`ConnectionRefused`](io::ErrorKind::ConnectionRefused) says that no process listens there. Followers do not wait for the
-    /// timeout of a leader that has closed its connections and refuses new ones.
+    /// The server was not reached. Raft dials again later, whatever the error.
     fn connect<'a>(&'a self, id: &'a str, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>>;
 }

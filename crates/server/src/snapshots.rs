@@ -238,8 +238,7 @@ impl Snapshots {
         peer: Option<SocketAddr>,
         consistency: Consistency,
     ) -> Result<Operation, GoStr> {
-        if let Some(confirmation) = self.context.leadership.confirm().filter(|_| consistency == Consistency::Consistent)
-        {
+        if let Some(confirmation) = self.context.confirmation(consistency) {
             confirmation.await.map_err(|fault| fault.text)?;
         }
         // As with gRPC, the server's own HTTP API counts as a caller on the loopback.

@@ -105,7 +105,7 @@ fn status(Node { raft, machine }: &Node) -> Value {
     let servers: Vec<_> = view.configuration.servers.iter().cloned().map(member).collect();
     let index = machine.state.lock().index;
     let replaced = *machine.replaced.lock();
-    json!({"leads": raft.leads(), "term": view.term, "index": index, "replaced": replaced, "servers": servers})
+    json!({"leads": raft.serves(), "term": view.term, "index": index, "replaced": replaced, "servers": servers})
 }
 
 fn fields(entry: &Entry) -> Value {

@@ -11,7 +11,7 @@
 //!    leader when it returns.
 //! 3. A voter denies its vote for 750 ms after it last heard from the leader. The leader's lease lasts only 500 ms from
 //!    the time when it sent a heartbeat, so the lease has expired before another server can win. [`State::would_vote`]
-//!    has all conditions.
+//!    has all conditions. A transfer is the exception, so a leader gives its lease up before it starts one.
 //! 4. With a quorum of pre-votes, the server increments its term and starts the real election. Each failed election
 //!    doubles the wait before the next, from 200 ms up to 2 s, plus a random part of the same length.
 //! 5. A leader that no quorum has confirmed for 1 s steps down.
@@ -27,31 +27,25 @@
 //! | 1 s | A steps down. Its pre-votes fail from now on, so its term stays at 8 |
 //! | 1.1 s | B's timer fires first. C grants the pre-vote and then its vote, and B leads term 8 |
 //!
-//! If A's process exits instead, B and C see their connections close and A's port refuse new ones. B then campaigns
-//! within 4 ms and C 25 ms later, without waiting for the timeout: see [`Node::probe_leader`].
-use std::{io, sync::Arc, time::Duration};
+//! The times are the same if A's process exits. B and C then see their connections close and A's port refuse new ones,
+//! but they would see that too if a firewall reset their packets while A went on serving reads.
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use openraft::raft::VoteRequest;
 use proconsul_types::backoff::pause_after;
-use tokio::{
-    io::AsyncReadExt,
-    time::{Instant, sleep, timeout, timeout_at},
-};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{Node, Peer};
 use crate::{
     Error, Position,
     engine::{Vote, log_id},
     state::State,
-    wire::{COUNTER_MAX, Header},
+    wire::COUNTER_MAX,
 };
 
 /// Placeholder for the candidate when this server enters a term without voting for anybody. No server has this id.
 pub(super) const NOBODY: &str = "";
-
-/// Most dials by which a follower checks whether its leader has exited. The pause between two dials doubles, from none and 1 ms on.
-const PROBES_MAX: u32 = 8;
 
 /// Time between two samples of the metrics on a leader without followers.
 const LONE_LEADER_PAUSE: Duration = Duration::from_secs(1);
@@ -151,8 +145,8 @@ impl Node {
             return;
         }
         let _ballot = self.ballot.lock().await;
-        // If the term has changed during the pre-vote, its result no longer applies.
-        if self.state().vote.term == term {
+        // If the term has changed or a leader was heard during the pre-vote, its result no longer applies.
+        if matches!(&*self.state(), state if state.vote.term == term && state.leader.is_none()) {
             self.elect(false).await;
         }
     }
@@ -240,9 +234,12 @@ impl Node {
     ///
     /// openraft cannot enter a term without voting in it, so `told_by` is recorded as the candidate, being the most
     /// likely to campaign. That grants it nothing yet: it still has to request the vote, and its log is compared then.
+    ///
+    /// A follower that has a leader ignores the term, which can only be in a late response. Entering it would make the
+    /// follower forget the lease that it has granted.
     pub(super) async fn adopt_term(&self, term: u64, told_by: &str) {
         let _ballot = self.ballot.lock().await;
-        if self.state().vote.term < term {
+        if matches!(&*self.state(), state if state.vote.term < term && state.leader.is_none()) {
             // A vote for a server outside the configuration would let it become this server's leader without any
             // evidence that it belongs to the cluster.
             let candidate = if self.state().trusts(told_by) { told_by } else { NOBODY };
@@ -254,41 +251,5 @@ impl Node {
     /// become free to elect another leader.
     async fn step_down(&self, term: u64) {
         self.adopt_term(term + 1, NOBODY).await;
-    }
-
-    /// Checks whether a leader that has closed a connection has exited. If it has, its lease has ended too, so this server campaigns
-    /// without waiting for the heartbeat timeout. The check ends as soon as the leader is heard again.
-    pub(super) async fn probe_leader(self: Arc<Self>, leader: Header) {
-        let began = Instant::now();
-        let is_moot = |state: &mut State| state.leader.as_ref() != Some(&leader) || state.contact > Some(began);
-        let has_exited = tokio::select! {
-            biased;
-            _ = self.wait_for(is_moot) => false,
-            refused = timeout(self.timing.timeout, self.dial_until_refused(&leader)) => refused.unwrap_or_default(),
-        };
-        if has_exited {
-            self.update(|state| {
-                if state.leader.as_ref() == Some(&leader) {
-                    state.leader_ended(&leader.id);
-                }
-            });
-        }
-    }
-
-    /// Returns true once a server's port refuses a connection, and false after [`PROBES_MAX`] other outcomes.
-    ///
-    /// The kernel closes the sockets of an exiting process one by one. With thousands of clients, the listener can outlast Raft's
-    /// connections by hundreds of milliseconds, and a dial succeeds meanwhile. Closing the listener resets that connection, so it is
-    /// held until it ends, and the next dial follows then.
-    async fn dial_until_refused(&self, server: &Header) -> bool {
-        for attempt in 0..PROBES_MAX {
-            match self.connect.connect(&server.id, &server.addr).await {
-                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return true,
-                Err(_) => {}
-                Ok(mut stream) => drop(stream.read(&mut [0]).await),
-            }
-            sleep(self.timing.step / 100 * ((1 << attempt) - 1)).await;
-        }
-        false
     }
 }

@@ -29,10 +29,9 @@ pub(super) enum Outcome {
 impl Node {
     /// Answers the requests of a connection until it ends.
     pub(crate) async fn serve(self: &Arc<Self>, stream: Box<dyn Stream>) -> io::Result<()> {
-        let (mut connection, mut sender) = (Connection::new(stream), None);
+        let mut connection = Connection::new(stream);
         let serving = async {
             while let Some(request) = connection.request().await? {
-                sender.get_or_insert_with(|| request.request.header().clone());
                 if let Err(error) = self.answer(request, &mut connection).await {
                     let _gone = connection.reply(&error.to_string(), &self.header).await;
                     return Err(error);
@@ -40,15 +39,11 @@ impl Node {
             }
             Ok(())
         };
-        let served = self.stopped.until(Box::pin(serving)).await.unwrap_or(Ok(()));
-        if let Some(leader) = sender.filter(|sender| self.state().leader.as_ref() == Some(sender)) {
-            self.spawn(Arc::clone(self).probe_leader(leader));
-        }
-        served
+        self.stopped.until(Box::pin(serving)).await.unwrap_or(Ok(()))
     }
 
     async fn answer(self: &Arc<Self>, request: Addressed, connection: &mut Connection) -> io::Result<()> {
-        let Addressed { request, voter_id } = request;
+        let Addressed { request, voter_id, term } = request;
         request.validate().map_err(invalid)?;
         if request.header().id == self.header.id {
             return Err(invalid("the sender has this server's id: give each server a unique node id"));
@@ -73,19 +68,25 @@ impl Node {
                 connection.reply("", &response).await
             }
             Request::TimeoutNow(from) => {
-                timeout(STALL_MAX, self.on_timeout_now(&from)).await??;
+                timeout(STALL_MAX, self.on_timeout_now(&from, term)).await??;
                 connection.reply("", &self.header).await
             }
         }
     }
 
     /// Accepts the sender as the leader of `term`. False: there is a later term.
+    ///
+    /// The response grants a lease. So it waits for the `ballot` lock, whose holder may be casting a vote for another server.
     async fn follow(&self, term: u64, leader: &Header) -> io::Result<bool> {
-        if self.update(|state| state.heard(term, leader)) {
+        let hear = || self.update(|state| state.heard(term, leader));
+        if self.ballot.try_lock().is_ok_and(|_ballot| hear()) {
             return Ok(true);
         }
         self.check_disk().inspect_err(|_| self.update(|state| state.overheard(term, leader)))?;
         let _ballot = self.ballot.lock().await;
+        if hear() {
+            return Ok(true);
+        }
         match &*self.state() {
             state if state.vote.term > term => return Ok(false),
             state if state.vote.term == term && state.decided && state.vote.candidate != leader.id => {
@@ -94,7 +95,7 @@ impl Node {
             _ => {}
         }
         self.append(term, &leader.id, None, Vec::new(), None).await?;
-        Ok(self.update(|state| state.heard(term, leader)))
+        Ok(hear())
     }
 
     /// Answers a leader that is known to be of this cluster.
@@ -244,15 +245,22 @@ impl Node {
         VoteResponse { header: self.header.clone(), term, granted }
     }
 
-    async fn on_timeout_now(&self, from: &Header) -> Result<(), Error> {
+    /// Starts an election that does not wait for the lease. The sender has given up its lease for `term` only, so a request that
+    /// arrives after the sender was elected again is refused. `term` is 0 if the sender states none.
+    async fn on_timeout_now(&self, from: &Header, term: u64) -> Result<(), Error> {
         self.check_disk()?;
         let _ballot = self.ballot.lock().await;
         let may = {
             let state = self.state();
-            state.decided && state.vote.candidate == from.id && state.is_eligible()
+            state.decided
+                && state.vote.candidate == from.id
+                && [0, state.vote.term].contains(&term)
+                && state.is_eligible()
         };
         if !may {
-            return Err(Error::Refused("this server has no vote, or another leader than the sender".to_owned()));
+            return Err(Error::Refused(
+                "this server has no vote, or another leader or term than the sender".to_owned(),
+            ));
         }
         self.elect(true).await;
         Ok(())

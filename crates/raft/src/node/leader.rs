@@ -117,7 +117,7 @@ impl Node {
             };
             self.wait_for(has_all).await?;
             self.state().tenure_of(term).ok_or(Error::NotLeader)?;
-            let asked = Peer::new(Arc::clone(&self), &to).timeout_now().await;
+            let asked = Peer::new(Arc::clone(&self), &to).timeout_now(term).await;
             asked.map_err(|error| Error::Refused(format!("failed to make TimeoutNow RPC to {to}: {error}")))?;
             self.wait_for(|state| state.vote.term > term).await
         };

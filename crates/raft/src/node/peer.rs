@@ -234,14 +234,21 @@ impl Peer {
     }
 
     async fn ask(&mut self, term: u64, request: Request) -> io::Result<bool> {
-        let request = Addressed { request, voter_id: self.id.clone() };
+        let request = Addressed { voter_id: self.id.clone(), ..request.into() };
         let response: VoteResponse = self.call(request, self.patience(0)).await?;
         self.check(term, &response.header, response.term).await?;
         Ok(response.granted)
     }
 
-    /// Asks the server to start an election at once.
-    pub(super) async fn timeout_now(&mut self) -> io::Result<()> {
-        self.call::<Header>(Request::TimeoutNow(self.node.header.clone()), self.patience(0)).await.map(drop)
+    /// Asks the server to start an election at once, as the leader of `term`. That leader gives up its lease first, unless the server
+    /// cannot even be dialled.
+    pub(super) async fn timeout_now(&mut self, term: u64) -> io::Result<()> {
+        let connection = self.take_connection().await?;
+        self.return_connection(connection);
+        self.node
+            .update(|state| state.tenure_of(term).map(|tenure| tenure.has_sent_timeout_now = true))
+            .ok_or(Error::NotLeader)?;
+        let request = Addressed { term, ..Request::TimeoutNow(self.node.header.clone()).into() };
+        self.call::<Header>(request, self.patience(0)).await.map(drop)
     }
 }

@@ -52,7 +52,7 @@ impl Node {
         if state.is_read_only() {
             self.check_backlog(&state)?;
         }
-        let tenure = state.tenure.as_ref().filter(|_| self.leads()).ok_or_else(|| not_leading(&state))?;
+        let tenure = state.tenure.as_ref().filter(|_| self.serves()).ok_or_else(|| not_leading(&state))?;
         self.check_backlog(&state)?;
         let cost = entry.size().max(PROPOSED_BYTES_MAX / PROPOSALS_MAX) as u32;
         let share = Arc::clone(&tenure.budget).try_acquire_many_owned(cost).map_err(|_| Error::Overloaded)?;

@@ -142,6 +142,7 @@ impl Node {
             changed: Default::default(),
             timer: Default::default(),
             started,
+            serves_until: Default::default(),
             lease_end: Default::default(),
             is_behind_leader: Default::default(),
             holds_snapshot_back: Default::default(),

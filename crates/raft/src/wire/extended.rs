@@ -1,12 +1,25 @@
 //! Keys that proconsul adds to hashicorp/raft's messages. Go's servers skip them, and never send them.
 use proconsul_msgpack::{EncodeError, Wire, encode_into};
 
-use super::{AppendEntriesResponse, Decoder, REQUEST_PRE_VOTE, REQUEST_VOTE, Request, VoteRequest, WireError};
+use super::{
+    AppendEntriesResponse, Decoder, Header, REQUEST_PRE_VOTE, REQUEST_VOTE, Request, TIMEOUT_NOW, VoteRequest,
+    WireError,
+};
 
-/// A request, with the id of the voter that it is meant for. Only votes and pre-votes carry the id; empty: there is none.
+/// A request, with the voter or the term that it is meant for.
 pub(crate) struct Addressed {
     pub(crate) request: Request,
+    /// Only votes and pre-votes carry it; empty: there is none.
     pub(crate) voter_id: String,
+    /// Only `TimeoutNow` carries it, as every other request has a term of its own; 0: there is none.
+    pub(crate) term: u64,
+}
+
+#[derive(Default, Wire)]
+struct AddressedTimeoutNow {
+    #[wire(embed)]
+    header: Header,
+    term: u64,
 }
 
 #[derive(Default, Wire)]
@@ -29,7 +42,7 @@ pub(crate) struct LeasedResponse {
 
 impl From<Request> for Addressed {
     fn from(request: Request) -> Self {
-        Self { request, voter_id: String::new() }
+        Self { request, voter_id: String::new(), term: 0 }
     }
 }
 
@@ -39,6 +52,10 @@ impl Addressed {
         let (kind, request) = match self.request {
             Request::Vote(request) => (REQUEST_VOTE, request),
             Request::PreVote(request) => (REQUEST_PRE_VOTE, request),
+            Request::TimeoutNow(header) => {
+                to.push(TIMEOUT_NOW);
+                return encode_into(to, &AddressedTimeoutNow { header, term: self.term });
+            }
             other => return other.encode(to),
         };
         to.push(kind);
@@ -50,9 +67,14 @@ impl Addressed {
         let kind = match decoder.buffer.first().copied() {
             Some(REQUEST_VOTE) => Request::Vote,
             Some(REQUEST_PRE_VOTE) => Request::PreVote,
+            Some(TIMEOUT_NOW) => {
+                let order = decoder.value_after(1)?;
+                return Ok(order
+                    .map(|AddressedTimeoutNow { header, term }| Self { term, ..Request::TimeoutNow(header).into() }));
+            }
             _ => return Ok(decoder.request()?.map(Self::from)),
         };
         let vote = decoder.value_after(1)?;
-        Ok(vote.map(|AddressedVote { request, voter_id }| Self { request: kind(request), voter_id }))
+        Ok(vote.map(|AddressedVote { request, voter_id }| Self { voter_id, ..kind(request).into() }))
     }
 }

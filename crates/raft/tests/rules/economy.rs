@@ -3,12 +3,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use proconsul_raft::wire::{AppendEntriesResponse, Request, VoteResponse};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     lab::{Lab, TICK, TIMEOUT, soon, until},
-    link::{candidacy, heartbeat, log},
+    link::log,
     peer::Script,
 };
 
@@ -176,56 +175,4 @@ async fn idle_followers_get_their_requests_at_the_same_moments() {
         moments += u32::from(["a", "b"].iter().any(|id| !lab.peers.get(id).requests.is_empty()));
     }
     assert_eq!(moments, 10);
-}
-
-/// Lets the leader `a` close its connection, and returns at that moment.
-async fn follower_whose_leader_hangs_up() -> Lab {
-    let lab = Lab::follower(log(3), 3).await;
-    let (mut link, _) = lab.dial();
-    assert!(link.call::<AppendEntriesResponse>(Request::AppendEntries(heartbeat(2))).await.success);
-    lab.peers.each(|peer| peer.grants_votes = true);
-    lab
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_exit_is_noticed_although_the_listener_closes_long_after_the_connections() {
-    let lab = follower_whose_leader_hangs_up().await;
-    let mut changes = lab.raft.leader_changes();
-    sleep(TIMEOUT / 4).await;
-    assert!(lab.raft.view().leader.is_some(), "a port that accepts may be a living leader's");
-    lab.peers.get("a").exit();
-    let exited = Instant::now();
-    while !lab.raft.leads() {
-        soon(changes.changed()).await.unwrap();
-    }
-    assert!(exited.elapsed() <= MS * 20, "{:?}", exited.elapsed());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_follower_campaigns_before_its_turn_if_a_candidate_has_a_shorter_log() {
-    let mut entries = log(3);
-    let mut servers = crate::link::founders();
-    servers.servers.reverse();
-    entries[0].data = servers.encode();
-    let lab = Lab::follower(entries, 3).await;
-    lab.peers.get("a").exit();
-    until(|| lab.raft.view().leader.is_none()).await;
-    sleep(TICK).await;
-    assert!(lab.peers.get("b").requests.is_empty(), "it is the turn of b");
-    assert!(!lab.dial().0.call::<VoteResponse>(Request::PreVote(candidacy("b", 3, 2))).await.granted);
-    sleep(TICK).await;
-    assert!(matches!(lab.peers.get("b").requests[..], [Request::PreVote(_)]));
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_first_successor_denies_the_pre_vote_of_the_second_for_a_while() {
-    let lab = Lab::follower(log(3), 3).await;
-    lab.peers.get("a").exit();
-    until(|| lab.raft.view().leader.is_none()).await;
-    let is_granted =
-        async |last| lab.dial().0.call::<VoteResponse>(Request::PreVote(candidacy("b", 3, last))).await.granted;
-    assert!(!is_granted(3).await, "both would start an election");
-    assert!(is_granted(4).await, "a longer log comes first");
-    sleep(TIMEOUT / 2).await;
-    assert!(is_granted(3).await, "the first successor has had its chance");
 }

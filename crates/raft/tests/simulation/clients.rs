@@ -1,8 +1,5 @@
 //! Writes and reads. Each is a task of its own, so that calls overlap and none waits for a server that hangs.
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
 use proconsul_raft::Error;
@@ -26,6 +23,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         sleep(cluster.millis(0..cluster.one_of(&pauses_ms))).await;
         let host = if cluster.chance(85) { cluster.leader() } else { cluster.any() };
         cluster.all().filter_map(|host| cluster.process(host)).for_each(|process| read_locally(&cluster, &process));
+        let leases = cluster.all().filter(|host| cluster.process(*host).is_some_and(|process| process.raft.leads()));
+        let leases: Vec<_> = leases.collect();
+        cluster.oracle().require(leases.len() <= 1, || format!("two leases: the hosts {leases:?} serve default reads"));
         let Some(process) = cluster.process(host) else { continue };
         number += 1;
         match cluster.below(10) {
@@ -69,14 +69,12 @@ async fn read(cluster: Arc<Cluster>, Process { raft, machine, life, .. }: Proces
     }
 }
 
-/// Reads that ask no other server. Their age has a bound.
+/// Reads that ask no other server. A default read misses no acknowledged write, and a stale read's age has a bound.
 fn read_locally(cluster: &Cluster, Process { raft, machine, started, .. }: &Process) {
     let (keys, mut oracle) = (*machine.keys.lock(), cluster.oracle());
     machine.was_read.fetch_or(raft.has_caught_up(), Relaxed);
     if raft.leads() {
-        // An order to campaign that arrives after its transfer was given up can bring a new leader within the old one's lease.
-        let age_max = if oracle.has_transfer { cluster.timeout_max() / 2 } else { Duration::ZERO };
-        let seen = oracle.seen_at(Instant::now() - age_max);
+        let seen = oracle.seen_at(Instant::now());
         oracle.read("default read", raft.id(), seen, keys);
     } else if raft.has_caught_up() {
         // It may have caught up with a deposed leader that has not stepped down yet.

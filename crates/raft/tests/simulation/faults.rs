@@ -26,6 +26,8 @@ enum Fault {
     /// An entry takes long to apply.
     CostlyEntry,
     Partition,
+    /// The leader's firewall resets the packets of the other servers, while its process runs and serves reads.
+    RejectedLeader,
     /// The process stands still, as after SIGSTOP.
     Pause,
     /// A server of another cluster runs, and has this cluster's addresses.
@@ -76,6 +78,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         Partition,
         Partition,
         Partition,
+        RejectedLeader,
         Pause,
         Pause,
         Foreign,
@@ -90,6 +93,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         Scenario::PowerCuts => vec![CrashAll],
         Scenario::BrokenRestores => vec![BrokenRestore, CrashAll],
         Scenario::ForeignCluster => vec![Foreign],
+        Scenario::RejectedLeader => vec![RejectedLeader],
         Scenario::UnequalLeases | Scenario::Recovery => vec![Partition],
         Scenario::Mixed | Scenario::LongLinks => kinds,
     };
@@ -132,8 +136,6 @@ async fn isolate_a_chosen_leader(cluster: &Arc<Cluster>, changing: &Arc<RwLock<(
     sleep(2 * TIMEOUT).await;
     cause(cluster.clone(), Fault::Operator(Act::Transfer), host, changing.clone()).await;
     sleep(TIMEOUT).await;
-    // That transfer is over, and no longer excuses an old read.
-    cluster.oracle().has_transfer = false;
     let links = cluster.all().filter(|other| *other != host).flat_map(|other| [(host, other), (other, host)]);
     cluster.network.lock().cut.extend(links);
     cluster.storm.during(sleep(4 * TIMEOUT)).await;
@@ -176,6 +178,17 @@ async fn cause(cluster: Arc<Cluster>, fault: Fault, host: usize, changing: Arc<R
         }
         Fault::Partition => {
             partition(&cluster, host, a_while).await;
+        }
+        Fault::RejectedLeader => {
+            let serves = |host: &usize| cluster.process(*host).is_some_and(|process| process.raft.leads());
+            // One at a time, so that the others have a quorum.
+            let is_first = cluster.network.lock().rejecting.is_empty();
+            let Some(leader) = cluster.all().find(serves).filter(|_| is_first) else { return };
+            count("leader rejects packets");
+            cluster.oracle().note(format!("host {leader} rejects packets"));
+            cluster.network.lock().rejecting.insert(leader);
+            a_while.await;
+            cluster.network.lock().change(|network| network.rejecting.clear());
         }
         Fault::CostlyEntry => {
             let delay = cluster.millis(0..cluster.one_of(&[50, 4000]));

@@ -87,17 +87,17 @@ fn a_seed_gives_the_same_history_twice() {
 #[test]
 fn the_checks_find_deliberate_bugs() {
     for (mutant, violation, first) in [
-        (Mutant::LyingDisk, "states differ", 926),
-        (Mutant::ForgottenVote, "two votes", 100),
+        (Mutant::LyingDisk, "states differ", 982),
+        (Mutant::ForgottenVote, "two votes", 402),
         (Mutant::IncompleteSnapshot, "states differ", 0),
         (Mutant::UnconfirmedRead, "old consistent read", 23),
         (Mutant::DoubtAsRefusal, "refused write shows", 215),
-        (Mutant::OrphanSnapshot, "a restore destroys later writes", 208),
+        (Mutant::OrphanSnapshot, "a restore destroys later writes", 228),
         (Mutant::TrustedStranger, "another cluster", 10),
-        (Mutant::OwnLimit, "states differ", 2),
+        (Mutant::OwnLimit, "states differ", 5),
         (Mutant::ChangedId, "no progress", 4),
         (Mutant::NoRollback, "no progress", 52),
-        (Mutant::EqualMultipliers, "old default read", 616),
+        (Mutant::EqualMultipliers, "two leases", 276),
     ] {
         let found = (first..SEEDS)
             .chain(0..first)

@@ -35,6 +35,8 @@ pub(crate) struct Network {
     pub(crate) cut: BTreeSet<(usize, usize)>,
     /// Hosts without power. They neither refuse connections nor close them.
     pub(crate) dark: BTreeSet<usize>,
+    /// Hosts whose firewall resets the packets of the others. They hear nothing, and the others see what they would see of an exit.
+    pub(crate) rejecting: BTreeSet<usize>,
     /// Time that every write travels, in addition to its random delay. On long links, leaders have several batches in
     /// flight.
     pub(crate) latency: Duration,
@@ -53,7 +55,7 @@ pub(crate) struct Network {
 
 impl Network {
     fn passes(&self, from: usize, to: usize) -> bool {
-        !self.cut.contains(&(from, to)) && !self.dark.contains(&from)
+        !self.cut.contains(&(from, to)) && !self.dark.contains(&from) && !self.rejecting.contains(&to)
     }
 
     pub(crate) fn change(&mut self, change: impl FnOnce(&mut Self)) {
@@ -75,7 +77,7 @@ impl Connect for Interface {
         Box::pin(async move {
             let (cluster, host) = (&self.cluster, address.parse().map_err(io::Error::other)?);
             sleep(cluster.millis(1..4)).await;
-            if host == foreign::HOST {
+            if host == foreign::HOST || cluster.network.lock().rejecting.contains(&host) {
                 return Err(ErrorKind::ConnectionRefused.into());
             }
             while ![(self.host, host), (host, self.host)]
@@ -190,7 +192,6 @@ impl Socket {
                 requests.in_flight.push_back(bytes.windows(10).any(|window| window == b"AppendedAt"));
                 requests.count_if_pipelined("request sent");
             }
-            (DIALLER, _) if bytes[0] == 3 => self.own.cluster.oracle().has_transfer = true,
             (DIALLER, _) if matches!(bytes[0], 1 | 2) => {
                 decoder.push(bytes);
                 requests.request = decoder.request().unwrap();
@@ -243,6 +244,10 @@ impl AsyncRead for Socket {
             ready!(timer.as_mut().poll(context));
         }
         let mut network = own.cluster.network.lock();
+        if network.rejecting.contains(peer) {
+            // The acknowledgement of these bytes is reset.
+            return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
+        }
         if !network.passes(*peer, own.host) {
             network.held.push(context.waker().clone());
             return Poll::Pending;

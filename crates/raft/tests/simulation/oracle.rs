@@ -36,8 +36,6 @@ pub(crate) struct Oracle {
     restores: Vec<Restore>,
     /// `peers.json` has begun a new history.
     pub(crate) is_recovering: bool,
-    /// A leader has asked another server to take over, which is elected within that leader's lease.
-    pub(crate) has_transfer: bool,
 }
 
 #[derive(Default)]
@@ -70,7 +68,6 @@ impl Oracle {
             last_applied: Position::default(),
             restores: Vec::new(),
             is_recovering: false,
-            has_transfer: false,
         }
     }
 

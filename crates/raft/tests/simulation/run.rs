@@ -51,7 +51,10 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>) -> Outcome {
         let load = (tokio::spawn(faults::run(cluster.clone())), tokio::spawn(clients::run(cluster.clone())));
         // The runs of `cargo test` are not optimized, so most of them are short.
         let is_short = seed < SEEDS
-            && !matches!(cluster.scenario, Scenario::LongLinks | Scenario::BrokenRestores | Scenario::UnequalLeases);
+            && !matches!(
+                cluster.scenario,
+                Scenario::LongLinks | Scenario::BrokenRestores | Scenario::UnequalLeases | Scenario::RejectedLeader
+            );
         let storms_ms: &[u64] = if is_short { &[1500, 2000, 2500, 6000] } else { &[4000, 8000, 20_000] };
         sleep(cluster.millis(1000..cluster.one_of(storms_ms))).await;
         cluster.storm.end();

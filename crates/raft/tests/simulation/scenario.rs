@@ -17,6 +17,8 @@ pub(crate) enum Scenario {
     Recovery,
     /// The leader is cut off. Its timeout may be ten times as long as its followers' timeout.
     UnequalLeases,
+    /// One leader after another looks dead to its followers, because its firewall resets their packets.
+    RejectedLeader,
 }
 
 impl Scenario {
@@ -29,6 +31,7 @@ impl Scenario {
             10 => Self::ForeignCluster,
             12 => Self::Recovery,
             16 => Self::UnequalLeases,
+            18 => Self::RejectedLeader,
             _ => Self::Mixed,
         }
     }

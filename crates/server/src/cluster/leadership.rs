@@ -67,7 +67,7 @@ impl Cluster {
     pub(crate) async fn report_health(self: Arc<Self>, health: Health) {
         let (mut told, mut changes) = (None, self.raft().leader_changes());
         loop {
-            let leads = self.raft().leads();
+            let leads = self.raft().serves();
             let is_ready = self.raft().has_caught_up() && !self.replicated.log.facts().leader.is_empty();
             if told.replace((leads, is_ready)) != told {
                 health.tell(leads, is_ready).await;
@@ -103,7 +103,7 @@ impl Cluster {
             // A transfer stops all calls, so none is tried to a server that does not answer.
             let followers = self.raft().progress().followers;
             let contact = followers.iter().find(|follower| follower.id == successor).and_then(|it| it.last_contact);
-            if self.raft().leads() && contact.is_none_or(|contact| contact > RETRY_INTERVAL) {
+            if self.raft().serves() && contact.is_none_or(|contact| contact > RETRY_INTERVAL) {
                 continue;
             }
             match self.raft().transfer(Some(&successor)).await {

@@ -125,6 +125,10 @@ impl Leadership for RaftLog {
     }
 
     fn leads(&self) -> bool {
+        self.raft.serves()
+    }
+
+    fn has_lease(&self) -> bool {
         self.raft.leads()
     }
 

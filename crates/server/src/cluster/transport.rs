@@ -9,7 +9,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_gossip::Status;
-use proconsul_mux::{Route, driver::dial::Cause};
+use proconsul_mux::Route;
 use proconsul_raft::{Connect, Stream};
 use proconsul_router::{Connect as _, ErrorChain, Peer, ServerMeta, TcpConnect};
 
@@ -41,10 +41,11 @@ impl Connect for Transport {
         Box::pin(async move {
             let address = known.map_or_else(|| address.parse(), Ok).map_err(io::Error::other)?;
             let peer = Peer { datacenter: Arc::clone(&self.datacenter), name: id.into(), address, use_tls: false };
-            let stream = self.tcp.open(&peer, Route::Raft).await.map_err(|error| {
-                let kind = if let Cause::Io(cause) = &error.cause { cause.kind() } else { io::ErrorKind::Other };
-                io::Error::new(kind, ErrorChain(&*error).to_string())
-            })?;
+            let stream = self
+                .tcp
+                .open(&peer, Route::Raft)
+                .await
+                .map_err(|error| io::Error::other(ErrorChain(&*error).to_string()))?;
             Ok(Box::new(stream) as _)
         })
     }

@@ -197,10 +197,12 @@ impl Plan {
     #[inline]
     fn choose_server(&self, context: &Context, datacenter: &[u8]) -> Result<Option<Confirmation>, Failure> {
         self.check_destination(context, datacenter)?;
-        let is_consistent = self.row.answered_by == AnsweredBy::Leader
-            && self.route != Route::Here
-            && self.consistency == Consistency::Consistent;
-        Ok(if is_consistent { context.leadership.confirm() } else { None })
+        let consistency = match (self.route, self.consistency) {
+            (Route::Leader, Consistency::Stale { .. }) => Consistency::Default,
+            (_, requested) => requested,
+        };
+        let is_for_leader = self.row.answered_by == AnsweredBy::Leader && self.route != Route::Here;
+        Ok(if is_for_leader { context.confirmation(consistency) } else { None })
     }
 
     #[inline]

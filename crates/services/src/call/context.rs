@@ -76,6 +76,11 @@ pub trait Leadership: Send + Sync {
     /// True while this server is the leader.
     fn leads(&self) -> bool;
 
+    /// False if this server leads, but cannot rule out a second leader without asking a quorum.
+    fn has_lease(&self) -> bool {
+        true
+    }
+
     /// Time since this server last heard of the leader; zero for the leader itself. `None`: it never has, or its store may still be
     /// older than it was before a restart. Nothing is answered from the store then. While a snapshot is held back, it is the age of
     /// the store.
@@ -99,7 +104,7 @@ pub trait Leadership: Send + Sync {
         self.last_contact().is_some() && !self.is_behind_leader()
     }
 
-    /// Has a quorum confirm that this server leads, before a consistent read. `None`: it has no peers to ask.
+    /// Has a quorum confirm that this server leads. `None`: it has no peers to ask.
     fn confirm(&self) -> Option<Confirmation> {
         None
     }

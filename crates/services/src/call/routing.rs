@@ -7,7 +7,7 @@ use proconsul_structs::RpcInfo;
 use proconsul_types::AnsweredBy;
 
 use super::{Failure, ForwardTarget, Route};
-use crate::{Context, Services};
+use crate::{Confirmation, Context, Services};
 
 /// Consistency mode of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +60,17 @@ impl Context {
                 Some(ForwardTarget::Leader)
             }
             AnsweredBy::Datacenter | AnsweredBy::Leader => None,
+        }
+    }
+
+    /// Begins the confirmation that a call for the leader must wait for, once [`forward_target`](Self::forward_target) has left it to this
+    /// server; `None`: it needs none. Without a lease a write waits too, since it may be answered without an entry if it changes nothing.
+    #[inline]
+    pub fn confirmation(&self, consistency: Consistency) -> Option<Confirmation> {
+        match consistency {
+            Consistency::Stale { .. } => None,
+            Consistency::Default if self.leadership.has_lease() => None,
+            Consistency::Default | Consistency::Consistent => self.leadership.confirm(),
         }
     }
 

@@ -68,7 +68,7 @@ impl Membership {
         if !view.configuration.is_voter(raft.id()) {
             return self.withholds_stats().filter(|_| self.members().iter().any(|member| member.is_consul));
         }
-        let stance = match (self.successors().is_empty(), raft.leads()) {
+        let stance = match (self.successors().is_empty(), raft.serves()) {
             (false, _) => "leaves leadership to Consul servers (mixed_cluster_role = \"leader\" overrides this), as",
             (true, true) => "leads although",
             (true, false) => return None,

@@ -24,6 +24,9 @@ use crate::support::until;
 
 const RAFT_BYTE: u8 = 1;
 
+/// First byte of Raft's request `TimeoutNow`.
+pub(super) const TIMEOUT_NOW: u8 = 3;
+
 pub(crate) async fn pool(name: &str, tags: Tags) -> (Pool, Receiver<Event>) {
     let bind = ([127, 0, 0, 1], 0).into();
     let options = PoolOptions { bind, advertise: None, snapshot: None, rejoin_after_leave: false, label: "lan" };
@@ -74,6 +77,11 @@ async fn add_consul(cluster: &Cluster) -> Raft {
 
 /// As [`add_consul`], with this gossip tag `build`. The voter may lead when this returns.
 async fn add_consul_of(cluster: &Cluster, build: &str) -> Raft {
+    add_voter(cluster, build, None).await
+}
+
+/// As [`add_consul_of`]. The voter closes each connection whose first request is of the type `dropped`.
+pub(super) async fn add_voter(cluster: &Cluster, build: &str, dropped: Option<u8>) -> Raft {
     let (listener, directory) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), TempDir::new().unwrap());
     let (id, address) = (uuid::Uuid::new_v4().to_string(), listener.local_addr().unwrap());
     let mut options = Options::new(&id, address.to_string(), directory.path());
@@ -89,7 +97,9 @@ async fn add_consul_of(cluster: &Cluster, build: &str) -> Raft {
         while let Ok((mut stream, _)) = listener.accept().await {
             let raft = served.clone();
             tokio::spawn(async move {
-                if stream.read_u8().await? == RAFT_BYTE { raft.serve(stream).await } else { Ok(()) }
+                let (is_raft, mut request) = (stream.read_u8().await? == RAFT_BYTE, [0]);
+                stream.peek(&mut request).await?;
+                if is_raft && Some(request[0]) != dropped { raft.serve(stream).await } else { Ok(()) }
             });
         }
     });

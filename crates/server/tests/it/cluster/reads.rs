@@ -1,9 +1,17 @@
 //! Default, consistent and stale reads.
 use std::time::Duration;
 
+use proconsul_client::{
+    Transport,
+    grpc::{GrpcChannel, GrpcOptions},
+};
+use proconsul_proto::pbpeering::{PeeringListRequest, peering_service_client::PeeringServiceClient};
 use serde_json::json;
 
-use super::support::{Cluster, Setup, call, set};
+use super::{
+    mixed::{TIMEOUT_NOW, add_voter},
+    support::{Cluster, Setup, call, set},
+};
 use crate::support::until;
 
 fn impatient(setup: &mut Setup) {
@@ -34,6 +42,27 @@ async fn a_leader_without_a_quorum_answers_no_consistent_read_and_soon_only_stal
     // A caller that has seen more than this store has is not taken back in time.
     let ahead = json!({"Key": "k", "AllowStale": true, "MinQueryIndex": server.store().snapshot().index + 1, "MaxQueryTime": 1});
     assert!(call(server, "KVS.Get", ahead).await.unwrap_err().contains("No cluster leader"));
+}
+
+#[tokio::test]
+async fn a_leader_that_has_sent_timeout_now_confirms_each_default_read() {
+    let cluster = Cluster::start(1, impatient).await;
+    let (server, other) = (cluster.server(0), add_voter(&cluster, "1.21.4:0123abcd", Some(TIMEOUT_NOW)).await);
+    let failure = async || cluster.raft(0).transfer(Some(other.id())).await.unwrap_err().to_string();
+    until("a transfer that gets as far as its request", async || failure().await.contains("TimeoutNow")).await;
+    set(server, "k", "v").await;
+    assert_eq!(call(server, "KVS.Get", json!({"Key": "k"})).await.unwrap()["Entries"][0]["Value"], "v");
+
+    other.shutdown().await;
+    let channel = GrpcChannel::new(server.rpc_address().to_string(), Transport::Plain, GrpcOptions::default());
+    let mut peerings = PeeringServiceClient::new(channel);
+    // Both come within the time that a lease would last.
+    let (get, list) = tokio::join!(
+        call(server, "KVS.Get", json!({"Key": "k"})),
+        peerings.peering_list(PeeringListRequest::default())
+    );
+    assert!(get.unwrap_err().contains("No cluster leader"));
+    assert!(list.unwrap_err().message().contains("No cluster leader"));
 }
 
 #[tokio::test]
