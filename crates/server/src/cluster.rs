@@ -3,7 +3,7 @@ mod acl_mismatch; // servers that disagree on `acl.enabled`
 mod apply_thread; // the state machine apart from Raft
 mod chunks; // large entries in pieces
 mod config; // configuration
-pub(crate) mod data_dir; // files that keep Consul and long-absent servers from starting
+pub(crate) mod data_dir; // files that keep the wrong server from starting
 mod isolation; // finds out that this server is cut off
 mod leadership; // start and end of the leader tasks
 mod log; // Raft as the log of the services

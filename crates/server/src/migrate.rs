@@ -5,6 +5,7 @@
 //! starting: it is written before the import takes effect, and removed after the export has.
 mod differences; // what Consul will read differently
 mod owner; // the user that Consul runs as
+mod privacy; // Consul's files, closed to other users
 mod resources; // permissions and free space
 mod voters; // the other servers, asked directly
 
@@ -65,12 +66,12 @@ pub struct Inspected {
 /// Consul may be running. `None`: the directory has no Raft data of Consul. It blocks.
 ///
 /// # Errors
-/// The server would not start: it was offline for too long, a file is damaged or inaccessible, an entry cannot be applied, or the
+/// The server would not start: it has lost its log or was offline for too long, a file is damaged or inaccessible, an entry cannot be applied, or the
 /// import could lose data. The text has the remedy.
 pub fn inspect(config: &ClusterConfig, node_id: Option<&str>) -> io::Result<Option<Inspected>> {
     let data_dir = &config.data_dir;
     let raft = data_dir.join(RAFT);
-    data_dir::check_rejoin_age(data_dir, config.rejoin_age_max)?;
+    data_dir::check(data_dir, config.rejoin_age_max)?;
     if consul::is_consuls(&FileSystem, &raft)? {
         check_access(data_dir)?;
     }
@@ -100,7 +101,7 @@ pub fn inspect(config: &ClusterConfig, node_id: Option<&str>) -> io::Result<Opti
     Ok(Some(Inspected { summary, state, identity_problem }))
 }
 
-/// Imports the Raft data of Consul, if the directory has that. It blocks.
+/// Imports the Raft data of Consul, if the directory has that, and closes what any import has left to other users. It blocks.
 pub(crate) fn import(config: &ClusterConfig, node_id: Option<&str>) -> io::Result<()> {
     let data_dir = &config.data_dir;
     let raft = data_dir.join(RAFT);
@@ -132,6 +133,7 @@ pub(crate) fn import(config: &ClusterConfig, node_id: Option<&str>) -> io::Resul
             "imported Consul's Raft data, and kept its files as raft/*.consul; the way back is `proconsul migrate to-consul`"
         );
     }
+    privacy::close_to_others(&raft);
     Ok(())
 }
 

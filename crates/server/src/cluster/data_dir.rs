@@ -1,4 +1,5 @@
-//! Files that keep the wrong server from starting on a data directory: Consul, and a server that was offline for too long.
+//! Files that keep the wrong server from starting on a data directory: Consul, a server that has lost its log, and a server that was
+//! offline for too long.
 //!
 //! Source: Consul 1.21.4, `agent/config/builder.go` and `agent/consul/server_metadata.go`.
 use std::{
@@ -21,14 +22,50 @@ const MARKER_TEXT: &str = "This is a data directory of proconsul. Consul cannot 
 const METADATA: &str = "server_metadata.json";
 const LAST_SEEN: &str = "last_seen_unix";
 
-/// Time between two writes of that file: Consul's.
+/// Empty file in the data directory of a server that has had a vote.
+pub(super) const VOTER_FILE: &str = "voter";
+
+/// Time between two writes of [`METADATA`]: Consul's.
 const LAST_SEEN_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Checks that the server has run within `age_max`, or never.
+/// Names in `raft/` that show a log: proconsul's, the two kinds of Consul's, and an unfinished switch between them.
+pub(super) const LOG_NAMES: [&str; 4] = ["log", "raft.db", "wal", "switch"];
+
+/// Returns true if the directory has Raft data of either program. Where that cannot be seen, opening the log reports the cause.
+pub(super) fn has_log(data_dir: &Path) -> bool {
+    LOG_NAMES.iter().any(|name| data_dir.join("raft").join(name).try_exists().unwrap_or(true))
+        || crate::migrate::is_consuls(data_dir)
+}
+
+/// Checks that a server may start on the directory. It changes nothing.
 ///
 /// # Errors
-/// It has not, or the file cannot be read.
-pub(crate) fn check_rejoin_age(data_dir: &Path, age_max: Duration) -> io::Result<()> {
+/// The server has lost its log, or has been offline for more than `age_max`.
+pub(crate) fn check(data_dir: &Path, age_max: Duration) -> io::Result<()> {
+    check_log(data_dir).and_then(|()| check_rejoin_age(data_dir, age_max))
+}
+
+/// Checks that a server which has had a log still has it.
+///
+/// The others count on its vote and on the entries that it has acknowledged. With its old ID and an empty log, it could elect a leader
+/// that lacks them, or bootstrap an empty cluster. proconsul writes each of the files that show an earlier run only once it has a log, so a
+/// first start that was killed is repeated. Consul's servers leave only [`METADATA`].
+fn check_log(data_dir: &Path) -> io::Result<()> {
+    let witness = [MARKER, METADATA, VOTER_FILE].into_iter().find(|name| data_dir.join(name).exists());
+    let Some(witness) = witness.filter(|_| !has_log(data_dir)) else { return Ok(()) };
+    let text = format!(
+        "{} has no Raft log, but the file {witness} shows that a server has run here. Starting without the log could lose acknowledged \
+         writes on every server. Put the directory back, or mount its volume. If it is lost, join as a new server: remove this one with \
+         `proconsul operator raft remove-peer`, move all of {} away, change node_id if it is configured, and start again. If no server has \
+         its data, do that on all of them and restore a saved snapshot. See docs/run/data-directory.md",
+        data_dir.join("raft").display(),
+        data_dir.display(),
+    );
+    Err(io::Error::new(io::ErrorKind::NotFound, text))
+}
+
+/// Checks that the server has run within `age_max`, or never.
+fn check_rejoin_age(data_dir: &Path, age_max: Duration) -> io::Result<()> {
     // Versions before the marker never wrote the file. Beside their log it is left from Consul, and says nothing about this server.
     if data_dir.join("raft/log").exists() && !data_dir.join(MARKER).exists() {
         return Ok(());

@@ -30,7 +30,7 @@ use tokio::{
 };
 
 use self::observe::CachedMembers;
-use super::ClusterConfig;
+use super::{ClusterConfig, data_dir};
 
 /// Longest time between two looks at the servers.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -73,8 +73,8 @@ pub(crate) struct Membership {
 impl Membership {
     pub(crate) fn new(parts: Parts) -> Arc<Self> {
         Arc::new(Self {
-            has_voted: AtomicBool::new(parts.config.data_dir.join(mixed::VOTER_FILE).exists()),
-            voter_file: Saver::new(mixed::VOTER_FILE),
+            has_voted: AtomicBool::new(parts.config.data_dir.join(data_dir::VOTER_FILE).exists()),
+            voter_file: Saver::new(data_dir::VOTER_FILE),
             parts,
             autopilot: Mutex::default(),
             observed: watch::Sender::new(None),

@@ -17,10 +17,7 @@ use proconsul_raft::{
 };
 use uuid::Uuid;
 
-use super::data_dir::read_side_file;
-
-/// Names in `raft/` that show a log: proconsul's, the two kinds of Consul's, and an unfinished switch between them.
-const LOG_NAMES: [&str; 4] = ["log", "raft.db", "wal", "switch"];
+use super::data_dir::{has_log, read_side_file};
 
 /// Identity of a server with a data directory.
 #[derive(Clone, Debug)]
@@ -53,8 +50,7 @@ impl NodeIdentity {
         let bytes = read_side_file(&path)?.unwrap_or_default();
         let written = String::from_utf8_lossy(&bytes).trim().to_owned();
         let mut stored = written.to_ascii_lowercase();
-        let has_log = LOG_NAMES.iter().any(|name| data_dir.join("raft").join(name).exists())
-            || crate::migrate::is_consuls(data_dir);
+        let has_log = has_log(data_dir);
         // An empty file in a directory that has been used is damage. In a new directory it is a placeholder.
         let was_emptied = path.exists() && data_dir.join("serf/local.snapshot").exists();
         let mut id = match configured {
@@ -151,6 +147,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
+    use crate::cluster::data_dir::LOG_NAMES;
 
     const ID: &str = "5d6e7f80-1a2b-4c3d-8e4f-0123456789ab";
     const OTHER: &str = "11111111-2222-3333-4444-555555555555";

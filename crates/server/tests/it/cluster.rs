@@ -5,6 +5,7 @@ mod api_gateways; // routes bound by the leader
 mod auto_config; // first configurations of agents
 mod behind; // a follower that holds a snapshot back
 mod connect; // the certificate authority
+mod data_dir; // starts without the log, and on Consul's
 mod federation; // federation states and failover between two datacenters
 mod grpc; // gRPC on a follower
 mod isolation; // Raft's share of the port and of run time

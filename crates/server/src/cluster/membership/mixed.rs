@@ -17,10 +17,10 @@ use proconsul_services::{
 use proconsul_types::ColdSort;
 
 use super::Membership;
-use crate::{cluster::MixedRole, is_newer_consul};
-
-/// Empty file in the data directory of a server that has had a vote.
-pub(super) const VOTER_FILE: &str = "voter";
+use crate::{
+    cluster::{MixedRole, data_dir::VOTER_FILE},
+    is_newer_consul,
+};
 
 impl Membership {
     /// Notes on disk that this server votes. Consul removes a voter that is down for seconds, and takes it back without a vote; it

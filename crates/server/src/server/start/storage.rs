@@ -42,7 +42,7 @@ impl Storage {
     ) -> Result<(Self, Option<Replica>), StartError> {
         let Basis { config, advertised, .. } = basis;
         let identity = cluster.map(|cluster| {
-            data_dir::check_rejoin_age(&cluster.data_dir, cluster.rejoin_age_max)?;
+            data_dir::check(&cluster.data_dir, cluster.rejoin_age_max)?;
             NodeIdentity::load(&FileSystem, &cluster.data_dir, config.node_id.as_deref(), advertised.to_string())
         });
         let identity = identity.transpose().map_err(unusable)?;

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use proconsul_mux::driver::dial::Via;
 use proconsul_raft::Raft;
-use proconsul_server::{Bootstrap, ClusterConfig, Config, Features, GossipConfig, PortAt, Server};
+use proconsul_server::{Bootstrap, ClusterConfig, Config, Features, GossipConfig, PortAt, Server, StartError};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -66,6 +66,11 @@ impl Cluster {
 
     /// Starts a stopped server with its data.
     pub(crate) async fn resume(&mut self, number: usize) {
+        self.servers[number] = Some(self.try_start(number).await.unwrap());
+    }
+
+    /// The same for a start that may fail. The cluster does not keep the server.
+    pub(crate) async fn try_start(&self, number: usize) -> Result<Server, StartError> {
         let Setup { config, mut gossip, cluster, features } = self.setups[number].clone();
         gossip
             .lan
@@ -74,7 +79,7 @@ impl Cluster {
             .extend(self.running().map(|server| server.serf_lan_address().unwrap().to_string()));
         let mut parts = proconsul_server::Setup::default();
         (parts.gossip, parts.cluster, parts.features) = (Some(gossip), Some(cluster), features);
-        self.servers[number] = Some(Server::start_with_setup(config, parts).await.unwrap());
+        Server::start_with_setup(config, parts).await
     }
 
     /// Stops a server, which does not leave.
