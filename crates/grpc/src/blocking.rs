@@ -63,7 +63,8 @@ pub(crate) async fn try_read<T>(
         if found.index.max(1) > past {
             return Ok(with_facts(context, found));
         }
-        let Some(waiter) = waiters.register(watches) else { return Ok(with_facts(context, found)) };
+        let waiter = waiters.register(watches).filter(|_| !context.leadership.is_behind_leader());
+        let Some(waiter) = waiter else { return Ok(with_facts(context, found)) };
         if !Arc::ptr_eq(&snapshot, &context.store.snapshot()) {
             continue; // a change before the registration woke nobody
         }

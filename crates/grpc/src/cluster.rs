@@ -4,9 +4,11 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use proconsul_services::{Consensus, Context};
-use proconsul_types::{GrpcListener, WireText};
+use proconsul_types::GrpcListener;
 use tokio::time::{Instant, sleep};
 use tonic::{Status, body::Body};
+
+use crate::options;
 
 /// Pause between two looks of a call that waits for data.
 const HOLD_PAUSE: Duration = Duration::from_millis(50);
@@ -64,6 +66,6 @@ impl Cluster {
         while (!has_data() || context.store.snapshot().index < index) && began.elapsed() < self.hold {
             sleep(HOLD_PAUSE).await;
         }
-        if has_data() { Ok(()) } else { Err(Status::unavailable(WireText::NO_LEADER.to_string())) }
+        if has_data() { Ok(()) } else { Err(options::no_leader()) }
     }
 }

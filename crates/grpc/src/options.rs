@@ -1,4 +1,5 @@
 //! Token and query options in a call's metadata.
+use proconsul_backend::ErrorKind;
 use proconsul_netrpc::Fault;
 use proconsul_services::{Access, Context, Rights};
 use proconsul_structs::{GoDuration, Token};
@@ -81,16 +82,22 @@ pub(crate) async fn rights(context: &Context, metadata: &MetadataMap) -> Result<
     context.rights(token(metadata).as_ref()).await
 }
 
-/// Checks that a running stream may go on reading the state store.
+/// Status of a server that has no current data, and no leader to ask. It sends clients to another server.
+pub(crate) fn no_leader() -> Status {
+    Status::unavailable(WireText::NO_LEADER.as_str())
+}
+
+/// Checks that a stream may read the state store. Call it after the stream has registered for changes, and when it is ended.
 ///
 /// # Errors
-/// This follower is behind its leader. The status sends clients to another server.
+/// This follower is behind its leader.
 pub(crate) fn refuse_if_behind_leader(context: &Context) -> Result<(), Status> {
-    if context.leadership.is_behind_leader() {
-        Err(Status::unavailable(WireText::NO_LEADER.to_string()))
-    } else {
-        Ok(())
-    }
+    if context.leadership.is_behind_leader() { Err(no_leader()) } else { Ok(()) }
+}
+
+/// Status for a token that was not resolved. `rejected` makes the service's own status, unless the token could not be looked up.
+pub(crate) fn token_status(fault: &Fault, rejected: impl FnOnce(String) -> Status) -> Status {
+    if ErrorKind::of(&fault.text) == ErrorKind::NoLeader { no_leader() } else { rejected(text(fault)) }
 }
 
 /// Checks a right of the caller and returns its query options.
@@ -109,7 +116,7 @@ pub(crate) async fn demand(context: &Context, metadata: &MetadataMap, access: Ac
 /// There is no token in the metadata, or it is unknown.
 pub(crate) async fn any_token(context: &Context, metadata: &MetadataMap) -> Result<Rights, Status> {
     asked(metadata)?;
-    let rights = rights(context, metadata).await.map_err(|fault| Status::unauthenticated(text(&fault)))?;
+    let rights = rights(context, metadata).await.map_err(|fault| token_status(&fault, Status::unauthenticated))?;
     if rights.is_anonymous() {
         return Err(Status::unauthenticated(
             "An ACL token must be provided (via the `x-consul-token` metadata field) to call this endpoint",

@@ -98,12 +98,9 @@ impl Stream for Watch {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Poller<'_>) -> Poll<Option<Self::Item>> {
         while self.ticks.poll_tick(cx).is_ready() || self.changed.as_mut().poll(cx).is_ready() {
             self.changed = self.from.consensus.ready_changed();
-            if let Err(fault) = self.from.context.current_rights(self.token.as_ref()) {
-                let unavailable = options::refuse_if_behind_leader(&self.from.context).err();
-                return Poll::Ready(Some(Err(
-                    unavailable.unwrap_or_else(|| Status::unauthenticated(options::text(&fault)))
-                )));
-            }
+            options::refuse_if_behind_leader(&self.from.context)?;
+            let rights = self.from.context.current_rights(self.token.as_ref());
+            rights.map_err(|fault| options::token_status(&fault, Status::unauthenticated))?;
             let mut servers = self.from.ready(self.wan);
             if !servers.is_empty() && self.sent.as_ref() != Some(&servers) {
                 self.sent = Some(servers.clone());

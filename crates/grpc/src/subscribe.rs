@@ -120,23 +120,27 @@ impl Subscribe {
         let call =
             ResolvedCall { method: &SubscribeMethod::ROW.row, peer, token: token.as_ref(), rights: rights.as_ref() };
         let token_use = attribution::count(&self.context, call).await?;
-        let rights = rights.map_err(|fault| options::unknown(&fault))?;
+        let rights = rights.map_err(|fault| options::token_status(&fault, Status::unknown))?;
         if matches!(request.subject, Some(Subject::WildcardSubject(true))) {
             // The snapshot of a whole topic grows with the state store, and building it cannot be interrupted.
             move_to_pool().await;
         }
         let subscription =
             self.context.feed.serve_resolved(&request, token, &rights, &*self.context.authorizers).map_err(refused)?;
+        options::refuse_if_behind_leader(&self.context)?;
         Ok(Events { service: self.clone(), subscription, has_ended: false, _open: token_use.open() })
     }
 
     /// Status for a subscription that ended. Texts are Consul's.
     fn ended(&self, why: &Ended, token: Option<&Token>) -> Status {
+        if let Err(unavailable) = options::refuse_if_behind_leader(&self.context) {
+            return unavailable;
+        }
         match why {
             Ended::Ended(End::Stopped) => Status::unknown(WireText::SUBSCRIPTION_STOPPED.to_string()),
             // A client without permissions gets the reason, and does not come back.
             Ended::Ended(End::RightsChanged) => match self.context.current_rights(token) {
-                Err(fault) => options::unknown(&fault),
+                Err(fault) => options::token_status(&fault, Status::unknown),
                 Ok(_) => Status::aborted(WireText::SUBSCRIPTION_RIGHTS_CHANGED.to_string()),
             },
             Ended::Ended(End::Reset | End::TooSlow) => Status::aborted(WireText::SUBSCRIPTION_RESET.to_string()),

@@ -90,10 +90,8 @@ pub(crate) struct Node {
     serves_until: AtomicU64,
     /// The same for the lease that vouches for reads. It equals `serves_until`, or is 0 after a `TimeoutNow`.
     lease_end: AtomicU64,
-    /// See [`Raft::is_behind_leader`](crate::Raft::is_behind_leader). Every call looks at it, without a lock.
+    /// The published result of [`State::is_behind_leader`]. Every call looks at it, without a lock.
     pub(crate) is_behind_leader: AtomicBool,
-    /// A copy of [`State::holds_snapshot_back`], for the same reason.
-    pub(crate) holds_snapshot_back: AtomicBool,
     /// Locked while the state machine changes, so that an image belongs to one index.
     applying: Arc<AsyncMutex<HeldBack>>,
     /// The state before the first entry.
@@ -145,9 +143,7 @@ impl Node {
         self.lease_end.store(if has_lease { serves_until } else { 0 }, SeqCst);
         let former_end = self.serves_until.swap(serves_until, SeqCst);
         let begins_serving = serves_until > former_end && former_end <= self.micros(state.now);
-        let begins_holding =
-            !self.holds_snapshot_back.swap(state.holds_snapshot_back(), SeqCst) && state.holds_snapshot_back();
-        let is_behind = state.holds_snapshot_back() && state.leader.is_some();
+        let is_behind = state.is_behind_leader();
         let falls_behind = !self.is_behind_leader.swap(is_behind, SeqCst) && is_behind;
         let view_changed = std::mem::take(&mut state.view_changed);
         if view_changed {
@@ -155,9 +151,6 @@ impl Node {
             self.timer.notify_one();
         }
         drop(state);
-        if begins_holding {
-            tracing::info!("a received snapshot is held back until the leader shows that it is committed");
-        }
         if view_changed || begins_serving || falls_behind {
             self.leader_changes.send_replace(());
         }

@@ -142,8 +142,9 @@ impl Raft {
         state.catch_up_to.is_some_and(|index| state.visible.index >= index) && !self.is_behind_leader()
     }
 
-    /// True while this follower hears a leader, and holds a snapshot back that it does not know to be committed. Leave reads and
-    /// checks of permissions to the leader then.
+    /// True while this follower holds a snapshot back that it does not know to be committed, or fetches the log again after rolling such
+    /// a snapshot back. Leave reads and checks of permissions to the leader then. Without a leader, fail them: the state machine may be
+    /// older than what the leader has answered in this server's place.
     ///
     /// The state machine gets a snapshot only when it is committed, because the cluster may not take a [restore](Self::restore).
     /// A hashicorp/raft leader sends no commit index between two snapshots, so a follower that is slower than the writes keeps
@@ -152,25 +153,10 @@ impl Raft {
         self.0.is_behind_leader.load(SeqCst)
     }
 
-    /// Content of the snapshot that this server holds back, with or without a leader. It may never be committed, so answer nothing
-    /// from it. It shows which permissions of the older state may have been withdrawn.
-    pub fn held_snapshot(&self) -> Option<Arc<dyn Image>> {
-        if !self.0.holds_snapshot_back.load(SeqCst) {
-            return None;
-        }
-        self.0.state().received.as_ref()?.upgrade()
-    }
-
-    /// Age to report with a stale read: the [`last_contact`](Self::last_contact) or, while a snapshot is held back, the time since
-    /// this server last had all that was committed. `None`: the state machine has not caught up since the start.
+    /// Age to report with a stale read: the [`last_contact`](Self::last_contact). `None`: this server has not
+    /// [caught up](Self::has_caught_up), and must answer no stale read.
     pub fn state_age(&self) -> Option<Duration> {
-        if self.serves() {
-            return Some(Duration::ZERO);
-        }
-        let state = self.0.state();
-        state.catch_up_to.filter(|index| state.visible.index >= *index)?;
-        let as_of = if state.holds_snapshot_back() { state.current_at } else { state.confirmed_at().or(state.contact) };
-        as_of.map(|at| state.now - at)
+        self.last_contact().filter(|_| self.serves() || self.has_caught_up())
     }
 
     /// Appends a command. It is queued by this call, so commands keep the order of their calls. The future is ready when the command

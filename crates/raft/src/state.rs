@@ -37,8 +37,8 @@ pub(crate) struct State {
     /// Last entry that the state machine reflects. It is behind `applied` while a snapshot is held back, and ahead of `applied` while the
     /// log is received again after a rollback.
     pub(crate) visible: Position,
-    /// Content of the latest received snapshot. It is alive for as long as the snapshot is held back.
-    pub(crate) received: Option<Weak<dyn Image>>,
+    /// This server is restoring a snapshot, which it holds back until it has won the next term.
+    pub(crate) is_restoring: bool,
     /// Stands in for the entries that this server acknowledged before a rollback.
     pub(crate) floor: Floor,
     /// Newest snapshot of applied entries.
@@ -56,8 +56,6 @@ pub(crate) struct State {
     overheard_term: u64,
     /// Last time at which a leader was heard, or this server was a confirmed one.
     pub(crate) contact: Option<Instant>,
-    /// Last time at which this server is known to have had all that the cluster had committed.
-    pub(crate) current_at: Option<Instant>,
     started: Instant,
     /// End of the lease that the vote's candidate may hold from answers before this server's start.
     inherited_lease: Instant,
@@ -95,6 +93,7 @@ impl State {
             committed: Position::default(),
             applied: Position::default(),
             visible: Position::default(),
+            is_restoring: false,
             floor: Floor::default(),
             snapshot: None,
             applied_servers: Servers::default(),
@@ -104,8 +103,6 @@ impl State {
             acknowledged: None,
             overheard_term: 0,
             contact: None,
-            current_at: None,
-            received: None,
             started: now,
             inherited_lease: now,
             granted_lease: Duration::ZERO,
@@ -241,7 +238,7 @@ impl State {
             self.inherited_lease = self.now;
         }
         if let Some(confirmed) = self.tenure.take().and_then(|ended| ended.confirmed) {
-            (self.contact, self.current_at) = (Some(confirmed.at), Some(confirmed.at));
+            self.contact = Some(confirmed.at);
         }
         if has_won {
             (self.tenure, self.elections) = (Some(Tenure::new(self.now)), 0);
@@ -280,9 +277,10 @@ impl State {
         follows && self.contact.is_some_and(|contact| contact + self.timing.timeout * 2 < self.now)
     }
 
-    /// True while a received snapshot is not known to be committed, so that the state machine has an older state.
-    pub(crate) fn holds_snapshot_back(&self) -> bool {
-        self.visible.index < self.applied.index
+    /// See [`Raft::is_behind_leader`](crate::Raft::is_behind_leader). A server that restores a snapshot is not behind: as the latest leader
+    /// it has applied every entry before that snapshot.
+    pub(crate) fn is_behind_leader(&self) -> bool {
+        self.visible.index != self.applied.index && !self.is_restoring
     }
 
     /// Latest term that this server has entered or overheard.

@@ -32,7 +32,7 @@ pub(super) async fn rights_of(context: &Context, token: &Token) -> Result<Rights
 
 /// Status for a token that is not resolved.
 pub(super) fn unresolved(fault: &Fault) -> Status {
-    internal("failed getting authorizer", options::text(fault))
+    options::token_status(fault, |text| internal("failed getting authorizer", text))
 }
 
 /// Access rule of a type's resources.

@@ -26,6 +26,7 @@ use super::{
     validate,
     watches::{Subscriber, WATCHES_MAX},
 };
+use crate::options::refuse_if_behind_leader;
 
 /// Resources that are read at a time from the first snapshot, and events that are skipped before the task yields.
 const BATCH: usize = 64;
@@ -50,6 +51,7 @@ impl Resources {
         let subscriber = subscriber.ok_or_else(|| {
             status(Code::ResourceExhausted, format_args!("{WATCHES_MAX} lists of resources are followed already"))
         })?;
+        refuse_if_behind_leader(&self.backend.context)?;
         let first = First { snapshot: self.backend.snapshot(), last: None, batch: VecDeque::new() };
         Ok(Events { resources: self.clone(), kind, token, subscriber, phase: Phase::First(first) })
     }
@@ -125,6 +127,7 @@ impl Events {
                 return Poll::Ready(None);
             }
             if self.subscriber.has_ended() {
+                refuse_if_behind_leader(&self.resources.backend.context)?;
                 return Poll::Ready(Some(Err(status(Code::Aborted, CLOSED))));
             }
             let (what, resource) = match &mut self.phase {

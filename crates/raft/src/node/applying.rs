@@ -1,7 +1,8 @@
 //! Entries and snapshots on their way into the state machine, which only ever shows committed states, in their order.
 //!
 //! A restore's snapshot travels like any other, but it is not committed until an entry after it is. So the content of a received
-//! snapshot is held back until the leader has shown that it is committed, and readers see the earlier state meanwhile.
+//! snapshot is held back until the leader has shown that it is committed, and the server counts as behind its leader
+//! meanwhile.
 use std::{io, sync::Arc};
 
 use tokio::time::Instant;
@@ -78,10 +79,7 @@ impl Node {
         let mut held = self.applying.lock().await;
         let is_new = meta.last.index > self.state().visible.index;
         let former = std::mem::replace(&mut *held, is_new.then_some(image));
-        self.update(|state| {
-            state.received = held.as_ref().map(Arc::downgrade);
-            state.set_installed(meta);
-        });
+        self.update(|state| state.set_installed(meta));
         self.free(former);
     }
 

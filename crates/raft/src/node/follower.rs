@@ -148,11 +148,7 @@ impl Node {
             self.release_up_to(commit.index).await;
         }
         if let (Outcome::Success, Some(commit)) = (&outcome, whole) {
-            let mut state = self.state();
-            state.catch_up_to.get_or_insert(commit.index);
-            if !state.holds_snapshot_back() {
-                state.current_at = Some(began);
-            }
+            self.state().catch_up_to.get_or_insert(commit.index);
         }
         if !is_empty {
             self.metrics.append_time.record(elapsed_ms(began));

@@ -98,7 +98,7 @@ impl Peer {
         let (last, sent) = (meta.last, self.stream_snapshot(term, meta).await);
         sent.inspect_err(|error| tracing::warn!(id = self.id, %error, "a snapshot did not arrive"))?;
         // A follower holds a snapshot back until it learns that the snapshot is committed. One that is slower than the writes
-        // gets only further snapshots, and its stale reads would show none of them.
+        // gets only further snapshots, and would never answer a stale read.
         if is_whole_log && its_last < last.index {
             let _later_entries_tell_it_too = self.send_commit_index(term, last).await;
         }
@@ -223,6 +223,9 @@ impl Node {
             self.metrics.install_time.record(elapsed_ms(began));
             tracing::info!(index = last.index, bytes = request.size, "received the leader's snapshot");
             answer = self.on_append(probe).await?;
+            if self.state().is_behind_leader() {
+                tracing::info!("a received snapshot is held back until the leader shows that it is committed");
+            }
         } else {
             tracing::info!(index = last.index, "ignoring a snapshot: this server has its entries, or a later leader");
             for length in pieces(request.size.unsigned_abs()) {

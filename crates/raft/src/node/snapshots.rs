@@ -94,6 +94,12 @@ impl Node {
             return Err(Error::Refused(format!("the snapshot's index {index} is too high for a log to go on from")));
         }
         let _administration = self.administration.lock().await;
+        let restored = self.install_and_commit(index, image).await;
+        self.update(|state| state.is_restoring = false);
+        restored
+    }
+
+    async fn install_and_commit(&self, index: u64, image: Arc<dyn Image>) -> Result<(), Error> {
         let pause = self.pause().await?;
         let (term, engine) = (pause.term, self.engine()?);
         let (last, servers) = {
@@ -119,6 +125,7 @@ impl Node {
                     return Err(Error::LeadershipLost);
                 }
             };
+            self.state().is_restoring = true;
             let snapshot = snapshot_of(Some(meta), Some(image));
             let installed = engine.install_full_snapshot(Vote::new_committed(term + 1, NOBODY.into()), snapshot);
             installed.await.map_err(|_| Error::LeadershipLost)?;

@@ -145,7 +145,6 @@ impl Node {
             serves_until: Default::default(),
             lease_end: Default::default(),
             is_behind_leader: Default::default(),
-            holds_snapshot_back: Default::default(),
             applying: Arc::default(),
             ballot: Default::default(),
             administration: Default::default(),

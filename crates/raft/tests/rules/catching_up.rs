@@ -118,10 +118,10 @@ async fn a_transfer_that_stalls_is_begun_anew() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_that_holds_a_snapshot_back_is_behind_its_leader_and_reports_the_age_of_its_state() {
+async fn a_follower_that_holds_a_snapshot_back_is_behind_with_and_without_a_leader() {
     let lab = Lab::follower(log(3), 3).await;
     lab.accept(append(2, (2, 3), Vec::new(), 3)).await;
-    let (current_at, mut changes) = (Instant::now(), lab.raft.leader_changes());
+    let changes = lab.raft.leader_changes();
     let status = || (lab.raft.is_behind_leader(), lab.raft.has_caught_up());
     assert_eq!(status(), (false, true));
 
@@ -138,12 +138,8 @@ async fn a_follower_that_holds_a_snapshot_back_is_behind_its_leader_and_reports_
     }
 
     until(|| lab.raft.view().leader.is_none()).await;
-    assert_eq!((status(), lab.state()), ((false, true), vec!["2/2".to_owned(), "2/3".to_owned()]));
-    assert!(lab.raft.state_age().unwrap().abs_diff(current_at.elapsed()) <= TICK * 2);
+    assert_eq!((status(), lab.raft.state_age()), ((true, false), None));
 
-    changes.mark_unchanged();
-    lab.accept(heartbeat(2)).await;
-    assert_eq!((status(), changes.has_changed().unwrap()), ((true, false), true));
     lab.accept(append(2, (2, 19), commands(2, 20..=20), 20)).await;
     assert_eq!((status(), lab.state()[0].as_str()), ((false, true), "installed"));
     assert!(lab.raft.state_age().unwrap() <= TICK * 2);

@@ -2,15 +2,16 @@
 use std::{io::Write, sync::Arc};
 
 use proconsul_raft::{
-    Position,
+    Error, Position, Role, StateMachine,
     storage::{FileSystem, Snapshots},
     wire::{InstallSnapshotResponse, Request, VoteResponse},
 };
 use tokio::time::sleep;
 
 use crate::{
-    lab::{Lab, TICK, TIMEOUT, soon},
+    lab::{Lab, TICK, TIMEOUT, soon, until},
     link::{append, candidacy, commands, founders, log, noop, snapshot},
+    machine::Machine,
 };
 
 const BEFORE: [&str; 2] = ["2/2", "2/3"];
@@ -43,8 +44,9 @@ async fn a_server_with_a_restore_that_the_others_did_not_take_gets_their_log() {
         }
         let refusal = lab.offer(append(5, (2, 3), commands(5, 4..=4), 4)).await;
         assert_eq!((refusal.success, refusal.last_log), (false, 0));
-        assert!(if restarts { !lab.raft.has_caught_up() } else { lab.state() == BEFORE });
+        assert!(!lab.raft.has_caught_up() && (restarts || lab.state() == BEFORE));
         lab.accept(append(5, (0, 0), [log(3), commands(5, 4..=4)].concat(), 4)).await;
+        assert!(!lab.raft.is_behind_leader());
         for _ in 0..2 {
             assert_eq!(lab.state(), ["2/2", "2/3", "5/4"]);
             lab.restart().await.unwrap();
@@ -118,4 +120,16 @@ async fn a_snapshot_of_the_leaders_term_shows_at_a_commit_index_beyond_it() {
     assert_eq!(lab.state(), BEFORE);
     lab.accept(append(2, (2, 9), Vec::new(), 20)).await;
     assert_eq!(lab.state(), ["installed"]);
+}
+
+/// Its blocking queries wait on for the restored state.
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_restores_is_behind_only_once_its_restore_is_in_doubt() {
+    let lab = Lab::leader().await;
+    let raft = lab.raft.clone();
+    let restore = tokio::spawn(async move { raft.restore(9, Machine::default().image()).await });
+    until(|| lab.raft.view().role == Role::Candidate).await;
+    assert!(!lab.raft.is_behind_leader() && lab.raft.has_caught_up());
+    assert_eq!(soon(restore).await.unwrap(), Err(Error::LeadershipLost));
+    assert!(lab.raft.is_behind_leader());
 }

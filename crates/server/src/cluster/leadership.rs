@@ -82,15 +82,13 @@ impl Cluster {
         }
     }
 
-    /// Ends blocking queries and subscriptions while this follower is behind its leader, until the future is dropped. They would
+    /// Ends blocking queries and subscriptions when this follower falls behind its leader, until the future is dropped. They would
     /// wait on a state that does not change. A client's next query is forwarded, and its next subscription goes to another server.
     pub(crate) async fn end_waits_while_behind(self: Arc<Self>) {
         let mut changes = self.raft().leader_changes();
         loop {
-            // Repeated, because a call that was admitted just before may begin to wait later.
-            while self.raft().is_behind_leader() {
+            if self.raft().is_behind_leader() {
                 self.store.end_waits();
-                sleep(RETRY_INTERVAL).await;
             }
             // The channel stays open for as long as Raft's handle exists.
             changes.changed().await.unwrap_or_default();

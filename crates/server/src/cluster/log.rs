@@ -1,5 +1,5 @@
 //! Raft as the log of the services.
-use std::{any::Any, ops::Range, sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
@@ -138,11 +138,6 @@ impl Leadership for RaftLog {
 
     fn is_behind_leader(&self) -> bool {
         self.raft.is_behind_leader()
-    }
-
-    fn held_snapshot(&self) -> Option<Snapshot> {
-        let image = self.raft.held_snapshot()?;
-        (&*image as &dyn Any).downcast_ref().map(|StoreImage(snapshot)| snapshot.clone())
     }
 
     fn confirm(&self) -> Option<Confirmation> {

@@ -351,9 +351,6 @@ impl Resolver {
         if moment != Moment::Waiting && self.is_behind_leader() {
             return Err(Unresolved::NeedsFetch);
         }
-        if moment != Moment::Waiting && self.differs_in_held_snapshot(secret, at) {
-            return Err(Fault::from(WireText::NO_LEADER).into());
-        }
         if let Some(token) = self.stored(secret, at) {
             return self.stored_holder(token, at, watches, moment);
         }
@@ -458,7 +455,7 @@ impl Authorizers for Resolver {
 
     fn resolve_for_admission(&self, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
         let secret = secret_of(token);
-        let kept = self.kept.find(secret).filter(|_| self.held_snapshot().is_none());
+        let kept = self.kept.find(secret).filter(|_| !self.is_behind_leader());
         match kept.map_or_else(|| self.resolve_and_keep(secret, Moment::Begin), Ok) {
             Ok(rights) => Ok(Some(rights)),
             Err(Unresolved::NeedsFetch) => Ok(None),

@@ -20,7 +20,7 @@ use super::{
     AclSettings,
     expanded::expand,
     gate::{local_tokens_enabled, not_found, now, to_tokens},
-    stored::{Stored, found},
+    stored::{Stored, found, has_secret},
 };
 use crate::{
     Access, Services, View,
@@ -32,7 +32,6 @@ use crate::{
 pub(super) const REDACTED: &str = "<hidden>";
 
 /// Leaves a secret that this follower lacks to the leader: an agent would cache "ACL not found" for a token that is just created.
-/// So does a token that differs in a snapshot which this follower holds back: an agent would accept it although it is deleted.
 pub(super) fn route_read(services: &Services, request: &mut AclTokenGetRequest) -> Result<Route, Fault> {
     if !local_tokens_enabled(services) {
         return Ok(to_primary(services, &mut request.datacenter));
@@ -44,7 +43,8 @@ pub(super) fn route_read(services: &Services, request: &mut AclTokenGetRequest) 
         return Err(not_found("token does not exist"));
     }
     let may_lag = is_secret && !services.context.leadership.leads();
-    Ok(if may_lag && !services.acl.has_current(request.token_id.reveal()) { Route::Leader } else { Route::AsSent })
+    let is_stored = || has_secret(&services.context.store.snapshot(), request.token_id.reveal());
+    Ok(if may_lag && !is_stored() { Route::Leader } else { Route::AsSent })
 }
 
 /// Asks the primary datacenter for its global tokens if this one stores none.

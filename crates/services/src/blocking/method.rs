@@ -310,4 +310,8 @@ impl<Q: Query> ErasedQuery for BoundQuery<Q> {
     fn evaluate(&self, body: &[u8], at: &Moment, need: Need<'_>, watches: &mut WatchSet) -> Result<Evaluated, Fault> {
         self.evaluate_request((&decode(body)?, body), at, need, watches)
     }
+
+    fn may_wait(&self) -> bool {
+        !self.context.leadership.is_behind_leader()
+    }
 }

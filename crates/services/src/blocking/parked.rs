@@ -261,6 +261,7 @@ impl ParkedQueries {
             to.send(self.answer_within(Cost::Cheap, &*query, &body).unwrap_or_else(|| Err(refusal.into())));
             return Box::new(Gone);
         }
+        let may_wait = query.may_wait();
         let key = match state.find(method, &body) {
             Some(key) => {
                 state.need_newest(key);
@@ -290,6 +291,12 @@ impl ParkedQueries {
                 key
             }
         };
+        // The query was admitted just before this follower fell behind, and the other waits may have been ended already.
+        if !may_wait {
+            state.entries[key as usize].flags.set(Flag::WaitEnded);
+            state.mark(key);
+            self.wake_workers(state);
+        }
         let ticket = state.add(key, to, until);
         let earliest = state.waits.first().is_some_and(|(first, ..)| *first == until);
         self.show(state.parked);

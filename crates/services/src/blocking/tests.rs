@@ -355,6 +355,18 @@ async fn closing_answers_everybody_and_nobody_waits_any_more() {
     assert_eq!((server.counts().parked, server.counts().entries), (0, 0));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_query_that_is_parked_just_after_its_follower_fell_behind_does_not_wait() {
+    let server = Server::new();
+    server.writer.set("a", "1");
+    let index = server.writer.index();
+    let Ok(Answer::Later(late)) = server.look("a", index, LONG, None) else { panic!("nothing is new") };
+    server.role.is_behind.store(true, SeqCst);
+    server.context.store.end_waits();
+    let _late = server.park(1, late);
+    assert_eq!(server.answered(1).await, [(1, found(index, "1"))]);
+}
+
 /// A restore ends every wait, as in Consul: the indexes may have gone back.
 #[tokio::test(start_paused = true)]
 async fn a_restore_answers_whoever_waits() {

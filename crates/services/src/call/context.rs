@@ -82,26 +82,23 @@ pub trait Leadership: Send + Sync {
     }
 
     /// Time since this server last heard of the leader; zero for the leader itself. `None`: it never has, or its store may still be
-    /// older than it was before a restart. Nothing is answered from the store then. While a snapshot is held back, it is the age of
-    /// the store.
+    /// older than it was before a restart, or it is behind its leader. No read is answered from the store then.
     fn last_contact(&self) -> Option<Duration> {
         (self.leads() || !self.facts().leader.is_empty()).then_some(Duration::ZERO)
     }
 
-    /// True while this follower hears a leader, but its store may be older than the leader's without limit. No read is answered and
-    /// no token is resolved from the store then.
+    /// True while the store may be older than the leader's without limit, as when a snapshot is held back. No token is resolved from the
+    /// store then, with or without a leader, and nothing waits for a change of it.
+    ///
+    /// When it becomes true, the server calls [`Store::end_waits`] once. So check it after a wait is registered: either the check or that
+    /// call then ends the wait.
     fn is_behind_leader(&self) -> bool {
         false
     }
 
-    /// A snapshot that is newer than the store, and not known to be committed. No token that differs in it is resolved from the store.
-    fn held_snapshot(&self) -> Option<Snapshot> {
-        None
-    }
-
     /// True if stale reads and subscriptions may be answered from the store.
     fn serves_stale_reads(&self) -> bool {
-        self.last_contact().is_some() && !self.is_behind_leader()
+        self.last_contact().is_some()
     }
 
     /// Has a quorum confirm that this server leads. `None`: it has no peers to ask.

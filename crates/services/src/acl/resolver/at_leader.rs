@@ -2,15 +2,11 @@
 //!
 //! Its state store may still have tokens, roles and policies that were deleted or changed long ago. So each call fetches its token
 //! from the leader with all its roles and policies, and neither the state store nor a cache has a part in the result. If the
-//! leader does not respond, the call fails: `acl.down_policy` does not apply.
-//!
-//! Without a leader, the follower answers from its old state. It then accepts only the tokens that the snapshot which it holds back
-//! has unchanged, with their roles and policies. The others wait for a leader.
+//! leader does not respond or there is none, the call fails: `acl.down_policy` does not apply.
 use std::sync::Arc;
 
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
-use proconsul_state::{Snapshot, Tables, WatchSet};
 use proconsul_structs::{
     Token,
     acl::{AclPolicyBatchGetRequest, AclRoleBatchGetRequest, AclToken},
@@ -27,43 +23,12 @@ use super::{
 };
 use crate::{
     Failure, Rights,
-    acl::{Identity, identity::ids, stored::has_secret},
+    acl::{Identity, identity::ids},
 };
 
 impl Resolver {
     pub(super) fn is_behind_leader(&self) -> bool {
         matches!(&self.process, Process::Server { leadership, .. } if leadership.is_behind_leader())
-    }
-
-    pub(super) fn held_snapshot(&self) -> Option<Snapshot> {
-        match &self.process {
-            Process::Server { leadership, .. } => leadership.held_snapshot(),
-            Process::Client(_) => None,
-        }
-    }
-
-    /// Returns true if the snapshot that is held back adds, changes or deletes this token, or one of its roles or policies.
-    pub(super) fn differs_in_held_snapshot(&self, secret: SecretRef<'_>, at: &Tables) -> bool {
-        self.held_snapshot().is_some_and(|held| self.modify_indexes(secret, &held) != self.modify_indexes(secret, at))
-    }
-
-    /// Returns true if the state store has this token, and no snapshot that is held back has it otherwise.
-    pub(in crate::acl) fn has_current(&self, secret: &[u8]) -> bool {
-        let at = self.store.snapshot();
-        has_secret(&at, secret) && !self.differs_in_held_snapshot(SecretRef(secret), &at)
-    }
-
-    /// Lists the indexes at which a stored token, its roles and its policies were last written.
-    fn modify_indexes(&self, secret: SecretRef<'_>, at: &Tables) -> Option<Vec<u64>> {
-        let Identity { token, roles, policies } = Identity::gather(
-            self.stored(secret, at)?,
-            &self.datacenter,
-            |id| at.record(&[id], &mut WatchSet::off()).1,
-            |id| at.record(&[id], &mut WatchSet::off()).1,
-        );
-        let of_roles = roles.iter().map(|role| role.raft_index.modify_index);
-        let of_policies = policies.iter().map(|policy| policy.raft_index.modify_index);
-        Some([token.raft_index.modify_index].into_iter().chain(of_roles).chain(of_policies).collect())
     }
 
     /// [Asks](Self::ask) for a token, unless the state store cannot be brought to have it. Returns the moment at which to resolve the

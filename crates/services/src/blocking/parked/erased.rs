@@ -11,6 +11,11 @@ use crate::blocking::shared::{Moment, Need};
 pub(in crate::blocking) trait ErasedQuery: Send + Sync {
     /// Answers from one snapshot.
     fn evaluate(&self, body: &[u8], at: &Moment, need: Need<'_>, watches: &mut WatchSet) -> Result<Evaluated, Fault>;
+
+    /// False if the state store is not being updated, so that a wait would miss every change.
+    fn may_wait(&self) -> bool {
+        true
+    }
 }
 
 /// The facts about an answer that decide whether it ends a wait.

@@ -3,7 +3,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
     task::{Poll, Waker},
     time::Duration,
@@ -23,7 +23,7 @@ use proconsul_types::CallInfo;
 use tokio::{task::yield_now, time::Instant};
 
 use crate::{
-    Context, Services, View,
+    Context, Leadership, LeadershipFacts, Services, View,
     blocking::{Counts, Found, PARKED_MAX, ParkedQueries, Query, QueryTimes, query},
     call::Methods,
     stub,
@@ -115,9 +115,30 @@ impl Writer {
     }
 }
 
+/// A leader, until a test sets `is_behind`.
+#[derive(Default)]
+pub(super) struct Role {
+    pub(super) is_behind: AtomicBool,
+}
+
+impl Leadership for Role {
+    fn facts(&self) -> LeadershipFacts {
+        LeadershipFacts { leader: "127.0.0.1:8300".into(), ..Default::default() }
+    }
+
+    fn leads(&self) -> bool {
+        !self.is_behind_leader()
+    }
+
+    fn is_behind_leader(&self) -> bool {
+        self.is_behind.load(SeqCst)
+    }
+}
+
 /// Server with one method and one connection, whose evaluator runs.
 pub(super) struct Server {
     pub(super) context: Arc<Context>,
+    pub(super) role: Arc<Role>,
     pub(super) writer: Writer,
     pub(super) inbox: Arc<Inbox>,
     pub(super) methods: Methods,
@@ -144,12 +165,13 @@ impl Server {
         store.follow(&parked_queries);
         let writer = Writer { store: Arc::clone(&store), index: Arc::default() };
         let evaluator = tokio::spawn(Arc::clone(&parked_queries).run());
-        let context = Arc::new(stub::over(store, parked_queries));
+        let role = Arc::new(Role::default());
+        let context = Arc::new(Context { leadership: Arc::clone(&role) as _, ..stub::over(store, parked_queries) });
         let mut methods = Methods::new(&Services::around(&context));
         methods.add::<Get>(query(&context, TestQuery(ask(writer.clone()))));
         // Every table has been written to: an index of zero would be answered as one.
         writer.set("warm", "1");
-        Self { context, writer, inbox: Arc::default(), methods, evaluator }
+        Self { context, role, writer, inbox: Arc::default(), methods, evaluator }
     }
 
     pub(super) fn counts(&self) -> Counts {
