@@ -101,6 +101,13 @@ impl<'a> FieldInfo<'a> {
     }
 }
 
+/// Returns true if the one unnamed field of a structure has `#[wire(secret)]`, the only attribute that applies to such a field.
+pub(crate) fn is_marked_secret(field: &Field) -> Result<bool> {
+    let Some(attr) = field.attrs.iter().find(|attr| attr.path().is_ident("wire")) else { return Ok(false) };
+    let flag: Ident = attr.parse_args()?;
+    if flag == "secret" { Ok(true) } else { Err(Error::new(flag.span(), "expected secret")) }
+}
+
 /// Returns the doc comment: lines of a paragraph joined by spaces, paragraphs by line feeds.
 pub(crate) fn doc_of(attrs: &[Attribute]) -> String {
     let mut doc = String::new();

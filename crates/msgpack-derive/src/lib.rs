@@ -27,6 +27,7 @@ use proc_macro::TokenStream;
 /// | `skip` | not on the wire |
 /// | `rest` | a `Rest` that keeps unknown fields and writes them back; not in embedded structures |
 /// | `carrier` | a `GoStr` to which unknown fields are attached, also the unknown fields of inner structures: see `Carrier`; not in embedded or generic structures |
+/// | `secret` | on the one unnamed field of a structure: the structure is a secret, see `Shaped::IS_SECRET` |
 /// | `with = "path"` | written and read by `path::serialize` and `path::deserialize`; `path::shape` returns its shape |
 ///
 /// `Vec<u8>`, `bytes::Bytes`, `&[u8]`, `Cow<[u8]>` and options of them are byte strings. `&str`, `&[u8]` and `Cow` borrow.

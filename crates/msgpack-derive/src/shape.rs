@@ -4,17 +4,20 @@ use proc_macro2::TokenStream;
 use quote::quote;
 use syn::{Data, DeriveInput, Fields, Result, Type};
 
-use crate::attr::{FieldInfo, Role, doc_of, is_option, role_of};
+use crate::attr::{FieldInfo, Role, doc_of, is_marked_secret, is_option, role_of};
 use crate::expand::generics_with;
 
 /// Generates `impl Shaped`.
 pub(crate) fn shaped(input: &DeriveInput) -> Result<TokenStream> {
     let name = &input.ident;
     let Data::Struct(data) = &input.data else { return Ok(quote!()) };
+    let mut is_secret = quote!(false);
     let body = match &data.fields {
         Fields::Unnamed(fields) => {
             let Some(field) = fields.unnamed.first() else { return Ok(quote!()) };
-            let shape = of_type(&field.ty, &role_of(&field.ty));
+            let role = role_of(&field.ty);
+            let shape = of_type(&field.ty, &role);
+            is_secret = if is_marked_secret(field)? { quote!(true) } else { secrecy_of_type(&field.ty, &role) };
             quote!((#shape)())
         }
         fields => {
@@ -33,6 +36,8 @@ pub(crate) fn shaped(input: &DeriveInput) -> Result<TokenStream> {
     Ok(quote! {
         #[automatically_derived]
         impl #bounded __p::Shaped for #name #types #wheres {
+            const IS_SECRET: bool = #is_secret;
+
             fn shape() -> __p::Shape {
                 #body
             }
@@ -44,11 +49,12 @@ pub(crate) fn shaped(input: &DeriveInput) -> Result<TokenStream> {
 fn step(field: &FieldInfo<'_>) -> TokenStream {
     let FieldInfo { ty, key, doc, .. } = field;
     let shape = of_type(ty, &field.role);
+    let is_secret = secrecy_of_type(ty, &field.role);
     let mut step = match field.role {
         Role::Skip => return TokenStream::new(),
         Role::Rest => return quote!(.keeps_rest()),
         Role::Embed => return quote!(.embed(#shape)),
-        _ => quote!(.field(#key, #doc, #shape)),
+        _ => quote!(.field(#key, #doc, #shape).secret_if(#is_secret)),
     };
     if field.omit_empty {
         step.extend(quote!(.omit_empty()));
@@ -71,4 +77,9 @@ fn of_type(ty: &Type, role: &Role) -> TokenStream {
         Role::With(path) => quote!(#path::shape::<#ty>),
         Role::Plain | Role::Embed | Role::Skip | Role::Rest => quote!(<#ty as __p::Shaped>::shape),
     }
+}
+
+/// Returns an expression that is true if a field's type is a secret. Only a type that describes its own shape can be one.
+fn secrecy_of_type(ty: &Type, role: &Role) -> TokenStream {
+    if matches!(role, Role::Plain) { quote!(<#ty as __p::Shaped>::IS_SECRET) } else { quote!(false) }
 }

@@ -12,6 +12,9 @@ use crate::{GoStr, Time, Value};
 
 /// A type that can describe its form on the wire. The derive implements it beside serde's traits.
 pub trait Shaped {
+    /// True for a secret, such as a token or a private key, and for an option, list or map of secrets. Tools that print values hide it.
+    const IS_SECRET: bool = false;
+
     /// Returns its shape, one level deep.
     fn shape() -> Shape;
 }
@@ -162,6 +165,8 @@ pub struct FieldShape {
     pub omit_empty: bool,
     /// Written as nil when it is empty.
     pub nil_when_empty: bool,
+    /// Its type is a [secret](Shaped::IS_SECRET).
+    pub is_secret: bool,
 }
 
 impl StructShape {
@@ -174,7 +179,18 @@ impl StructShape {
     #[must_use]
     pub fn field(mut self, key: &'static str, doc: &'static str, shape: fn() -> Shape) -> Self {
         let position = self.fields.len();
-        self.fields.push(FieldShape { key, doc, shape, position, omit_empty: false, nil_when_empty: false });
+        let (omit_empty, nil_when_empty, is_secret) = (false, false, false);
+        self.fields.push(FieldShape { key, doc, shape, position, omit_empty, nil_when_empty, is_secret });
+        self
+    }
+
+    /// Marks the last field as a secret if `is_secret` is true.
+    #[inline]
+    #[must_use]
+    pub fn secret_if(mut self, is_secret: bool) -> Self {
+        if is_secret && let Some(last) = self.fields.last_mut() {
+            last.is_secret = true;
+        }
         self
     }
 
@@ -265,6 +281,8 @@ shaped! {
 macro_rules! shaped_as_content {
     ($($ty:ty,)*) => {
         $(impl<T: Shaped + ?Sized> Shaped for $ty {
+            const IS_SECRET: bool = T::IS_SECRET;
+
             fn shape() -> Shape {
                 T::shape()
             }
@@ -275,18 +293,24 @@ macro_rules! shaped_as_content {
 shaped_as_content! { &T, Box<T>, Arc<T>, }
 
 impl<T: Shaped> Shaped for Option<T> {
+    const IS_SECRET: bool = T::IS_SECRET;
+
     fn shape() -> Shape {
         Shape::Optional(T::shape)
     }
 }
 
 impl<T: Shaped> Shaped for Vec<T> {
+    const IS_SECRET: bool = T::IS_SECRET;
+
     fn shape() -> Shape {
         Shape::List(T::shape)
     }
 }
 
 impl<T: Shaped, const N: usize> Shaped for [T; N] {
+    const IS_SECRET: bool = T::IS_SECRET;
+
     fn shape() -> Shape {
         Shape::List(T::shape)
     }
@@ -300,12 +324,16 @@ fn map<K: Shaped, V: Shaped>() -> Shape {
 }
 
 impl<K: Shaped, V: Shaped> Shaped for BTreeMap<K, V> {
+    const IS_SECRET: bool = K::IS_SECRET || V::IS_SECRET;
+
     fn shape() -> Shape {
         map::<K, V>()
     }
 }
 
 impl<K: Shaped, V: Shaped, S> Shaped for HashMap<K, V, S> {
+    const IS_SECRET: bool = K::IS_SECRET || V::IS_SECRET;
+
     fn shape() -> Shape {
         map::<K, V>()
     }

@@ -30,6 +30,8 @@ impl<T> From<T> for Nested<T> {
 }
 
 impl<T: Shaped> Shaped for Nested<T> {
+    const IS_SECRET: bool = T::IS_SECRET;
+
     fn shape() -> Shape {
         nested::shape::<T>()
     }

@@ -19,6 +19,8 @@ impl<K, V> Default for Pairs<K, V> {
 }
 
 impl<K: Shaped, V: Shaped> Shaped for Pairs<K, V> {
+    const IS_SECRET: bool = K::IS_SECRET || V::IS_SECRET;
+
     fn shape() -> Shape {
         Shape::Pairs(K::shape, V::shape)
     }

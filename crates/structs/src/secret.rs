@@ -9,7 +9,7 @@ use proconsul_msgpack::{GoStr, Wire};
 /// `Debug` does not show it, and there is no `Display`: whoever needs it says so with [`Secret::reveal`]. For a caller's permissions
 /// there is [`crate::Token`].
 #[derive(Wire, Clone, Default, PartialEq, Eq)]
-pub struct Secret<T = GoStr>(T);
+pub struct Secret<T = GoStr>(#[wire(secret)] T);
 
 impl<T> Secret<T> {
     /// Wraps a secret.

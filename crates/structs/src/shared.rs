@@ -32,6 +32,8 @@ impl<T> From<Arc<T>> for Shared<T> {
 }
 
 impl<T: Shaped> Shaped for Shared<T> {
+    const IS_SECRET: bool = T::IS_SECRET;
+
     fn shape() -> Shape {
         T::shape()
     }

@@ -8,7 +8,7 @@ use proconsul_msgpack::{GoStr, Wire};
 ///
 /// `Debug` does not show it, and there is no `Display`: whoever needs the text says so with [`Token::reveal`].
 #[derive(Wire, Clone, Default, PartialEq, Eq, Hash)]
-pub struct Token(GoStr);
+pub struct Token(#[wire(secret)] GoStr);
 
 /// An empty token that was [given](Token::is_given_empty) points to this text, so that the distinction takes no memory.
 static GIVEN: &str = "given";

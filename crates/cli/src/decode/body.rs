@@ -2,7 +2,7 @@
 use proconsul_decode::{Body, Encoding};
 use proconsul_msgpack::Shape;
 use proconsul_structs::{
-    json::{Form, Json},
+    json::{Form, Json, Protobuf},
     registry,
 };
 use serde_json::{Value, json};
@@ -39,24 +39,26 @@ impl Bodies {
         let (json, mismatch) = match body.encoding {
             Encoding::Nothing => (None, None),
             Encoding::Msgpack => self.msgpack(body),
-            Encoding::Protobuf => protobuf(body),
-            Encoding::Compressed => (Some(hex(&body.bytes)), Some("compressed".to_owned())),
-            Encoding::Opaque => (Some(hex(&body.bytes)), None),
+            Encoding::Protobuf => self.protobuf(body),
+            Encoding::Compressed => (Some(self.hex(&body.bytes)), Some("compressed".to_owned())),
+            Encoding::Opaque => (Some(self.hex(&body.bytes)), None),
         };
-        let json = json.map(|mut json| {
-            if !self.secrets {
-                secret::hide(&mut json);
-            }
-            json
-        });
         Rendered { json, mismatch }
+    }
+
+    fn hidden(&self, shape: Shape, mut json: Value) -> Value {
+        if !self.secrets {
+            secret::hide(shape, &mut json);
+        }
+        json
     }
 
     fn msgpack(&self, body: &Body) -> (Option<Value>, Option<String>) {
         let reader = Json { protobuf: Some(&Messages), ..Json::new(self.form) };
         let ours = registry::find(body.type_name).map(|row| (row.shape)());
         let known = ours.or_else(|| proconsul_decode::raft_shape(body.type_name));
-        match reader.from_wire(known.unwrap_or(Shape::Any), &body.bytes) {
+        let read = |shape| reader.from_wire(shape, &body.bytes).map(|json| self.hidden(shape, json));
+        match read(known.unwrap_or(Shape::Any)) {
             Ok(mut json) => {
                 // Each entry is a separate event, so only their number is shown.
                 if body.type_name == APPEND_ENTRIES
@@ -69,25 +71,24 @@ impl Bodies {
             Err(error) => {
                 let why = error.wire_text().to_string();
                 // It may still be valid msgpack.
-                let any = reader.from_wire(Shape::Any, &body.bytes).unwrap_or_else(|_| hex(&body.bytes));
-                (Some(any), Some(why))
+                (Some(read(Shape::Any).unwrap_or_else(|_| self.hex(&body.bytes))), Some(why))
             }
         }
     }
-}
 
-fn protobuf(body: &Body) -> (Option<Value>, Option<String>) {
-    use proconsul_structs::json::Protobuf;
-    match Messages.to_json(body.type_name, &body.bytes) {
-        Some(json) => (Some(json), None),
-        None => (Some(hex(&body.bytes)), Some(format!("no message that is known here {}", body.type_name))),
+    fn protobuf(&self, body: &Body) -> (Option<Value>, Option<String>) {
+        match Messages.to_json(body.type_name, &body.bytes) {
+            Some(json) => (Some(self.hidden(Shape::Proto(body.type_name), json)), None),
+            None => (Some(self.hex(&body.bytes)), Some(format!("no message that is known here {}", body.type_name))),
+        }
     }
-}
 
-/// First bytes of an unknown body in hex, and its length.
-fn hex(bytes: &[u8]) -> Value {
-    let digits: String = bytes.iter().take(HEX_BYTES_MAX).map(|byte| format!("{byte:02x}")).collect();
-    json!({"$hex": digits, "$bytes": bytes.len()})
+    /// First bytes of an unknown body in hex, and its length. Any of the bytes may be a secret.
+    fn hex(&self, bytes: &[u8]) -> Value {
+        let digits = || bytes.iter().take(HEX_BYTES_MAX).map(|byte| format!("{byte:02x}")).collect();
+        let shown: String = if self.secrets { digits() } else { secret::HIDDEN.to_owned() };
+        json!({"$hex": shown, "$bytes": bytes.len()})
+    }
 }
 
 /// Removes fields that are zero, and so most likely not set by the sender.

@@ -82,17 +82,12 @@ fn as_go_value(value: &Field) -> Value {
 
 /// Corrects the names of fields in a message's JSON, which may be in any case, with or without underscores. An exact name wins.
 pub(crate) fn with_field_names(json: Value, of: &MessageDescriptor) -> Value {
-    let Value::Object(given) = json else { return json };
-    let of = match given.get(TYPE).and_then(Value::as_str).and_then(|url| url.rsplit('/').next()) {
-        Some(name) if of.full_name() == ANY => of.parent_pool().get_message_by_name(name),
-        // These have no fields, or their names are user data.
-        _ if of.package_name() == WELL_KNOWN => None,
-        _ => Some(of.clone()),
-    };
-    let Some(of) = of else { return Value::Object(given) };
+    // The well-known messages have no fields, or their names are user data.
+    let of = contained(of, &json).filter(|of| of.package_name() != WELL_KNOWN);
+    let (Some(of), Value::Object(given)) = (of, &json) else { return json };
     let exact = |name: &str| of.get_field_by_json_name(name).or_else(|| of.get_field_by_name(name));
     let mut fields = Map::new();
-    for (name, value) in &given {
+    for (name, value) in given {
         let field = exact(name).or_else(|| of.fields().find(|field| same_name(field.json_name(), name)));
         let Some(field) = field else {
             fields.insert(name.clone(), value.clone());
@@ -105,6 +100,14 @@ pub(crate) fn with_field_names(json: Value, of: &MessageDescriptor) -> Value {
         }
     }
     Value::Object(fields)
+}
+
+/// Returns the type whose fields a message's JSON has: for `Any` the type that it contains, if that is known.
+pub(super) fn contained(of: &MessageDescriptor, json: &Value) -> Option<MessageDescriptor> {
+    match json[TYPE].as_str().and_then(|url| url.rsplit('/').next()) {
+        Some(name) if of.full_name() == ANY => of.parent_pool().get_message_by_name(name),
+        _ => Some(of.clone()),
+    }
 }
 
 /// Corrects the names in a field's value, or in each of its values.
@@ -123,7 +126,7 @@ fn within(value: Value, field: &FieldDescriptor) -> Value {
     }
 }
 
-const WELL_KNOWN: &str = "google.protobuf";
+pub(super) const WELL_KNOWN: &str = "google.protobuf";
 const ANY: &str = "google.protobuf.Any";
 /// Key of the contained message's type in the JSON of `Any`.
 const TYPE: &str = "@type";

@@ -84,6 +84,16 @@ fn tokens_are_hidden_unless_asked_for() {
 }
 
 #[test]
+fn the_token_that_an_agent_resolves_is_hidden() {
+    let text = |text: &str| {
+        format!("{:x}", 0xa0 + text.len()) + &text.bytes().map(|byte| format!("{byte:02x}")).collect::<String>()
+    };
+    let header = ["82", &text("Seq"), "01", &text("ServiceMethod"), &text("ACL.TokenRead")].concat();
+    let (_dir, path) = scratch("hex", format!("> 00 {header} 81{}{}\n", text("TokenID"), text("s3cret")).as_bytes());
+    assert_eq!(of(&events(&[&path]), "call")[0]["body"]["TokenID"], "<hidden>");
+}
+
+#[test]
 fn what_is_shown_can_be_narrowed() {
     let path = cassettes::path("kv.jsonl");
     let all = events(&[&path]);

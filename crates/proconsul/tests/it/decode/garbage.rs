@@ -51,7 +51,7 @@ fn a_method_that_does_not_exist_is_told_so_with_its_body() {
 fn a_body_that_is_not_of_its_type_is_shown_as_what_it_is() {
     let call = "82a353657101ad536572766963654d6574686f64a74b56532e476574 81a34b657993010203";
     let (_dir, path) = scratch("hex", format!("> 00{call}").as_bytes());
-    let events = super::events(&[&path]);
+    let events = super::events(&[&path, "--secrets"]);
     let call = of(&events, "call")[0];
     assert_eq!(call["body"]["Key"], serde_json::json!([1, 2, 3]));
     assert!(call["odd"].is_string(), "{call}");
