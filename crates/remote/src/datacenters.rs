@@ -88,8 +88,8 @@ impl Upstream for Forwarded {
     }
 
     /// The router knows for each datacenter whether it is down, and then fails a call at once.
-    fn is_outage(&self) -> bool {
-        false
+    fn outage_since(&self) -> Option<Instant> {
+        None
     }
 
     fn retry_pause(&self, failures: u32) -> Duration {

@@ -59,8 +59,8 @@ pub(crate) struct Servers {
     limits: Mutex<Limits>,
     random: Mutex<Rng>,
     cluster_size: AtomicUsize,
-    /// True while trying the servers takes long and reaches none. Callers that have a last reply do not try then.
-    is_outage: watch::Sender<bool>,
+    /// While trying the servers takes long and reaches none: the start of the first call that found this out.
+    outage_since: watch::Sender<Option<Instant>>,
     calls: Counter,
     exceeded: Counter,
     failed: Counter,
@@ -114,7 +114,7 @@ impl Servers {
             limits: Mutex::new(Limits { times: settings.time_limits, bucket: settings.rpc_rate.bucket() }),
             random: Mutex::new(random),
             cluster_size: AtomicUsize::new(1),
-            is_outage: watch::Sender::new(false),
+            outage_since: watch::Sender::new(None),
             calls: metrics::counter!(metric::CLIENT_RPC.name),
             exceeded: metrics::counter!(metric::CLIENT_RPC_EXCEEDED.name),
             failed: metrics::counter!(metric::CLIENT_RPC_FAILED.name),
@@ -169,7 +169,7 @@ impl Servers {
         };
         let error = match self.router.send(self.any(), call, persistence.into()).await {
             Ok(reply) => {
-                self.set_outage(false);
+                self.set_outage(None);
                 return Ok(detached(reply));
             }
             Err(error) => RouteError::from(error),
@@ -177,7 +177,7 @@ impl Servers {
         self.failed.increment(1);
         match &error {
             RouteError::Call { cause: Cause::Answered(text), .. } => {
-                self.set_outage(false);
+                self.set_outage(None);
                 // A token that is over its own limit must not use up the agent's rate for other tokens.
                 if WireText::is_token_limit(text.as_str().as_bytes()) {
                     self.give_back();
@@ -189,7 +189,7 @@ impl Servers {
             RouteError::Call { cause: Cause::Frozen(_) | Cause::Dial(_), .. }
                 if persistence == Persistence::EachServerOnce && began.elapsed() >= SILENCE =>
             {
-                self.set_outage(true);
+                self.set_outage(Some(began));
             }
             _ => {}
         }
@@ -211,25 +211,27 @@ impl Servers {
         opened.await.map_err(|error| CallFailure::of(&error))
     }
 
-    fn set_outage(&self, is_outage: bool) {
-        if self.is_outage() != is_outage && self.is_outage.send_replace(is_outage) != is_outage {
-            match is_outage {
-                true => tracing::warn!("no server responds: DNS and cached reads get their last replies"),
-                false => tracing::info!("a server responds again"),
+    fn set_outage(&self, since: Option<Instant>) {
+        let is_change = |current: &Option<Instant>| current.is_some() != since.is_some();
+        let replace = |current: &mut Option<Instant>| is_change(current) && std::mem::replace(current, since) != since;
+        if is_change(&self.outage_since()) && self.outage_since.send_if_modified(replace) {
+            match since {
+                Some(_) => tracing::warn!("no server responds: cached reads get their last replies"),
+                None => tracing::info!("a server responds again"),
             }
         }
     }
 
     /// Pings the servers during each outage until one responds. It never returns.
     pub(crate) async fn probe_during_outages(&self) {
-        let mut outages = self.is_outage.subscribe();
-        while outages.wait_for(|is_outage| *is_outage).await.is_ok() {
+        let mut outages = self.outage_since.subscribe();
+        while outages.wait_for(Option::is_some).await.is_ok() {
             let mut failures = 0_u32;
-            while self.is_outage() {
+            while self.outage_since().is_some() {
                 failures = failures.saturating_add(1);
                 sleep(self.pause_after(failures, TRIAL_PAUSE_MAX)).await;
                 if self.ping().await {
-                    self.set_outage(false);
+                    self.set_outage(None);
                 }
             }
         }
@@ -264,8 +266,8 @@ impl Upstream for Servers {
         if key.is_in(self.datacenter.as_bytes()) { wait } else { wait.min(OTHER_DATACENTER_REFRESH_WAIT) }
     }
 
-    fn is_outage(&self) -> bool {
-        *self.is_outage.borrow()
+    fn outage_since(&self) -> Option<Instant> {
+        *self.outage_since.borrow()
     }
 
     fn stalls(&self) -> Option<watch::Receiver<bool>> {

@@ -30,7 +30,13 @@ fn cached() -> QueryOptions {
 
 /// The options of a DNS lookup.
 fn dns() -> QueryOptions {
-    QueryOptions { allow_stale: true, stale_if_error: (3600 * SECOND).into(), ..QueryOptions::default() }
+    let (max_age, stale_if_error) = ((2 * SECOND).into(), (3600 * SECOND).into());
+    QueryOptions { allow_stale: true, max_age, stale_if_error, ..QueryOptions::default() }
+}
+
+/// As [`dns`], but a last reply may have any age, so that only the token can keep it from being served.
+fn of_any_age() -> QueryOptions {
+    QueryOptions { max_age: Duration::ZERO.into(), ..dns() }
 }
 
 fn blocking(index: u64, seconds: u32, options: QueryOptions) -> QueryOptions {

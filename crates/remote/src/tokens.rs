@@ -92,7 +92,7 @@ struct Lookups {
 impl EncodedBackend for Lookups {
     fn call_encoded(&self, call: EncodedCall) -> EncodedReply<'_> {
         Box::pin(async move {
-            if self.extends_cache && self.servers.is_outage() {
+            if self.extends_cache && self.servers.outage_since().is_some() {
                 return Err(CallFailure::transient(WireText::NO_SERVERS).into());
             }
             let (method, persistence) = (call.method, Persistence::EachServerOnce);

@@ -4,7 +4,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_router::TimeLimits;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 use crate::{
     encoded::QueryKey,
@@ -24,8 +24,9 @@ pub(crate) trait Upstream: Send + Sync {
     /// Returns the wait of the blocking queries that keep a cache entry current.
     fn refresh_wait(&self, key: &QueryKey) -> Duration;
 
-    /// Returns true while trying takes long and reaches nobody. Callers that have a last reply do not try then.
-    fn is_outage(&self) -> bool;
+    /// Returns since when no server has responded, while trying takes long and reaches nobody. Callers that have a last reply do not try
+    /// then.
+    fn outage_since(&self) -> Option<Instant>;
 
     /// Returns a value that is true while subscriptions wait at a server that does not respond. `None`: that is not known.
     fn stalls(&self) -> Option<watch::Receiver<bool>> {

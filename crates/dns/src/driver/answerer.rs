@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use metrics::Histogram;
 use proconsul_backend::Backend;
 use proconsul_structs::{Token, query::QuerySource};
-use proconsul_types::metric;
+use proconsul_types::{is_uuid, metric};
 
 use super::{exchange::random, lookups::Lookups, recursors::Recursors};
 use crate::{ListenerSettings, Moment, Request, Response, Settings, Transport, respond, respond_or_recurse};
@@ -96,7 +96,7 @@ impl<B: Backend> Answerer<B> {
             let is_reverse = question.name.rsplit('.').nth(1).is_some_and(|top| top.eq_ignore_ascii_case("arpa"));
             let histogram = if is_reverse { &self.reverse_queries } else { &self.domain_queries };
             histogram.record(began.elapsed().as_secs_f64() * 1000.0);
-            tracing::debug!(name = question.name, r#type = question.record_type, client = ?client.address, "DNS query served");
+            tracing::debug!(name = with_short_ids(&question.name), r#type = question.record_type, client = ?client.address, "DNS query served");
         }
         response
     }
@@ -106,6 +106,16 @@ impl<B> fmt::Debug for Answerer<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Answerer").finish_non_exhaustive()
     }
+}
+
+/// Shortens each label that is a UUID to its first group, for the log. Whoever knows the ID of a prepared query may execute it, with the
+/// query's own token.
+pub(super) fn with_short_ids(name: &str) -> String {
+    let shortened = |label: &str| match label.split_once('-') {
+        Some((first_group, _)) if is_uuid(label.as_bytes()) => format!("{first_group}<hidden>"),
+        _ => label.to_owned(),
+    };
+    name.split('.').map(shortened).collect::<Vec<_>>().join(".")
 }
 
 fn now() -> Moment {

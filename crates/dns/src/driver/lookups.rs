@@ -33,6 +33,9 @@ const API_GATEWAYS_MAX: usize = 8;
 /// Age of the data above which a lookup counts in `dns.stale_queries`.
 const STALE_AGE: Duration = Duration::from_secs(5);
 
+/// Without `use_cache`: how old a reply may be when the servers stop responding, to be repeated while they stay silent.
+const FALLBACK_AGE_MAX: Duration = Duration::from_secs(2);
+
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Lookup {
     Service(ServiceLookup),
@@ -180,12 +183,12 @@ impl<'a, B: Backend> Lookups<'a, B> {
     fn options(&self) -> QueryOptions {
         let listener = &self.configured.listener;
         let allow_stale = listener.staleness_max().is_some();
-        // Only a client agent's cache reads `use_cache`, `max_age` and `stale_if_error`.
+        // Only the agent's cache reads `use_cache`, `max_age` and `stale_if_error`.
         QueryOptions {
             token: self.client.token.clone(),
             allow_stale,
             use_cache: listener.use_cache,
-            max_age: listener.cache_max_age.into(),
+            max_age: if listener.use_cache { listener.cache_max_age } else { FALLBACK_AGE_MAX }.into(),
             stale_if_error: if allow_stale { listener.max_stale } else { Duration::ZERO }.into(),
             ..QueryOptions::default()
         }

@@ -9,6 +9,7 @@ use proconsul_types::metric;
 use tokio::time::timeout;
 
 use super::{
+    answerer::with_short_ids,
     exchange::random,
     liveness::{WarningLimit, next_recursor},
     recursor::Recursor,
@@ -96,8 +97,14 @@ impl Recursors {
             let recursor = &*recursors[index].address;
             match recursors[index].ask(query, question, settings.recursor_timeout).await {
                 Ok(reply) if reply.is_final() => return Some(reply),
-                Ok(_) => tracing::debug!(recursor, name = question.name, "the recursor returned an error code"),
-                Err(error) => tracing::debug!(recursor, name = question.name, %error, "the recursor failed"),
+                Ok(_) => tracing::debug!(
+                    recursor,
+                    name = with_short_ids(&question.name),
+                    "the recursor returned an error code"
+                ),
+                Err(error) => {
+                    tracing::debug!(recursor, name = with_short_ids(&question.name), %error, "the recursor failed")
+                }
             }
         }
         metrics::counter!(metric::DNS_RECURSION_FAILED.name).increment(1);

@@ -202,3 +202,11 @@ fn a_reload_changes_the_settings_of_responses() {
     server.logged("reloaded");
     assert_eq!(over_udp(dns_address(&server), "n1.node.consul.", RecordType::A).answers()[0].ttl(), 30);
 }
+
+#[test]
+fn the_log_shows_only_the_beginning_of_the_id_of_a_prepared_query() {
+    let server = Running::dev_with(&["--log-level", "debug"]);
+    over_udp(dns_address(&server), "8f246b77-f3e1-ff88-5b48-8ec93abf3e05.query.consul.", RecordType::A);
+    let line = server.logged("DNS query served");
+    assert!(line.contains("8f246b77<hidden>.query.consul") && !line.contains("8ec93abf3e05"), "{line}");
+}

@@ -25,6 +25,9 @@ pub(super) struct LastReply {
     version: Version,
     /// A call for a new reply has outlasted [`PATIENCE`]. Callers that find such a call in flight do not wait for it.
     is_overdue: bool,
+    /// Latest time at which no newer reply could be had: the reply arrived then, or a call that fell back on it ended without a
+    /// response. `None`: such a call is still in flight.
+    newest_at: Option<Instant>,
 }
 
 impl Evictable for LastReply {
@@ -50,9 +53,19 @@ impl Cache {
 
     /// Reads from a server. If none responds, the last reply is served with its age in `LastContact`. `None`: the cache must not serve the
     /// token.
+    ///
+    /// `MaxAge` limits the time in which the data may have changed while the servers could have reported it: the gap between the last
+    /// reply and the first unanswered call, and each gap between unanswered calls, since the servers may have been back meanwhile. With
+    /// 2 s, a name that is looked up every second outlasts an outage. A name that was last looked up 10 s before the outage does not.
     pub(crate) async fn call_or_last_reply(&self, read: Read<'_>) -> Result<Option<Served>, CallError> {
+        let unanswered_since = self.0.upstream.outage_since().unwrap_or_else(Instant::now);
         let Some(version) = self.0.version_of(&read.key.token).await else { return Ok(None) };
+        let gap = |last: &LastReply| {
+            last.newest_at.map_or(Duration::ZERO, |at| unanswered_since.saturating_duration_since(at))
+        };
+        let was_current = |last: &LastReply| read.options.max_age.positive().is_none_or(|max| gap(last) <= max);
         let last = self.0.last_replies.lock().read(read.key).filter(|last| version.accepts(last.version)).cloned();
+        let last = last.filter(was_current);
         Ok(Some(match self.0.fetch(read, version, last).await? {
             (reply, CacheStatus::Hit(age)) => (aged(&reply, age), CacheStatus::Hit(age)),
             served => served,
@@ -78,7 +91,7 @@ impl State {
         let Some(last) = last.filter(is_acceptable) else {
             return Ok((self.keep(key, version, join().0).await?, CacheStatus::Miss));
         };
-        if !self.upstream.is_outage() {
+        if self.upstream.outage_since().is_none() {
             let (flight, is_new) = join();
             let patience = if last.is_overdue && !is_new { Duration::ZERO } else { PATIENCE };
             match timeout(patience, self.keep(key, version, flight.clone())).await {
@@ -86,17 +99,24 @@ impl State {
                 Ok(Err(failure)) if !failure.is_transient => return Err(failure),
                 // The call goes on, or a datacenter that is merely slow would never be read again.
                 Err(_) if is_new => {
-                    if let Some(last) = self.last_replies.lock().peek(key) {
-                        last.is_overdue = true;
-                    }
+                    self.update(key, |last| (last.is_overdue, last.newest_at) = (true, None));
                     let (state, key) = (Arc::clone(self), key.clone());
-                    self.runtime.spawn(async move { drop(state.keep(&key, version, flight).await) });
+                    self.runtime.spawn(async move {
+                        drop(state.keep(&key, version, flight).await);
+                        state.update(&key, |last| last.newest_at = Some(Instant::now()));
+                    });
                 }
-                _ => {}
+                _ => self.update(key, |last| last.newest_at = last.newest_at.map(|_| Instant::now())),
             }
         }
         metrics::counter!(metric::CACHE_STALE.name).increment(1);
         Ok((last.reply, CacheStatus::Hit(last.received.elapsed())))
+    }
+
+    fn update(&self, key: &QueryKey, change: impl FnOnce(&mut LastReply)) {
+        if let Some(last) = self.last_replies.lock().peek(key) {
+            change(last);
+        }
     }
 
     /// Waits for a flight, and records its reply or its refusal.
@@ -108,11 +128,17 @@ impl State {
         })?;
         let (reply, received, mut store) = (landed.reply, Instant::now(), self.last_replies.lock());
         // The reply is a slice of the connection's buffer, which the cache must not keep alive.
-        let copy = || LastReply { reply: Bytes::copy_from_slice(&reply), received, version, is_overdue: false };
+        let copy = || LastReply {
+            reply: Bytes::copy_from_slice(&reply),
+            received,
+            version,
+            is_overdue: false,
+            newest_at: Some(received),
+        };
         match store.peek(key) {
             Some(last) if last.reply == reply => {
                 (last.received, last.version) = (received, version);
-                last.is_overdue = false;
+                (last.is_overdue, last.newest_at) = (false, Some(received));
                 return Ok(reply);
             }
             Some(last) => *last = copy(),

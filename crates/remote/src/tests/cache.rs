@@ -79,11 +79,11 @@ async fn without_servers_cached_reads_and_dns_get_the_last_reply_with_its_age() 
         cluster.set_all(condition);
         cluster.add_web("b");
         let mut total = Duration::ZERO;
-        for _ in 0..10 {
-            sleep(10 * SECOND).await;
+        for seconds in 1..=100 {
+            sleep(SECOND).await;
             let (looked_up, took) = timed(web(&remote, dns())).await;
             total += took;
-            assert!(looked_up.unwrap().last_contact >= 10 * SECOND);
+            assert!(looked_up.unwrap().last_contact >= seconds * SECOND);
         }
         assert!(total < SECOND, "{condition:?}: {total:?}");
         let read = web(&remote, cached()).await.unwrap();
@@ -95,6 +95,47 @@ async fn without_servers_cached_reads_and_dns_get_the_last_reply_with_its_age() 
         sleep(5 * SECOND).await;
         assert_eq!(web(&remote, cached()).await.map(|web| (web.instances, web.status)), Ok((2, FRESH)));
         assert_eq!(web(&remote, dns()).await.map(|web| (web.instances, web.last_contact)), Ok((2, Duration::ZERO)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn dns_does_not_fall_back_on_a_reply_that_was_old_when_the_servers_fell_silent() {
+    for condition in [Condition::Down, Condition::Frozen, Condition::Refuses("No cluster leader")] {
+        let (cluster, remote) = one_instance();
+        web(&remote, dns()).await.unwrap();
+        cluster.add_web("b");
+        sleep(3 * SECOND).await;
+        cluster.set_all(condition);
+        for _ in 0..3 {
+            web(&remote, dns()).await.unwrap_err();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_that_outlasted_one_outage_is_too_old_for_the_next() {
+    for condition in [Condition::Down, Condition::Frozen] {
+        let (cluster, remote) = one_instance();
+        web(&remote, dns()).await.unwrap();
+        cluster.set_all(condition);
+        assert_eq!(web(&remote, dns()).await.unwrap().instances, 1);
+        cluster.set_all(Condition::Up);
+        sleep(10 * SECOND).await;
+        cluster.add_web("b");
+        sleep(10 * SECOND).await;
+        cluster.set_all(condition);
+        web(&remote, dns()).await.unwrap_err();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_that_was_current_when_the_servers_froze_is_repeated_however_rarely_it_is_read() {
+    let (cluster, remote) = one_instance();
+    web(&remote, dns()).await.unwrap();
+    cluster.set_all(Condition::Frozen);
+    for _ in 0..10 {
+        assert_eq!(web(&remote, dns()).await.unwrap().instances, 1);
+        sleep(10 * SECOND).await;
     }
 }
 

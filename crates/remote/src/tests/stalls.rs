@@ -43,8 +43,8 @@ impl Upstream for Stalling {
         self.servers.refresh_wait(key)
     }
 
-    fn is_outage(&self) -> bool {
-        false
+    fn outage_since(&self) -> Option<Instant> {
+        None
     }
 
     fn stalls(&self) -> Option<watch::Receiver<bool>> {

@@ -80,7 +80,7 @@ async fn the_down_policy_decides_without_servers_and_the_recovery_token_still_wo
         sleep(AFTER_TTL).await;
         let outcomes = (reads_web(&remote, SECRET).await, reads_web(&remote, "guess").await);
         assert_eq!(outcomes, (Ok(known), Ok(unknown)), "{policy:?}");
-        for options in [cached(), dns()] {
+        for options in [cached(), of_any_age()] {
             assert_eq!(instances(&remote, SECRET, options.clone()).await.is_ok(), known, "{policy:?}");
             assert!(instances(&remote, "guess", options).await.is_err(), "{policy:?}");
         }
@@ -107,7 +107,7 @@ async fn cached_replies_belong_to_one_token_and_end_with_its_permissions() {
     assert_eq!(instances(&remote, SECRET, cached()).await, Err(ErrorKind::UnknownToken));
     cluster.set_all(Condition::Down);
     sleep(AFTER_TTL).await;
-    for options in [cached(), dns()] {
+    for options in [cached(), of_any_age()] {
         assert!(instances(&remote, SECRET, options).await.is_err(), "an outage does not bring the replies back");
     }
 }
@@ -211,7 +211,7 @@ async fn the_cache_forgets_a_policy_that_was_linked_for_less_than_a_ttl() {
         sleep(AFTER_TTL).await;
         assert_eq!(instances(&remote, SECRET, cached()).await, Ok(0));
         cluster.set_all(Condition::Down);
-        assert!(instances(&remote, SECRET, dns()).await.is_err());
+        assert!(instances(&remote, SECRET, of_any_age()).await.is_err());
     }
 }
 
@@ -237,7 +237,7 @@ async fn neither_a_rate_limit_nor_an_outage_opens_the_cache_to_a_deleted_token()
         } else {
             remote.set_rpc_rate(RateLimit::new(0.0, 0));
         }
-        assert!(instances(&remote, SECRET, dns()).await.is_err(), "outage: {is_outage}");
+        assert!(instances(&remote, SECRET, of_any_age()).await.is_err(), "outage: {is_outage}");
     }
 }
 

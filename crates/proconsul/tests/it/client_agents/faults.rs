@@ -1,5 +1,5 @@
 //! The cache of a client agent, and what its callers see when the server freezes, is restored, or revokes a token.
-use hickory_proto::rr::RecordType;
+use hickory_proto::{op::ResponseCode, rr::RecordType};
 
 use super::*;
 use crate::dns::{answers, over_udp};
@@ -55,6 +55,19 @@ fn dns_and_cached_reads_outlast_a_frozen_server_and_catch_up_after_it() {
     add_db(&server, "192.0.2.2");
     await_response(&client, CACHED, "", |it| it.text().contains("192.0.2.2") && it.header("Age") == Some("0"));
     until("the lookup", || if look_up().len() == 2 { Ok(()) } else { Err("old".into()) });
+}
+
+#[test]
+fn dns_fails_rather_than_repeat_an_answer_from_before_the_last_two_seconds() {
+    let folder = Folder::new();
+    let (server, client) = pair(&folder, &json!({}));
+    let look_up = || over_udp(client.address("dns").parse().unwrap(), "db.service.consul.", RecordType::A);
+    assert_eq!(look_up().response_code(), ResponseCode::NXDomain);
+    add_db(&server, "192.0.2.1");
+    // Nothing changes this index, so the query takes its whole wait.
+    client.send("GET", "kv/?keys&index=999999&wait=2100ms", "").ok();
+    drop(server);
+    assert_eq!(look_up().response_code(), ResponseCode::ServFail);
 }
 
 #[test]

@@ -59,7 +59,6 @@ fn a_server_fails_over_past_a_dead_datacenter_and_keeps_its_cached_replies() {
             if text.contains(error) { Ok(()) } else { Err(text) }
         });
         assert_eq!(look_up(&first, "q.query.consul."), ["192.0.2.3"]);
-        assert_eq!(look_up(&first, "db.service.dc2.consul."), ["192.0.2.2"]);
         let cached = get(&first, CACHED, "");
         assert!(cached.header("X-Cache") == Some("HIT") && cached.text().contains("192.0.2.2"), "{cached:?}");
     }
