@@ -87,10 +87,10 @@ struct State {
 
 impl Agent {
     /// Registers the services and checks of the settings and of `data_dir`, starts the checks, and starts anti-entropy. It does not
-    /// wait for a leader. An invalid definition or a damaged file is logged and left out.
+    /// wait for a leader. An invalid definition or a damaged file is logged and left out; a damaged check is critical.
     ///
     /// # Errors
-    /// A directory of `data_dir` cannot be listed.
+    /// A directory of `data_dir` cannot be listed, or the service of a damaged check is unknown.
     pub async fn start(settings: Settings, backend: SharedBackend, host: Arc<dyn Host>) -> Result<Self, LoadError> {
         Self::start_boxed(settings, backend, host).await
     }
@@ -168,7 +168,7 @@ impl Agent {
         loaded.update_exposures();
         let mut cleanup = Receipt::default();
         if let Some(storage) = storage {
-            storage.restore_maintenance(&damaged_checks, &mut loaded);
+            storage.stand_in_for(&damaged_checks, &mut loaded)?;
             cleanup = storage.remove_obsolete(files, &loaded).map_err(|error| LoadError(error.to_string()))?;
         }
         ttl_states.retain(|saved| loaded.checks.get(&saved.check_id).is_some_and(|entry| entry.is_ttl()));

@@ -29,6 +29,7 @@ pub use checks::{NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX};
 pub(crate) use expose::Exposure;
 pub use limits::{CHECKS_MAX, DEFINITION_BYTES_MAX, REGISTERED_BYTES_MAX, SERVICES_MAX};
 pub(crate) use load::Saved;
+pub(crate) use services::numbered_check_id;
 
 /// Where a definition comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +81,7 @@ impl ServiceEntry {
 pub(crate) struct CheckEntry {
     /// The check with its initial status. The name and the tags of its service are not filled in.
     pub(crate) check: HealthCheck,
-    /// How it is run; `None` for a maintenance check.
+    /// How it is run; `None` for a maintenance check, and for the stand-in of a damaged check.
     pub(crate) definition: Option<CheckType>,
     pub(crate) token: Token,
     pub(crate) source: Source,

@@ -6,8 +6,9 @@ use proconsul_msgpack::GoStr;
 use proconsul_structs::{node::Locality, service::ServiceDefinition};
 
 use crate::{
-    CheckDefinition,
+    CheckDefinition, LoadError,
     registrations::{Registrations, Saved},
+    storage::Storage,
 };
 
 /// Settings of an [`Agent`](crate::Agent). [`Agent::reload`](crate::Agent::reload) applies `services`, `checks` and
@@ -59,6 +60,14 @@ impl Settings {
     /// Returns an error text for each service and check that an agent with these settings would not register.
     pub fn definition_errors(&self) -> Vec<String> {
         Registrations::new(GoStr::EMPTY, self).loaded(self, Saved::default()).1
+    }
+
+    /// Checks that an agent would start with the services and checks in `data_dir`, and changes no file.
+    ///
+    /// # Errors
+    /// The same as for [`Agent::start`](crate::Agent::start).
+    pub fn check_saved_files(&self) -> Result<(), LoadError> {
+        Storage::peek(self).map(drop)
     }
 }
 

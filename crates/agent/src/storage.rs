@@ -18,19 +18,19 @@ use std::{
     sync::Arc,
 };
 
-use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use proconsul_msgpack::GoStr;
 use proconsul_os::set_aside;
-use proconsul_structs::Token;
 
 use self::{backlog::Backlog, batch::Batch};
 use crate::{
-    LoadError,
-    registrations::{Change, Changes, DEFINITION_BYTES_MAX, Registrations, Saved, maintenance_id},
+    LoadError, Settings,
+    registrations::{Change, Changes, DEFINITION_BYTES_MAX, Registrations, Saved},
 };
 
 mod backlog; // changes that wait for the disk
 mod batch; // writes the files of one change in a safe order
+mod damaged_checks; // critical checks in the place of damaged files
 mod format; // the JSON of the files
 pub(crate) mod statuses; // the recent status of checks, for the next start
 #[cfg(test)]
@@ -124,34 +124,40 @@ impl Storage {
         Ok(Stored { saved, ttl_states, files, damaged_checks })
     }
 
-    /// Reads the saved services and checks as [`load`](Self::load) does, but changes no file. The texts describe the damaged files.
-    pub(crate) fn peek(&self) -> Result<(Saved, Vec<String>), LoadError> {
-        let mut damaged = Vec::new();
-        let services = self.peek_all(SERVICES, format::decode_service, &mut damaged)?;
-        let has_damaged_service = !damaged.is_empty();
-        let checks = self.peek_all(CHECKS, format::decode_check, &mut damaged)?;
-        Ok((Saved { services, checks, has_damaged_service, ..Saved::default() }, damaged))
+    /// Returns the registrations that an agent would start with, and a text for each damaged file and each definition that it would leave
+    /// out. Unlike [`load`](Self::load), it changes no file.
+    pub(crate) fn peek(settings: &Settings) -> Result<(Registrations, Vec<String>), LoadError> {
+        let (storage, mut left_out) = (settings.data_dir.clone().map(Self::new), Vec::new());
+        let (mut saved, mut damaged_checks) = (Saved::default(), Vec::new());
+        if let Some(storage) = &storage {
+            saved.services = storage.peek_all(SERVICES, format::decode_service, &mut left_out)?.0;
+            saved.has_damaged_service = !left_out.is_empty();
+            (saved.checks, damaged_checks) = storage.peek_all(CHECKS, format::decode_check, &mut left_out)?;
+        }
+        let (mut loaded, problems) = Registrations::new(GoStr::EMPTY, settings).loaded(settings, saved);
+        storage.iter().try_for_each(|storage| storage.stand_in_for(&damaged_checks, &mut loaded))?;
+        left_out.extend(problems);
+        Ok((loaded, left_out))
     }
 
+    /// Returns the records of a directory, and the damaged files, each of which gets a text in `faults`.
     fn peek_all<T>(
         &self,
         directory: &str,
         decode: fn(&[u8]) -> format::Decoded<T>,
-        damaged: &mut Vec<String>,
-    ) -> Result<Vec<T>, LoadError> {
-        let directory = self.data_dir.join(directory);
-        let paths = match paths_in(&directory) {
-            Err(error) if error.kind() == ErrorKind::NotFound => BTreeSet::new(),
-            listed => listed.map_err(|error| LoadError(format!("failed to read {}: {error}", directory.display())))?,
-        };
-        let mut records = Vec::new();
-        for path in paths.iter().filter(|path| !is_temporary(path) && path.is_file()) {
-            match read(path).map_err(|error| error.to_string()).and_then(|bytes| decode(&bytes)) {
+        faults: &mut Vec<String>,
+    ) -> Result<(Vec<T>, Vec<PathBuf>), LoadError> {
+        let (mut records, mut damaged) = (Vec::new(), Vec::new());
+        for path in paths_in(&self.data_dir.join(directory))?.into_iter().filter(|path| is_record(path)) {
+            match read(&path).map_err(|error| error.to_string()).and_then(|bytes| decode(&bytes)) {
                 Ok((_, record)) => records.push(record),
-                Err(error) => damaged.push(format!("{} cannot be used: {error}", path.display())),
+                Err(error) => {
+                    faults.push(format!("{} cannot be used: {error}", path.display()));
+                    damaged.push(path);
+                }
             }
         }
-        Ok(records)
+        Ok((records, damaged))
     }
 
     /// Returns the records of a directory by their IDs, and the damaged files.
@@ -186,19 +192,6 @@ impl Storage {
             }
         }
         Ok((records, damaged))
-    }
-
-    /// Enables the maintenance modes whose files are damaged, so that damage does not put a drained node back into service. The name of
-    /// a file identifies its check.
-    pub(crate) fn restore_maintenance(&self, damaged_checks: &[PathBuf], loaded: &mut Registrations) {
-        let reason = GoStr::from_static("Maintenance mode is enabled, but the file with its reason is damaged.");
-        let is_damaged = |service: &GoStr| damaged_checks.contains(&self.path(CHECKS, &maintenance_id(service)));
-        let drained: Vec<_> = loaded.services.keys().cloned().chain([GoStr::EMPTY]).filter(is_damaged).collect();
-        for service in drained {
-            if let Err(error) = loaded.set_maintenance(&service, Some(&reason), &Token::default()) {
-                tracing::error!(?service, %error, "failed to restore a maintenance mode");
-            }
-        }
     }
 
     /// Removes the files whose records were not taken over at start: a configuration file replaces them, or their owner is gone.
@@ -262,27 +255,31 @@ fn encode(directory: &str, id: &GoStr, all: &Registrations) -> Option<io::Result
     })
 }
 
-/// Lists the regular files of a directory, and removes the temporary files that a crash has left.
+/// Lists the records of a directory, and removes the temporary files that a crash has left.
 fn list(directory: &Path) -> Result<BTreeSet<PathBuf>, LoadError> {
-    let mut paths = match paths_in(directory) {
-        Err(error) if error.kind() == ErrorKind::NotFound => BTreeSet::new(),
-        Err(error) if error.kind() == ErrorKind::NotADirectory => {
-            set_aside(directory, &error);
-            BTreeSet::new()
-        }
-        listed => listed.map_err(|error| LoadError(format!("failed to read {}: {error}", directory.display())))?,
-    };
-    paths.retain(|path| {
-        if is_temporary(path) {
-            drop(fs::remove_file(path));
-        }
-        !is_temporary(path) && path.is_file()
-    });
+    // A file in the place of `checks/` stays, and fails the start: the services would run without their checks.
+    if directory.is_file() && !directory.ends_with(CHECKS) {
+        set_aside(directory, &io::Error::from(ErrorKind::NotADirectory));
+        return Ok(BTreeSet::new());
+    }
+    let mut paths = paths_in(directory)?;
+    paths.iter().filter(|path| is_temporary(path)).for_each(|path| drop(fs::remove_file(path)));
+    paths.retain(|path| is_record(path));
     Ok(paths)
 }
 
-fn paths_in(directory: &Path) -> io::Result<BTreeSet<PathBuf>> {
-    fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
+/// Lists a directory. A missing directory is empty.
+fn paths_in(directory: &Path) -> Result<BTreeSet<PathBuf>, LoadError> {
+    match fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
+        listed => listed.map_err(|error| LoadError(format!("failed to read {}: {error}", directory.display()))),
+    }
+}
+
+/// True for a regular file, and for anything else that has a hash as its name, such as a dangling link.
+fn is_record(path: &Path) -> bool {
+    let is_hash = path.file_name().is_some_and(|name| name.len() == 2 * SHA256_OUTPUT_LEN);
+    !is_temporary(path) && !path.ends_with(TTL_STATES) && (is_hash || path.is_file())
 }
 
 fn is_temporary(path: &Path) -> bool {
@@ -290,6 +287,10 @@ fn is_temporary(path: &Path) -> bool {
 }
 
 fn read(path: &Path) -> io::Result<Vec<u8>> {
+    // Opening a FIFO would block.
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is no regular file"));
+    }
     let mut bytes = Vec::new();
     if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other(format!("the file is larger than {FILE_BYTES_MAX} bytes")));

@@ -3,9 +3,7 @@ use futures_util::{StreamExt, stream};
 use proconsul_msgpack::GoStr;
 
 use super::{CheckKind, CheckSpec, Status, probe::Probe};
-use crate::{
-    LoadError, Settings, host::AgentTls, outbound::tls::TlsClient, registrations::Registrations, storage::Storage,
-};
+use crate::{LoadError, Settings, host::AgentTls, outbound::tls::TlsClient, storage::Storage};
 
 /// Checks that run at the same time.
 const AT_ONCE: usize = 32;
@@ -39,12 +37,9 @@ pub struct Rehearsed {
 /// Loads the services and checks of the settings and of `data_dir`, and runs each network check once.
 ///
 /// # Errors
-/// A directory of `data_dir` cannot be listed.
+/// The agent would not start with the files of `data_dir`.
 pub async fn rehearse(settings: &Settings, tls: Option<AgentTls>) -> Result<Rehearsal, LoadError> {
-    let peeked = settings.data_dir.clone().map(|data_dir| Storage::new(data_dir).peek()).transpose()?;
-    let (saved, mut left_out) = peeked.unwrap_or_default();
-    let (loaded, problems) = Registrations::new(GoStr::EMPTY, settings).loaded(settings, saved);
-    left_out.extend(problems);
+    let (loaded, left_out) = Storage::peek(settings)?;
     let mut probes = Vec::new();
     let mut skipped = Vec::new();
     for (id, entry) in &loaded.checks {

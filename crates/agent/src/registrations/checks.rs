@@ -118,6 +118,30 @@ impl Registrations {
         Ok(())
     }
 
+    /// Adds a check that is critical until it is registered again or deregistered, in the place of a saved check that is damaged. It is
+    /// synced with the token of its service, since the check's own token is lost.
+    pub(crate) fn add_stand_in(&mut self, id: &GoStr, service_id: &GoStr) {
+        let token = self.services.get(service_id).map(|entry| entry.token.clone()).unwrap_or_default();
+        let added = if *id == maintenance_id(service_id) {
+            let reason = "Maintenance mode is enabled, but the file with its reason is damaged.";
+            self.add_maintenance_check(service_id, &reason.into(), token)
+        } else {
+            let check = HealthCheck {
+                check_id: id.clone(),
+                name: "Damaged check".into(),
+                output: "The file of this check in data_dir is damaged: register the check again, or deregister it."
+                    .into(),
+                service_id: service_id.clone(),
+                ..self.initial_check(&CheckType::default())
+            };
+            self.insert_check(CheckEntry::new(check, None, token, Source::Agent))
+        };
+        match added {
+            Ok(()) => tracing::error!(check = ?id, "a damaged check is critical until it is registered again"),
+            Err(error) => tracing::error!(check = ?id, %error, "a damaged check is left out"),
+        }
+    }
+
     fn add_maintenance_check(
         &mut self,
         service_id: &GoStr,

@@ -11,10 +11,10 @@ use proconsul_msgpack::GoStr;
 use proconsul_structs::{service::ServiceDefinition, service_config::ServiceConfig};
 use proconsul_types::ColdSort;
 
-use super::{CheckEntry, Registrations, ServiceEntry, Source};
+use super::{CheckEntry, Registrations, ServiceEntry, Source, maintenance_id};
 use crate::{
     RegistrationError, Settings,
-    definition::{NewService, default_sidecar_checks, new_services},
+    definition::{NewService, default_sidecar_checks, new_services, validate_check},
 };
 
 /// The registrations that do not come from configuration files.
@@ -121,6 +121,11 @@ impl Registrations {
             Err(RegistrationError::NotFound(_)) if !may_regain_service => {
                 tracing::info!(check = ?id, "dropped a saved check whose service no longer exists");
             }
+            Err(RegistrationError::Failed(_))
+                if entry.definition.as_ref().is_some_and(|it| validate_check(it).is_err()) =>
+            {
+                self.add_stand_in(&id, &entry.check.service_id);
+            }
             Err(error) => {
                 tracing::warn!(check = ?id, error = ?error.to_string(), "a saved check is not run; its file is kept");
                 self.dormant.insert(id, Arc::new(entry));
@@ -130,8 +135,9 @@ impl Registrations {
 
     /// Consul deletes the files of a sidecar's default checks when it restarts, and derives the checks again.
     fn restore_sidecar_checks(&mut self) {
-        let runnable = self.checks.values().chain(self.dormant.values()).filter(|entry| entry.definition.is_some());
-        let checked: BTreeSet<_> = runnable.map(|entry| &entry.check.service_id).collect();
+        let checks = self.checks.values().chain(self.dormant.values()).map(|entry| &entry.check);
+        let own = checks.filter(|check| check.check_id != maintenance_id(&check.service_id));
+        let checked: BTreeSet<_> = own.map(|check| &check.service_id).collect();
         let sidecars = self.services.values().filter(|entry| entry.service.locally_registered_as_sidecar);
         let unchecked: Vec<_> = sidecars.filter(|entry| !checked.contains(&entry.service.id)).cloned().collect();
         for entry in unchecked {

@@ -138,8 +138,13 @@ impl Registrations {
 pub(super) fn check_ids(service_id: &GoStr, checks: &[CheckType]) -> Vec<GoStr> {
     let id = |(position, check): (usize, &CheckType)| match checks.len() {
         _ if !check.check_id.is_empty() => check.check_id.clone(),
-        1 => format!("service:{service_id}").into(),
-        _ => format!("service:{service_id}:{}", position + 1).into(),
+        1 => numbered_check_id(service_id, None),
+        _ => numbered_check_id(service_id, Some(position + 1)),
     };
     checks.iter().enumerate().map(id).collect()
+}
+
+/// Returns the ID of a check whose definition has none. The only check of a service has no number.
+pub(crate) fn numbered_check_id(service_id: &GoStr, number: Option<usize>) -> GoStr {
+    number.map_or_else(|| format!("service:{service_id}"), |number| format!("service:{service_id}:{number}")).into()
 }

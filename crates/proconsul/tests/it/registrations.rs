@@ -2,6 +2,7 @@
 use std::{
     fs,
     path::PathBuf,
+    process::Command,
     thread,
     time::{Duration, Instant},
 };
@@ -9,7 +10,7 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{DEV, PROMPTLY, Running, http, proconsul};
+use crate::support::{DEV, PROMPTLY, Running, http, proconsul, refusal};
 
 /// A configuration file and a data directory.
 struct Folder(TempDir);
@@ -25,18 +26,22 @@ impl Folder {
         fs::write(self.0.path().join("config.json"), config.to_string()).unwrap();
     }
 
-    /// Starts a cluster of one, and waits until it has a leader. Dropping it kills the process.
-    fn start(&self) -> Node {
+    fn command(&self) -> Command {
         let mut command = proconsul();
         command.current_dir(&self.0).args(DEV.iter().filter(|argument| **argument != "--dev"));
         command.args(["--node=alone", "--data-dir=data", "--config-file=config.json"]);
-        let node = Node(Running::of(&mut command));
+        command
+    }
+
+    /// Starts a cluster of one, and waits until it has a leader. Dropping it kills the process.
+    fn start(&self) -> Node {
+        let node = Node(Running::of(&mut self.command()));
         node.wait_for("status/leader", |leader| leader.as_str().is_some_and(|leader| !leader.is_empty()));
         node
     }
 
-    fn service_files(&self) -> Vec<PathBuf> {
-        let entries = fs::read_dir(self.0.path().join("data/services")).unwrap();
+    fn files(&self, directory: &str) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.0.path().join("data").join(directory)).unwrap();
         entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file()).collect()
     }
 }
@@ -109,7 +114,7 @@ fn acknowledged_changes_survive_a_kill() {
     node.put("config", &json!({"Kind": "service-defaults", "Name": "web", "Protocol": "grpc"}));
     node.wait_for("catalog/service/web-sidecar-proxy", |it| it[0]["ServiceProxy"]["Config"]["protocol"] == "grpc");
     node.put("agent/service/deregister/web", &Value::Null);
-    assert_eq!((keys(&node.get("catalog/services")), folder.service_files()), (vec!["consul"], vec![]));
+    assert_eq!((keys(&node.get("catalog/services")), folder.files("services")), (vec!["consul"], vec![]));
 }
 
 #[test]
@@ -141,7 +146,7 @@ fn a_damaged_file_is_reported_and_kept_and_harms_no_other_service() {
     let folder = Folder::new(&json!({}));
     let node = folder.start();
     node.put("agent/service/register", &with_ttl("damaged"));
-    let file = folder.service_files().remove(0);
+    let file = folder.files("services").remove(0);
     node.put("agent/service/register", &with_ttl("intact"));
     drop(node);
     fs::write(&file, r#"{"Token":"s3cret","Serv"#).unwrap();
@@ -152,6 +157,39 @@ fn a_damaged_file_is_reported_and_kept_and_harms_no_other_service() {
     assert_eq!(keys(&node.get("agent/checks")), ["service:intact"]);
     node.wait_for_catalog(&["consul", "intact"]);
     assert!(file.exists());
+}
+
+#[test]
+fn a_service_whose_check_file_is_damaged_is_critical_in_the_catalog_until_the_check_is_registered_again() {
+    let acl = json!({"enabled": true, "default_policy": "deny", "tokens": {"initial_management": "root"}});
+    let folder = Folder::new(&json!({"acl": acl}));
+    let service = json!({"Name": "db", "Check": {"TTL": "1h", "Status": "passing"}});
+    let has_status = |node: &Node, status| node.wait_for("health/checks/db", |checks| checks[0]["Status"] == status);
+    let node = folder.start();
+    node.wait_for("acl/token/self", Value::is_object);
+    node.put("agent/service/register", &service);
+    has_status(&node, "passing");
+    drop(node);
+    fs::write(&folder.files("checks")[0], "").unwrap();
+
+    let node = folder.start();
+    has_status(&node, "critical");
+    node.put("agent/service/register", &service);
+    node.put("agent/check/pass/service:db", &Value::Null);
+    has_status(&node, "passing");
+}
+
+#[test]
+fn a_damaged_check_of_an_unknown_service_stops_the_start_until_its_file_is_deleted() {
+    let folder = Folder::new(&json!({}));
+    folder.start().put("agent/service/register", &json!({"Name": "db", "Check": {"CheckID": "own", "TTL": "1h"}}));
+    let file = folder.files("checks").remove(0);
+    fs::write(&file, r#"{"Token":"s3cret","Che"#).unwrap();
+    let error = refusal(&mut folder.command());
+    let named = format!("without the check: data/checks/{}", file.file_name().unwrap().display());
+    assert!(error.contains(&named) && !error.contains("s3cret"), "{error}");
+    fs::remove_file(file).unwrap();
+    assert_eq!(keys(&folder.start().get("agent/services")), ["db"]);
 }
 
 #[test]
@@ -172,13 +210,6 @@ fn a_reload_replaces_the_definitions_of_the_files_and_keeps_the_rest() {
     let (status, text) = node.send("PUT", "agent/reload", &Value::Null);
     assert!(status == 500 && text.contains("Scripts are disabled"), "{status} {text}");
     assert_eq!(keys(&node.get("agent/services")), ["api", "kept", "new"]);
-}
-
-#[test]
-fn a_server_starts_without_a_definition_that_it_cannot_register() {
-    let script = json!({"name": "script", "check": {"args": ["true"], "interval": "1s"}});
-    let folder = Folder::new(&json!({"services": [script, {"name": "web"}]}));
-    folder.start().wait_for_catalog(&["consul", "web"]);
 }
 
 #[test]

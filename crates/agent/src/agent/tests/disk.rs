@@ -1,18 +1,29 @@
 //! A disk that fails or hangs. A directory in the place of a file makes writes fail, and a FIFO makes them hang.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use futures_util::FutureExt;
 use tempfile::TempDir;
 
 use super::*;
-use crate::{NODE_MAINTENANCE_ID, RegistrationError};
+use crate::{LoadError, NODE_MAINTENANCE_ID, RegistrationError};
 
 type Outcome = Result<(), RegistrationError>;
 
 pub(super) async fn start(data_dir: &TempDir) -> Agent {
-    let settings = Settings { data_dir: Some(data_dir.path().into()), ..Settings::default() };
-    Agent::start(settings, SharedBackend::new(Fake::default()), Arc::new(StubHost::named("node"))).await.unwrap()
+    try_start(settings(data_dir)).await.unwrap()
+}
+
+async fn try_start(settings: Settings) -> Result<Agent, LoadError> {
+    Agent::start(settings, SharedBackend::new(Fake::default()), Arc::new(StubHost::named("node"))).await
+}
+
+fn settings(data_dir: &TempDir) -> Settings {
+    Settings { data_dir: Some(data_dir.path().into()), enable_central_service_config: false, ..Settings::default() }
 }
 
 /// Starts an agent with the services `db` and `web`.
@@ -137,4 +148,79 @@ async fn damaged_files_neither_stop_the_start_nor_end_a_maintenance_mode() {
     }
     fs::write(data_dir.path().join("checks/state"), "").unwrap();
     assert_eq!(summary(&start(&data_dir).await), summary(&agent));
+}
+
+/// Registers services, stops the agent, and damages the files of these checks.
+async fn with_damage(services: &[Value], checks: &[&str], damage: fn(&Path)) -> TempDir {
+    let data_dir = TempDir::new().unwrap();
+    let agent = start(&data_dir).await;
+    for service in services {
+        agent.register_service(&parse(service), false).await.unwrap();
+    }
+    agent.stop().await;
+    checks.iter().for_each(|id| damage(&file(&agent, "checks", id)));
+    data_dir
+}
+
+fn stand_ins(agent: &Agent) -> Vec<String> {
+    let checks = agent.checks();
+    checks.iter().filter(|check| check.name == "Damaged check").map(|check| check.check_id.to_string()).collect()
+}
+
+fn empty(file: &Path) {
+    fs::write(file, "").unwrap();
+}
+
+#[tokio::test]
+async fn a_damaged_check_stays_critical_over_reloads_and_restarts_until_it_is_deregistered() {
+    let ttl = json!({"TTL": "1h"});
+    let dangling: fn(&Path) = |file| {
+        fs::remove_file(file).unwrap();
+        std::os::unix::fs::symlink("missing", file).unwrap();
+    };
+    let without_ttl: fn(&Path) = |file| {
+        fs::write(file, fs::read_to_string(file).unwrap().replace("3600000000000", "0")).unwrap();
+    };
+    for damage in [empty, dangling, without_ttl] {
+        let data_dir = with_damage(&[json!({"Name": "db", "Checks": [ttl, ttl]})], &["service:db:2"], damage).await;
+        for _ in 0..2 {
+            let agent = start(&data_dir).await;
+            agent.reload(agent.settings().clone()).await.unwrap();
+            assert_eq!(summary(&agent), ["db 0", "service:db:1 critical", "service:db:2 critical"]);
+            assert_eq!(stand_ins(&agent), ["service:db:2"]);
+            agent.stop().await;
+        }
+        let agent = start(&data_dir).await;
+        agent.deregister_check(&"service:db:2".into(), &Token::default()).await.unwrap();
+        assert_lasting(agent, &data_dir, &["db 0", "service:db:1 critical"]).await;
+    }
+}
+
+#[tokio::test]
+async fn the_default_checks_of_a_sidecar_do_not_replace_its_damaged_checks() {
+    let sidecar = json!({"Checks": [{"TTL": "1h"}, {"TTL": "1h"}]});
+    let ids = ["service:db-sidecar-proxy:1", "service:db-sidecar-proxy:2"];
+    let data_dir = with_damage(&[json!({"Name": "db", "Connect": {"SidecarService": sidecar}})], &ids, empty).await;
+    let agent = start(&data_dir).await;
+    agent.reload(agent.settings().clone()).await.unwrap();
+    assert_eq!(stand_ins(&agent), ids);
+}
+
+#[tokio::test]
+async fn a_damaged_check_without_one_known_service_stops_the_start() {
+    let no_directory: fn(&Path) = |file| {
+        fs::remove_dir_all(file.parent().unwrap()).unwrap();
+        empty(file.parent().unwrap());
+    };
+    let services = [
+        json!({"Name": "db", "Check": {"CheckID": "own", "TTL": "1h"}}),
+        json!({"Name": "web"}),
+        json!({"Name": "web", "ID": "web:1", "Check": {"TTL": "1h"}}),
+    ];
+    for (id, damage) in [("own", empty as fn(&Path)), ("service:web:1", empty), ("own", no_directory)] {
+        let data_dir = with_damage(&services, &[id], damage).await;
+        let foreseen = settings(&data_dir).check_saved_files().unwrap_err().to_string();
+        assert_eq!(try_start(settings(&data_dir)).await.err().unwrap().to_string(), foreseen);
+        assert!(foreseen.contains(data_dir.path().join("checks").to_str().unwrap()), "{foreseen}");
+    }
 }

@@ -65,6 +65,14 @@ pub(crate) fn run_dev(arguments: &[&str]) -> Output {
     proconsul().args(common).args(arguments).output().expect("the binary runs")
 }
 
+/// Returns the error of a node that must not start. The command has `--json`, with which a node that starts prints a line.
+#[track_caller]
+pub(crate) fn refusal(command: &mut Command) -> String {
+    let mut process = Process::start(command).expect("the command starts");
+    process.next_line().expect_err("the node has started");
+    process.output()
+}
+
 /// Calls `work` for every item, on `threads` threads. Items start in their order, and the results come in any order.
 pub(crate) fn in_parallel<T: Sync, R: Send>(items: &[T], threads: usize, work: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let next = AtomicUsize::new(0);
