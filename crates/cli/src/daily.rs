@@ -66,6 +66,8 @@ pub(crate) enum Command {
     Resource(Box<resource::Command>),
 }
 
+pub(crate) use lock::supervisor::supervise_if_requested;
+
 pub(crate) fn run(command: &Command, json: bool) -> ExitCode {
     block_on(dispatch(command, json)).unwrap_or_else(failure)
 }

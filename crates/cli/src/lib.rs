@@ -58,7 +58,7 @@ pub use troubleshoot::describe_config_dump as describe_envoy_config_dump;
 #[doc(hidden)]
 pub fn run() -> ExitCode {
     memory::avoid_huge_pages();
-    if let Some(code) = proconsul_os::child::launch_if_requested() {
+    if let Some(code) = proconsul_os::child::launch_if_requested().or_else(daily::supervise_if_requested) {
         return code;
     }
     let is_consul = as_consul::is_named_consul();

@@ -9,7 +9,10 @@ use std::{
     ffi::{OsStr, OsString},
     fs::File,
     io::{self, Read},
-    os::unix::{ffi::OsStrExt, process::CommandExt},
+    os::unix::{
+        ffi::OsStrExt,
+        process::{CommandExt, parent_id},
+    },
     path::{Path, PathBuf},
     process::{Command, ExitCode},
     sync::{LazyLock, OnceLock},
@@ -25,6 +28,8 @@ use crate::{go_error_text, huge_pages};
 
 /// First argument of the launcher. The limit, the setting for huge pages, the program and its arguments follow.
 const LAUNCH: &str = "--exec-with-file-limit";
+/// First argument of a launcher whose program must not outlive its parent. The parent's process ID, the program and its arguments follow.
+const LAUNCH_BOUND: &str = "--exec-bound-to-parent";
 /// Argument of the launcher for a setting that stays as it is.
 const UNCHANGED: &str = "-";
 /// Argument of the launcher that allows huge pages again.
@@ -65,13 +70,50 @@ pub fn command(program: &OsStr) -> Command {
     command
 }
 
-/// Replaces this process with the program if [`command`] started it as the launcher, and returns an exit code if that fails. `None`:
-/// this process is no launcher.
+/// Returns a command whose program gets SIGKILL when the thread that starts it ends, however that happens. Only Linux offers this.
+pub fn command_bound_to_parent(program: &OsStr) -> Command {
+    let launcher = LAUNCHER.as_ref().filter(|_| cfg!(target_os = "linux") && can_start(program));
+    let Some(launcher) = launcher else { return Command::new(program) };
+    let mut command = Command::new(launcher);
+    command.arg(LAUNCH_BOUND).arg(std::process::id().to_string()).arg(program);
+    command
+}
+
+/// Returns a command that runs this same binary.
+pub fn own_command() -> Command {
+    Command::new(LAUNCHER.clone().map(OsString::from).or_else(|| env::args_os().next()).unwrap_or_default())
+}
+
+/// Replaces this process with the program if it was started as the launcher, and returns an exit code if that fails. `None`: this
+/// process is no launcher.
 pub fn launch_if_requested() -> Option<ExitCode> {
     let mut arguments = env::args_os().skip(1);
-    arguments.next().filter(|first| first == LAUNCH)?;
-    let (limit, pages, program) = (arguments.next()?, arguments.next()?, arguments.next()?);
-    if let Ok(limit) = limit.to_str()?.parse() {
+    let prepared = match arguments.next()?.to_str()? {
+        LAUNCH => {
+            restore_settings(&arguments.next()?, &arguments.next()?);
+            Ok(())
+        }
+        LAUNCH_BOUND => {
+            huge_pages::restore();
+            bind_to_parent(arguments.next()?.to_str()?.parse().ok()?)
+        }
+        _ => return None,
+    };
+    let program = arguments.next()?;
+    let error = prepared.err().unwrap_or_else(|| Command::new(&program).args(arguments).exec());
+    eprint!("{}", start_error_text(&program, &error));
+    Some(NOT_STARTED.into())
+}
+
+fn bind_to_parent(parent: u32) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
+    // The kernel sends no signal for a parent that has ended already.
+    if parent_id() == parent { Ok(()) } else { Err(io::Error::other("the parent process has ended")) }
+}
+
+fn restore_settings(limit: &OsStr, pages: &OsStr) {
+    if let Ok(limit) = limit.to_string_lossy().parse() {
         // It fails only if the hard limit has since been lowered below the original soft limit.
         let _lower_already =
             setrlimit(Resource::Nofile, Rlimit { current: Some(limit), ..getrlimit(Resource::Nofile) });
@@ -80,9 +122,6 @@ pub fn launch_if_requested() -> Option<ExitCode> {
     if pages == HUGE_PAGES {
         huge_pages::set_disabled(false);
     }
-    let error = Command::new(&program).args(arguments).exec();
-    eprint!("{}", start_error_text(&program, &error));
-    Some(NOT_STARTED.into())
 }
 
 /// Returns Go's text for a program that did not start.

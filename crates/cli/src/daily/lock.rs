@@ -2,27 +2,30 @@
 //!
 //! The keys, flags and values are the same as in Consul's Go client, so both may contend for the same prefix.
 mod claim; // the lock and the semaphore
+mod descendants; // the processes that the program has started
 mod session; // the session behind a claim
+pub(super) mod supervisor; // the process that runs the program
 
 use std::{
-    io,
     pin::pin,
-    process::{ExitCode, ExitStatus, Stdio},
+    process::{ExitCode, Stdio},
     time::Duration,
 };
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use rustix::process::Signal;
-use tokio::{
-    process::Child,
-    time::{Instant, sleep, timeout},
-};
+use tokio::{process::Child, time::Instant};
 
-use self::{claim::Claim, session::Session};
+use self::{
+    claim::Claim,
+    descendants::Descendants,
+    session::Session,
+    supervisor::{Ending, GRACE_PERIOD},
+};
 use super::{
     QUERYING,
-    child::{self, ProcessTree, ShellFlag, StopSignals},
+    child::{self, ShellFlag, StopSignals},
 };
 use crate::{
     api::{QueryFlags, Request},
@@ -30,19 +33,13 @@ use crate::{
     print,
 };
 
-/// Time between SIGTERM and SIGKILL.
-const GRACE_PERIOD: Duration = Duration::from_secs(5);
-
-/// Pause between two looks at the processes that a child has left behind.
-const ORPHAN_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
 /// Time limit of a request. It exceeds the time for which a blocking query waits.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Exit code with `-child-exit-code` if the child failed.
 const CHILD_FAILED: u8 = 2;
 
-pub(super) const HELP: &str = "The program gets CONSUL_LOCK_HELD=true. If the lock is lost, or this command gets SIGINT or SIGTERM, the program gets
+pub(super) const HELP: &str = "The program gets CONSUL_LOCK_HELD=true. If the lock is lost, or this command is stopped or killed, the program gets
 SIGTERM, and SIGKILL after 5 s. Flags come before PREFIX; the words after it belong to the program.
 
 Examples:
@@ -139,14 +136,16 @@ async fn hold(
     };
     ensure!(is_acquired, "Shutdown triggered or timeout during lock acquisition");
     let mut has_succeeded = false;
+    let descendants = Descendants::from_now_on();
     if let Some(mut child) = start(flags, program) {
-        let mut is_renewing = true;
+        let (id, mut is_renewing) = (child.id().unwrap_or_default(), true);
         let interruption = tokio::select! {
-            status = child.wait() => {
-                has_succeeded = has_exited_well(status);
-                None
+            ending = wait(&mut child, &descendants) => {
+                has_succeeded = ending == Ending::Succeeded;
+                // A program that signals its parent reaches the supervisor.
+                matches!(ending, Ending::Terminated | Ending::Killed).then_some((SHUTDOWN, Signal::TERM))
             }
-            signal = stop.next() => Some(("Shutdown triggered, killing child", signal)),
+            signal = stop.next() => Some((SHUTDOWN, signal)),
             () = claim.until_lost(retries) => Some(("Lock lost, killing child", Signal::TERM)),
             () = &mut renewing => {
                 is_renewing = false;
@@ -155,10 +154,18 @@ async fn hold(
         };
         if let Some((reason, signal)) = interruption {
             flags.log(reason);
-            let mut ending = pin!(terminate(flags, &mut child, signal));
-            tokio::select! {
-                () = &mut ending => {}
+            flags.log(&format!("Terminating child pid {id}"));
+            child::signal(&child, signal);
+            let mut ending = pin!(wait(&mut child, &descendants));
+            let ending = tokio::select! {
+                ending = &mut ending => ending,
                 () = &mut renewing, if is_renewing => ending.await,
+            };
+            if ending == Ending::Killed {
+                flags.log(&format!("Child did not exit after grace period of {GRACE_PERIOD:?}"));
+                flags.log(&format!("Killing child pid {id}"));
+            } else {
+                flags.log("Child terminated");
             }
             return claim.release().await.context(RELEASING).map(|()| true);
         }
@@ -168,11 +175,13 @@ async fn hold(
 }
 
 const RELEASING: &str = "Lock release failed";
+const SHUTDOWN: &str = "Shutdown triggered, killing child";
 
 fn start(flags: &Arguments, program: &[String]) -> Option<Child> {
     flags.log("Starting handler");
-    let mut command = flags.shell.command(program);
-    command.env("CONSUL_LOCK_HELD", "true").kill_on_drop(true);
+    let (program, arguments) = flags.shell.program_and_arguments(program);
+    let mut command = supervisor::command(program, arguments);
+    command.env("CONSUL_LOCK_HELD", "true");
     if flags.pass_stdin {
         flags.log("Stdin passed to handler process");
     } else {
@@ -181,36 +190,14 @@ fn start(flags: &Arguments, program: &[String]) -> Option<Child> {
     command.spawn().inspect_err(|error| eprintln!("Error starting handler: {error}")).ok()
 }
 
-/// Reports a child's failure.
-fn has_exited_well(status: io::Result<ExitStatus>) -> bool {
-    match status {
-        Ok(status) if status.success() => return true,
-        Ok(status) => eprintln!("Error running handler: {}", child::failure(status)),
-        Err(error) => eprintln!("Error running handler: {error}"),
-    }
-    false
-}
-
-/// Ends the child, and then what it has started: a shell exits on SIGTERM while its command would go on without the lock.
-async fn terminate(flags: &Arguments, child: &mut Child, received: Signal) {
-    let (id, mut tree) = (child.id().unwrap_or_default(), ProcessTree::of(child));
-    flags.log(&format!("Terminating child pid {id}"));
-    if received != Signal::TERM {
-        child::signal(child, received);
-    }
-    child::signal(child, Signal::TERM);
-    let ending = async {
-        has_exited_well(child.wait().await);
-        tree.signal(Signal::TERM);
-        while tree.refresh() {
-            sleep(ORPHAN_POLL_INTERVAL).await;
-        }
+/// Waits until the program has ended. If its supervisor has died, the program and all that it has started are killed.
+async fn wait(supervisor: &mut Child, descendants: &Descendants) -> Ending {
+    let cause = match supervisor.wait().await.map(|status| Ending::of(status).ok_or(status)) {
+        Ok(Ok(ending)) => return ending,
+        Ok(Err(status)) => child::failure(status),
+        Err(error) => error.to_string(),
     };
-    if timeout(GRACE_PERIOD, ending).await.is_ok() {
-        return flags.log("Child terminated");
-    }
-    flags.log(&format!("Child did not exit after grace period of {GRACE_PERIOD:?}"));
-    flags.log(&format!("Killing child pid {id}"));
-    tree.signal(Signal::KILL);
-    let _ = child.kill().await;
+    descendants.kill().await;
+    eprintln!("Error running handler: its supervisor has died: {cause}");
+    Ending::Failed
 }

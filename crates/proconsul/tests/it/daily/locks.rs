@@ -38,3 +38,39 @@ fn the_program_is_ended_when_the_agent_is_gone() {
     let script = format!("proconsul lock -monitor-retry 1 a 'kill -9 {}; exec sleep 600'", shell.agent.id());
     shell.fails(&script, 1, "signal: terminated\nLock release failed");
 }
+
+/// Runs a program that has a child, an orphan and a process in a session of its own, then runs `kill`, and expects all to end.
+#[cfg(target_os = "linux")]
+fn assert_all_end_after(shell: &Shell, name: &str, kill: &str) {
+    let script = format!(
+        r#"rm -f pids; echo 'echo $$ >> pids; exec sleep 60' > inner.sh
+        setsid proconsul lock {name} 'echo $PPID > parent; echo $$ > shell; (sh inner.sh &); setsid sh inner.sh & sh inner.sh; :' > log 2>&1 &
+        eventually 'test $(wc -l < pids) = 3'
+        running() {{ for pid in $(cat pids shell); do grep -qs ") [RS]" /proc/$pid/stat && echo $pid; done; }}
+        running | wc -l; {kill}
+        eventually 'test -z "$(running)"'
+        running | wc -l; kill -9 $(running) 2> /dev/null; true"#
+    );
+    assert_eq!(shell.prints(&script), "4\n0\n", "{kill}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_program_and_what_it_started_end_however_lock_dies() {
+    let shell = Shell::plain();
+    let kills =
+        ["kill -KILL $!", "kill -HUP $!", "kill -KILL -$!", "kill -KILL $(cat parent)", "kill -KILL $(cat shell)"];
+    for (number, kill) in kills.iter().enumerate() {
+        assert_all_end_after(&shell, &format!("job{number}"), kill);
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_program_ends_when_lock_and_its_supervisor_are_killed_together() {
+    let script = r#"proconsul lock a 'echo $PPID > parent; echo $$ > pid; exec sleep 60' > log 2>&1 &
+        eventually 'test -s pid'; kill -STOP $! $(cat parent); kill -KILL $! $(cat parent)
+        eventually '! grep -q ") [RS]" /proc/$(cat pid)/stat'
+        grep -qs ") [RS]" /proc/$(cat pid)/stat && kill -9 $(cat pid) && echo survived; true"#;
+    assert_eq!(Shell::plain().prints(script), "");
+}
