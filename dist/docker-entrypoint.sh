@@ -19,7 +19,14 @@ interface_flag() {
   printf '%s\n' "-$1=$address"
 }
 
-[ -z "${CONSUL_LOCAL_CONFIG:-}" ] || printf '%s\n' "$CONSUL_LOCAL_CONFIG" >"$config/local.json"
+# The text often has the gossip key and tokens, so the file is closed to other users before it gets the text. A mounted file that
+# belongs to somebody else keeps its mode and its group.
+if [ -n "${CONSUL_LOCAL_CONFIG:-}" ]; then
+  (umask 077 && : >"$config/local.json")
+  [ "$(id -u)" != 0 ] || chown ":${CONSUL_GID:-$(id -g consul)}" "$config/local.json" 2>/dev/null || true
+  chmod 0640 "$config/local.json" 2>/dev/null || true
+  printf '%s\n' "$CONSUL_LOCAL_CONFIG" >"$config/local.json"
+fi
 
 case ${1:-} in
   agent)

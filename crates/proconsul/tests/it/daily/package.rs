@@ -1,5 +1,5 @@
 //! The maintainer scripts and the entry point in `dist`, with stand-ins for the programs that change a system.
-use std::{fs, path::Path, process::Command};
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
 use tempfile::TempDir;
 
@@ -93,4 +93,18 @@ fn the_entry_point_takes_the_variables_of_consuls_image() {
     let capable = "--reuid 7 --regid 8 --clear-groups --inh-caps +net_bind_service --ambient-caps +net_bind_service consul agent\n";
     assert!(enter(&more, "consul agent").unwrap().ends_with(capable));
     assert_eq!(fs::read_to_string(root.path().join("config/local.json")).unwrap(), "{}\n");
+}
+
+#[test]
+fn the_entry_point_shows_the_local_configuration_only_to_the_group_of_consul() {
+    let root = root();
+    let file = root.path().join("config/local.json");
+    for is_left_from_an_earlier_start in [false, true] {
+        if is_left_from_an_earlier_start {
+            fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
+        }
+        let calls = run(root.path(), &[("CONSUL_LOCAL_CONFIG", "{}")], "docker-entrypoint.sh agent").unwrap();
+        assert!(calls.starts_with("chown :1000 config/local.json\n"), "{calls}");
+        assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o640);
+    }
 }
