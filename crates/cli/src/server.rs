@@ -136,9 +136,7 @@ fn run_node(source: &Source, restore: Option<&Path>, output: Output) -> Result<E
 /// Installs the log and the metrics. It comes before the start, as a metric's handle belongs to the recorder of that moment.
 fn observe(config: &Loaded) -> Result<Observability> {
     let log = match Log::install(&config.log) {
-        Err(error @ (LogError::File { .. } | LogError::Facility(_)))
-            if !config.is_agent || is_caused_by_disk(&error) =>
-        {
+        Err(error @ (LogError::File { .. } | LogError::Facility(_))) if is_caused_by_disk(&error) => {
             let mut console = config.log.clone();
             (console.file, console.syslog) = (None, false);
             let log = Log::install(&console)?;
@@ -147,7 +145,7 @@ fn observe(config: &Loaded) -> Result<Observability> {
         }
         installed => installed?,
     };
-    let telemetry = match tolerate(config, Telemetry::install(&config.metrics).map_err(Into::into))? {
+    let telemetry = match tolerate_disk_fault(Telemetry::install(&config.metrics).map_err(Into::into))? {
         Some(telemetry) => telemetry,
         None => Telemetry::install(&MetricsSettings::default())?,
     };
@@ -156,11 +154,10 @@ fn observe(config: &Loaded) -> Result<Observability> {
     Ok(observability)
 }
 
-/// Turns the failure of a key that released versions of `server` ignored into a warning, so that their configurations still start.
-/// A failing disk does not stop the start of `agent` either.
-fn tolerate<T>(config: &Loaded, outcome: Result<T>) -> Result<Option<T>> {
+/// Turns a failure that the disk has caused into a warning: a node must start on a full disk, so that the cluster keeps its quorum.
+fn tolerate_disk_fault<T>(outcome: Result<T>) -> Result<Option<T>> {
     match outcome {
-        Err(error) if !config.is_agent || is_caused_by_disk(error.as_ref()) => {
+        Err(error) if is_caused_by_disk(error.as_ref()) => {
             tracing::warn!("a key is NOT IN EFFECT: {error:#}");
             Ok(None)
         }
@@ -197,7 +194,7 @@ async fn serve(
         _ = terminate.recv(), if is_client => return Ok(Ended::Stopped),
     };
     // Written after the start, so that a second process, which fails on the ports, leaves the file of the first alone.
-    let pid_file = node.config().node.pid_file.as_deref().map(|path| tolerate(node.config(), PidFile::create(path)));
+    let pid_file = node.config().node.pid_file.as_deref().map(|path| tolerate_disk_fault(PidFile::create(path)));
     let _pid_file = match pid_file.transpose() {
         Ok(file) => file,
         Err(error) => {

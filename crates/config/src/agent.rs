@@ -133,9 +133,6 @@ impl Settings {
 
     /// Returns the errors of definitions with which the node does not start, whatever else its configuration and its data may have.
     fn fatal_definition_errors(&self) -> Vec<String> {
-        if self.is_lenient() {
-            return Vec::new();
-        }
         let mut agent = self.agent.clone();
         // For `validate`, another file or a flag may allow scripts, and another file may have the service of a check.
         let is_partial = self.cluster.mode == Mode::Validate;
@@ -160,14 +157,14 @@ impl Settings {
                 let text = format!(
                     "makes ports.{name}_max_port smaller than ports.{name}_min_port; 0 for both turns the range off"
                 );
-                self.refuse(&format!("ports.{name}_"), text, problems, warnings);
+                problems.extend(
+                    self.last_set(&format!("ports.{name}_")).map(|(place, key)| PlacedProblem::new(place, key, text)),
+                );
             }
         }
         let place = Place { file: Path::new("the configuration").into(), line: 0 };
-        if !self.is_lenient() {
-            let left_out = |fault| PlacedProblem::new(&place, "a sidecar_service", format!("is left out: {fault}"));
-            warnings.extend(self.remove_invalid_sidecars().into_iter().map(left_out).map(Warning::not_in_effect));
-        }
+        let left_out = |fault| PlacedProblem::new(&place, "a sidecar_service", format!("is left out: {fault}"));
+        warnings.extend(self.remove_invalid_sidecars().into_iter().map(left_out).map(Warning::not_in_effect));
         let fatal = self.fatal_definition_errors();
         for error in self.agent.definition_errors() {
             let problem = PlacedProblem::new(&place, "a definition", format!("cannot be registered: {error}"));

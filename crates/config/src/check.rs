@@ -6,7 +6,7 @@ use proconsul_types::key_text::hide_keys;
 use super::{
     definitions,
     duration::{self, DurationError},
-    error::{PROBLEMS_SHOWN_MAX, Place, PlacedProblem, Problem, Warning},
+    error::{PROBLEMS_SHOWN_MAX, Place, Problem, Warning},
     keys::{Effect, Key, Keys, Kind},
     nearest,
     settings::{Note, Settings},
@@ -159,8 +159,8 @@ impl<'a> Checker<'a> {
 
     fn leaf(&mut self, key: &'static Key, path: &str, table: &str, node: &Node) {
         let mut is_on = node.value.is_on();
-        // The setters of the other keys report this with their own words.
-        let checks_syntax = key.was_ignored || !matches!(key.effect, Effect::Sets(..));
+        // A setter reports this with its own words.
+        let checks_syntax = !matches!(key.effect, Effect::Sets(..));
         if let (Kind::Duration, Value::Text(text), true) = (key.kind, &node.value, checks_syntax) {
             match duration::parse(text) {
                 // The value may be a misplaced secret, so it is not shown.
@@ -173,11 +173,6 @@ impl<'a> Checker<'a> {
             path.clone_into(&mut self.settings.key);
             match set(self.settings, &node.value) {
                 Ok(()) => self.settings.fingerprints.record(key, table, &node.value),
-                Err(text) if key.was_ignored && self.settings.is_lenient() => {
-                    let problem = PlacedProblem::new(&self.settings.place, path, text);
-                    self.warnings.push(Warning::not_in_effect(problem.clone()));
-                    self.settings.skipped.push(problem);
-                }
                 Err(text) => self.problem(node.line, path, text),
             }
             self.settings.set.push((self.settings.place.clone(), path.to_owned()));

@@ -155,7 +155,7 @@ impl Settings {
         warnings: &mut Vec<Warning>,
     ) -> Option<ClientSettings> {
         if !self.may_be_client() {
-            self.refuse_client_keys(problems, warnings);
+            self.refuse_client_keys(problems);
         }
         if !self.is_client() && !self.is_validated_as_client() {
             return None;
@@ -191,16 +191,14 @@ impl Settings {
         Some(PlacedProblem::new(place, key, text.to_owned()))
     }
 
-    fn refuse_client_keys(&self, problems: &mut Vec<PlacedProblem>, warnings: &mut Vec<Warning>) {
+    fn refuse_client_keys(&self, problems: &mut Vec<PlacedProblem>) {
         let (keys, text) = (&self.client, "can only be used on a client. Remove it from a server's files");
         for (key, is_on) in [
             ("auto_encrypt.tls", keys.has_auto_encrypt),
             ("advertise_reconnect_timeout", !keys.reconnect_timeout.is_zero()),
+            ("auto_config.enabled", keys.has_auto_config),
         ] {
             problems.extend(self.problem_at(key, text).filter(|_| is_on));
-        }
-        if keys.has_auto_config {
-            self.refuse("auto_config.enabled", text.to_owned(), problems, warnings);
         }
     }
 

@@ -3,7 +3,7 @@
 //! Source: Consul 1.21.4, `agent/config/builder.go` and `default.go`.
 use std::{collections::BTreeMap, fs, path::Path, process::Command, time::Duration};
 
-use proconsul_server::{Bootstrap, ClusterConfig, MixedRole, PortAt, SERF_LAN_PORT_DEFAULT};
+use proconsul_server::{Bootstrap, ClusterConfig, MixedRole, PortAt};
 use proconsul_structs::{GoDuration, operator::AutopilotConfig};
 
 use super::{
@@ -75,8 +75,6 @@ impl Settings {
         }
         if mode == Mode::Clustered {
             self.server.grpc = PortAt::Off;
-            // Servers find each other by gossip, so none runs without it.
-            self.gossip.lan.port = PortAt::At(SERF_LAN_PORT_DEFAULT);
             if let Some(name) = host_name() {
                 self.server.node_name = name;
             }
@@ -97,14 +95,15 @@ impl Settings {
         problems: &mut Vec<PlacedProblem>,
         warnings: &mut Vec<Warning>,
     ) -> Option<Clustered> {
+        problems.extend(self.cluster.invalid.values().cloned());
         if self.is_client() {
-            problems.extend(self.cluster.invalid.values().chain(self.cluster.dev_only.values()).cloned());
+            problems.extend(self.cluster.dev_only.values().cloned());
             return None;
         }
         if self.cluster.mode == Mode::Dev {
             return None;
         }
-        problems.extend(self.cluster.invalid.values().cloned().chain(self.cluster.contradiction()));
+        problems.extend(self.cluster.contradiction());
         warnings.extend(self.cluster.even_bootstrap_expect().map(Warning::from));
         if self.cluster.mode == Mode::Validate {
             return None;
@@ -135,7 +134,7 @@ impl Settings {
         record(&mut self.cluster.dev_only, &self.place, &self.key, reason.map(str::to_owned));
     }
 
-    /// Records the reason why no cluster runs with the value that is being set; `None`: there is none.
+    /// Records the reason why no node starts with the value that is being set; `None`: there is none.
     pub(super) fn invalid(&mut self, reason: Option<String>) {
         record(&mut self.cluster.invalid, &self.place, &self.key, reason);
     }

@@ -12,7 +12,7 @@ use super::{
 
 /// Reads a file with one entry, in HCL or JSON.
 pub fn parse_entry(text: &str) -> Result<ConfigEntry, String> {
-    let tree = if proconsul_hcl::is_json(text) { from_json::parse(text) } else { from_hcl::parse_as_consul(text) };
+    let tree = if proconsul_hcl::is_json(text) { from_json::parse(text) } else { from_hcl::parse(text) };
     let tree = tree.map_err(|syntax| syntax.to_string())?;
     from_document(&untyped(&tree.value)).map_err(|fault| fault.to_string())
 }

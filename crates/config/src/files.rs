@@ -16,7 +16,7 @@ pub const FILE_BYTES_MAX: u64 = 1 << 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Format {
-    /// HCL 1, as Consul reads it, or HCL 2.
+    /// HCL 1, as Consul reads it.
     Hcl,
     /// JSON.
     Json,

@@ -8,7 +8,6 @@ use base64::{
     alphabet::STANDARD,
     engine::{GeneralPurpose, GeneralPurposeConfig},
 };
-use proconsul_discover::Entry;
 use proconsul_server::{
     Config, EncryptionKey, GossipConfig, Network, PoolConfig, PortAt, RECONNECT_TIMEOUT_DEFAULT, RECONNECT_TIMEOUT_MIN,
     RETRY_INTERVAL_DEFAULT, SERF_LAN_PORT_DEFAULT,
@@ -16,7 +15,7 @@ use proconsul_server::{
 
 use super::{
     duration,
-    error::{PlacedProblem, Warning},
+    error::PlacedProblem,
     gateways::Gateways,
     settings::{Settings, int, named, port, text},
     tls::Placed,
@@ -50,8 +49,8 @@ pub(super) struct Gossip {
     /// Faults of cloud auto-join entries.
     pub(super) cloud_joins: Vec<PlacedProblem>,
     pub(super) bootstrap_expect: u32,
-    /// `encrypt`, if it was set; `None` inside: the text is no key.
-    encrypt: Option<Placed<Option<EncryptionKey>>>,
+    /// `encrypt`, if it is a key.
+    encrypt: Option<EncryptionKey>,
     /// `ports.serf_lan`, if it was set.
     lan_port: Option<Placed<PortAt>>,
     /// `ports.serf_wan`, if it was set.
@@ -78,16 +77,7 @@ impl Gossip {
         }
     }
 
-    /// Removes the cloud auto-join entries that would stop a server which released versions ran, as these skipped every such entry: an
-    /// invalid one, which uses up `retry_max`, and any for the WAN pool if mesh gateways lead there.
-    pub(super) fn skip_unusable_joins(&mut self) {
-        for (pool, is_joined) in [(&mut self.lan, true), (&mut self.wan, !self.gateways.is_enabled())] {
-            pool.retry_join.addresses.retain(|text| !Entry::is_meant(text) || is_joined && Entry::parse(text).is_ok());
-        }
-    }
-
-    /// Reports a pool's port that was set to the number of another port at the same address. The default of a pool's port gives way
-    /// to `ports.server`, so it is no problem there.
+    /// Reports a pool's port that was set to the number of another port at the same address.
     pub(super) fn check_ports(&self, server: &Config, problems: &mut Vec<PlacedProblem>) {
         let rpc = (Some(server.server_port), server.advertise.lan.unwrap_or(server.bind_addr));
         let at = |pool: &PoolConfig| (number(pool.port), pool.advertise.unwrap_or(pool.bind));
@@ -104,32 +94,18 @@ impl Gossip {
         }
     }
 
-    /// Returns the configuration. If `encrypt` is no key, both pools are off: the operator asked for encryption, so plaintext gossip is
-    /// no substitute.
-    pub(super) fn build(self, data_dir: Option<PathBuf>, warnings: &mut Vec<Warning>) -> GossipConfig {
-        let mut config = GossipConfig {
+    /// Returns the configuration.
+    pub(super) fn build(self, data_dir: Option<PathBuf>) -> GossipConfig {
+        GossipConfig {
             lan: self.lan,
             wan: Some(self.wan).filter(|pool| pool.port != PortAt::Off),
-            encrypt: None,
+            encrypt: self.encrypt,
             disable_keyring_file: self.disable_keyring_file,
             data_dir,
             rejoin_after_leave: self.rejoin_after_leave,
             bootstrap_expect: self.bootstrap_expect,
             mesh_gateways: self.gateways.build(),
-        };
-        match self.encrypt {
-            None => {}
-            Some(Placed { value: Some(key), .. }) => config.encrypt = Some(key),
-            Some(Placed { value: None, place, key }) => {
-                (config.lan.port, config.wan) = (PortAt::Off, None);
-                let text = "is NOT IN EFFECT: it is no gossip key, and Consul does not start with it. A server starts only with --dev, without gossip, \
-                            as it never sends unencrypted gossip if a key is set. A key has 16, 24 or 32 bytes in base64: \
-                            `proconsul keygen` makes one"
-                    .to_owned();
-                warnings.push(Warning { file: place.file.to_path_buf(), line: place.line, key, text, harmful: true });
-            }
         }
-        config
     }
 }
 
@@ -137,7 +113,7 @@ impl Gossip {
 fn number(port: PortAt) -> Option<u16> {
     match port {
         PortAt::Off | PortAt::At(0) => None,
-        PortAt::At(port) | PortAt::IfFree(port) => Some(port),
+        PortAt::At(port) => Some(port),
     }
 }
 
@@ -148,7 +124,7 @@ pub(super) fn encrypt(to: &mut Settings, value: &Value) -> Result<(), String> {
     let key = BASE64.decode(&text).ok().and_then(EncryptionKey::new);
     let reason = "is no gossip key: a key has 16, 24 or 32 bytes in base64; `proconsul keygen` makes one";
     to.invalid((key.is_none() && !text.is_empty()).then(|| reason.to_owned()));
-    to.gossip.encrypt = (!text.is_empty()).then(|| Placed { value: key, place: to.place.clone(), key: to.key.clone() });
+    to.gossip.encrypt = key;
     Ok(())
 }
 

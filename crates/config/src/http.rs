@@ -4,14 +4,10 @@ use proconsul_tls::{Fault, Settings as TlsSettings, Tls, watch};
 
 use super::{
     ConfigError, Loaded, Mode,
-    error::{PlacedProblem, Warning},
     fields::texts,
     settings::{Settings, entries, text},
     tree::{Entry, Value},
 };
-
-/// Blocks whose keys restrict who may use the HTTP API. The API stays off if one of their values was skipped as invalid.
-const RESTRICTIONS: [&str; 3] = ["http_config.allow_write_http_from", "tls.https.", "unix_sockets."];
 
 /// Setter of `http_config.allow_write_http_from`. The networks of all files are joined.
 pub(super) fn allow_write_from(to: &mut Settings, value: &Value) -> Result<(), String> {
@@ -83,7 +79,7 @@ pub(super) fn ui_dashboard_url_templates(to: &mut Settings, value: &Value) -> Re
 
 impl Settings {
     /// Copies the values that the HTTP API shares with the server.
-    pub(super) fn finish_http(&mut self, warnings: &mut Vec<Warning>) {
+    pub(super) fn finish_http(&mut self) {
         let is_enrolled = self.is_enrolled();
         let http = &mut self.http;
         http.disable_kv_key_validation = self.node.disable_kv_key_validation;
@@ -98,22 +94,13 @@ impl Settings {
         http.tls = self.tls.https();
         http.tls.use_auto_cert = is_enrolled;
         http.tls_watch_interval = Some(watch::EVERY);
-        let is_restriction = |skipped: &&PlacedProblem| {
-            RESTRICTIONS.iter().any(|block| skipped.key.to_ascii_lowercase().starts_with(block))
-        };
-        if let Some(PlacedProblem { place, key, .. }) = self.skipped.iter().find(is_restriction) {
-            http.endpoints.clear();
-            let text = "restricts the HTTP API, which therefore stays off until the value is valid".to_owned();
-            warnings.push(Warning { harmful: true, ..PlacedProblem::new(place, key, text).into() });
-        }
     }
 }
 
 impl Loaded {
     /// Reads the certificates of the HTTPS port, if it is on.
     ///
-    /// Released versions had no such port, so `server` starts without it if they are unusable. `validate` only warns of a file that it
-    /// cannot open, and of a switch that needs a file which no key names.
+    /// `validate` only warns of a file that it cannot open, and of a switch that needs a file which no key names.
     pub(super) fn check_https(&mut self, mode: Mode) -> Result<(), ConfigError> {
         if !self.http.endpoints.iter().any(|endpoint| endpoint.is_tls) {
             return Ok(());
@@ -128,10 +115,6 @@ impl Loaded {
         );
         match mode {
             Mode::Validate if may_be_elsewhere => self.warnings.push(problem.into()),
-            Mode::Dev | Mode::Clustered if !self.is_agent => {
-                self.http.endpoints.retain(|endpoint| !endpoint.is_tls);
-                self.warnings.push(Warning::not_in_effect(problem));
-            }
             _ => return Err(ConfigError::Together { problems: vec![problem] }),
         }
         Ok(())

@@ -36,8 +36,6 @@ pub(super) struct Key {
     pub(super) default: &'static str,
     /// Effect in this server.
     pub(super) effect: Effect,
-    /// Released versions ignored the key, and started with any value. `server` therefore only warns of a value that the setter refuses.
-    pub(super) was_ignored: bool,
     /// Key that replaces this deprecated one; empty if it is current.
     pub(super) moved: &'static str,
     /// Other names that Consul accepts for it.
@@ -88,7 +86,7 @@ pub(super) enum Effect {
 
 /// Row without default, effect or aliases.
 const fn key(name: &'static str, kind: Kind) -> Key {
-    Key { name, kind, default: "", effect: Effect::None, was_ignored: false, moved: "", aliases: &[] }
+    Key { name, kind, default: "", effect: Effect::None, moved: "", aliases: &[] }
 }
 
 impl Key {
@@ -99,16 +97,6 @@ impl Key {
 
     const fn sets(mut self, set: Set, meaning: &'static str) -> Self {
         self.effect = Effect::Sets(set, meaning);
-        self
-    }
-
-    /// As [`sets`](Self::sets), for a key that released versions ignored.
-    const fn applies(self, set: Set, meaning: &'static str) -> Self {
-        self.sets(set, meaning).formerly_ignored()
-    }
-
-    const fn formerly_ignored(mut self) -> Self {
-        self.was_ignored = true;
         self
     }
 

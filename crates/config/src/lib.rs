@@ -21,7 +21,6 @@ mod fields; // setters that copy a value
 mod files; // list of files, their language and their text
 mod flags; // flags that set a key
 mod from_hcl; // HCL to a tree
-mod from_hcl2; // HCL 2 to a tree
 mod from_json; // JSON to a tree
 mod gateways; // setters for the way through mesh gateways
 mod gossip; // gossip: setters, and the configuration of the pools
@@ -114,9 +113,6 @@ pub struct Loaded {
     pub metrics: MetricsSettings,
     /// Settings of the node that belong to none of its parts.
     pub node: NodeSettings,
-    /// The configuration is for the command `agent`, which does not start where Consul does not. `server` starts with whatever a
-    /// released version started with, and warns of the parts that it runs without.
-    pub is_agent: bool,
     /// Warnings, in the order of the files.
     pub warnings: Vec<Warning>,
     /// The files set `server = true`.
@@ -293,7 +289,7 @@ fn examine_over(
     gateways::check(&settings, &mut problems);
     settings.finish_ports();
     settings.check_listeners(&mut problems);
-    settings.finish_http(&mut warnings);
+    settings.finish_http();
     settings.finish_agent(&mut problems, &mut warnings);
     settings.finish_callers(client.is_some(), &mut warnings);
     settings.log.level.clone_from(&settings.log_level);
@@ -305,7 +301,7 @@ fn examine_over(
     let Settings { server, features, grpc_max_conns_per_client, mut gossip, log_level, admin, tls, is_server, .. } =
         settings;
     let (leave, cloud_joins) = (gossip.leave, std::mem::take(&mut gossip.cloud_joins));
-    let gossip = gossip.build(admin.data_dir.clone().filter(|_| cluster.is_some() || client.is_some()), &mut warnings);
+    let gossip = gossip.build(admin.data_dir.clone().filter(|_| cluster.is_some() || client.is_some()));
     (
         Loaded {
             server,
@@ -324,7 +320,6 @@ fn examine_over(
             log: settings.log,
             metrics: settings.metrics,
             node: settings.node,
-            is_agent: settings.is_agent,
             warnings,
             is_server,
             tls,

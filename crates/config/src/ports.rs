@@ -55,8 +55,6 @@ pub(super) fn set(
     value: &Value,
     field: fn(&mut ClientPorts) -> &mut Requested,
 ) -> Result<(), String> {
-    // A value that `server` only warns of must not leave the default port open.
-    *field(&mut to.ports) = Requested::Off;
     *field(&mut to.ports) = match int(value)? {
         ..0 => Requested::Off,
         0 => Requested::Zero { by_flag: to.by_flag },
@@ -80,8 +78,8 @@ impl Settings {
             (Requested::Zero { by_flag }, _) if self.has_ephemeral_ports() || (by_flag && !self.is_agent) => {
                 PortAt::At(0)
             }
-            (Requested::Unset, Some(_)) if self.has_ephemeral_ports() => PortAt::IfFree(0),
-            (Requested::Unset, Some(port)) => PortAt::IfFree(port),
+            (Requested::Unset, Some(_)) if self.has_ephemeral_ports() => PortAt::At(0),
+            (Requested::Unset, Some(port)) => PortAt::At(port),
             (Requested::Off | Requested::Zero { .. } | Requested::Unset, _) => PortAt::Off,
         }
     }
@@ -96,15 +94,12 @@ impl Settings {
             (http, Some(HTTP_PORT_DEFAULT), addresses.http, Endpoint::http as fn(Address) -> Endpoint),
             (https, None, addresses.https, Endpoint::https),
         ] {
-            let Some((port, is_default)) = number(self.resolve(requested, default)) else { continue };
+            let PortAt::At(port) = self.resolve(requested, default) else { continue };
             self.http.endpoints.extend(places.into_iter().map(|place| {
-                let is_optional = is_default && matches!(place, ListenAt::Ip(_));
-                let mut endpoint = endpoint(match place {
+                endpoint(match place {
                     ListenAt::Ip(ip) => Address::Tcp(SocketAddr::new(ip, port)),
                     ListenAt::Unix(path) => Address::Unix(path),
-                });
-                endpoint.is_optional = is_optional;
-                endpoint
+                })
             }));
         }
         self.dns.translate_wan_addrs = self.http.translate_wan_addrs;
@@ -113,27 +108,23 @@ impl Settings {
                 self.dns.recursors.push(recursor);
             }
         }
-        if let Some((port, is_default)) = number(self.resolve(dns, Some(DNS_PORT_DEFAULT))) {
+        if let PortAt::At(port) = self.resolve(dns, Some(DNS_PORT_DEFAULT)) {
             let address = |place| if let ListenAt::Ip(ip) = place { Some(SocketAddr::new(ip, port)) } else { None };
             self.dns.addresses = addresses.dns.into_iter().filter_map(address).collect();
-            self.dns.is_optional = is_default;
         }
     }
 
-    /// Reports a port of HTTP, HTTPS, DNS or gRPC that was set to the number of another TCP port at the same address. `server` finds that
-    /// out when it listens, as released versions did.
+    /// Reports a port of HTTP, HTTPS, DNS or gRPC that was set to the number of another TCP port at the same address. A clash with the
+    /// default of such a port shows only when the node listens, because `validate` may not see the file that replaces the default.
     pub(super) fn check_listeners(&self, problems: &mut Vec<PlacedProblem>) {
-        if self.is_lenient() {
-            return;
-        }
         let (server, gossip) = (&self.server, &self.gossip);
         let mut all: Vec<(&str, SocketAddr)> = Vec::new();
-        for endpoint in self.http.endpoints.iter().filter(|endpoint| !endpoint.is_optional) {
+        for endpoint in &self.http.endpoints {
             if let Address::Tcp(address) = endpoint.address {
                 all.push((if endpoint.is_tls { "ports.https" } else { "ports.http" }, address));
             }
         }
-        all.extend(self.dns.addresses.iter().filter(|_| !self.dns.is_optional).map(|address| ("ports.dns", *address)));
+        all.extend(self.dns.addresses.iter().map(|address| ("ports.dns", *address)));
         let required =
             |(key, ip, port)| if let PortAt::At(port) = port { Some((key, SocketAddr::new(ip, port))) } else { None };
         let grpc = [
@@ -141,6 +132,7 @@ impl Settings {
             (("ports.grpc_tls", server.grpc_tls_addr, server.grpc_tls), &server.grpc_tls_listen),
         ];
         all.extend(grpc.into_iter().filter(|(_, several)| several.is_empty()).filter_map(|(one, _)| required(one)));
+        all.retain(|(key, _)| self.problem_at(key, "").is_some());
         let for_clients = all.len();
         all.extend(required(("ports.serf_lan", gossip.lan.bind, gossip.lan.port)));
         if self.is_server {
@@ -162,13 +154,4 @@ impl Settings {
 fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     let has_wildcard = one.is_ipv4() == other.is_ipv4() && (one.ip().is_unspecified() || other.ip().is_unspecified());
     one.port() != 0 && one.port() == other.port() && (one.ip() == other.ip() || has_wildcard)
-}
-
-/// Number of a port that is on, and whether it is a default that nobody asked for.
-fn number(port: PortAt) -> Option<(u16, bool)> {
-    match port {
-        PortAt::Off => None,
-        PortAt::At(port) => Some((port, false)),
-        PortAt::IfFree(port) => Some((port, true)),
-    }
 }

@@ -54,8 +54,6 @@ pub(super) struct Settings {
     pub(super) token_overrides: TokenOverrides,
     pub(super) fingerprints: Fingerprints,
     pub(super) added_keys: Vec<proconsul_server::migrate::Difference>,
-    /// Invalid values that were only warned of.
-    pub(super) skipped: Vec<PlacedProblem>,
     /// The command is `agent`.
     pub(super) is_agent: bool,
     /// The files set `server = true`.
@@ -112,7 +110,6 @@ impl Settings {
             token_overrides: TokenOverrides::new(),
             fingerprints: Fingerprints::default(),
             added_keys: Vec::new(),
-            skipped: Vec::new(),
             is_agent: false,
             is_server: false,
             addresses: Addresses::default(),
@@ -144,9 +141,6 @@ impl Settings {
             }
         };
         self.ports.addresses = self.addresses.take(&machine, &mut self.server, &mut self.gossip, problems, warnings);
-        if self.is_lenient() {
-            self.gossip.skip_unusable_joins();
-        }
         self.warn_of_grpc_ports(warnings);
     }
 
@@ -190,27 +184,6 @@ impl Settings {
     /// Place and name of the last key that was set and whose path begins with `prefix`.
     pub(super) fn last_set(&self, prefix: &str) -> Option<&(Place, String)> {
         self.set.iter().rfind(|(_, key)| key.to_lowercase().starts_with(prefix))
-    }
-
-    /// True if an invalid value of a key that released versions ignored is only a warning, so that their configurations still start.
-    pub(super) fn is_lenient(&self) -> bool {
-        !self.is_agent && self.cluster.mode != Mode::Validate
-    }
-
-    /// Reports invalid values of keys that released versions ignored, at the last key that begins with `prefix`.
-    pub(super) fn refuse(
-        &self,
-        prefix: &str,
-        text: String,
-        problems: &mut Vec<PlacedProblem>,
-        warnings: &mut Vec<Warning>,
-    ) {
-        let Some((place, key)) = self.last_set(prefix) else { return };
-        if self.is_lenient() {
-            warnings.push(Warning::not_in_effect(PlacedProblem::new(place, key, text)));
-        } else {
-            problems.push(PlacedProblem::new(place, key, text));
-        }
     }
 
     pub(super) fn note(&mut self, text: String) {

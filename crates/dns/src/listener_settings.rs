@@ -13,8 +13,6 @@ const RECURSOR_PORT: u16 = 53;
 pub struct ListenerSettings {
     /// Addresses to listen on, for UDP and TCP. With port 0 the operating system picks one port for both.
     pub addresses: Vec<SocketAddr>,
-    /// True if nobody asked for the port: an address that is taken is then skipped with a warning.
-    pub is_optional: bool,
     /// `recursors`: servers for names outside Consul's domains, as `host:port`. See [`recursor_address`].
     pub recursors: Vec<String>,
     /// `dns_config.recursor_strategy`.
@@ -48,7 +46,6 @@ impl Default for ListenerSettings {
     fn default() -> Self {
         Self {
             addresses: Vec::new(),
-            is_optional: false,
             recursors: Vec::new(),
             recursor_strategy: RecursorStrategy::default(),
             recursor_timeout: Duration::from_secs(2),

@@ -93,13 +93,6 @@ pub enum PoolError {
     Tags(#[from] TagsTooLong),
 }
 
-impl PoolError {
-    /// Returns whether another process has the port.
-    pub fn is_in_use(&self) -> bool {
-        matches!(self, Self::Bind { source, .. } if source.kind() == io::ErrorKind::AddrInUse)
-    }
-}
-
 /// A running member of a pool. Clones are the same member. It ends, without a leave, when [`shut_down`](Self::shut_down) is called or
 /// all clones are gone.
 #[derive(Clone)]

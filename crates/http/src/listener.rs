@@ -52,24 +52,15 @@ impl HttpPorts {
     /// Loads the certificates of HTTPS and binds every endpoint. It needs no runtime.
     ///
     /// # Errors
-    /// A required endpoint cannot be bound, or the certificates cannot be loaded.
+    /// An endpoint cannot be bound, or the certificates cannot be loaded.
     pub fn bind(settings: &Settings) -> Result<Self, ListenError> {
         let uses_tls = settings.endpoints.iter().any(|endpoint| endpoint.is_tls);
         let certificates = uses_tls.then(|| Certificates::load(settings).map(Arc::new)).transpose()?;
         let mut ports = Self { endpoints: Vec::new(), sockets: Vec::new(), certificates };
         for endpoint in &settings.endpoints {
-            match BoundSocket::bind(&endpoint.address, &settings.unix_sockets) {
-                Ok((socket, address)) => {
-                    ports.endpoints.push(Endpoint { address, ..endpoint.clone() });
-                    ports.sockets.push(socket);
-                }
-                Err(ListenError::Bind { address, cause }) if endpoint.is_optional => tracing::warn!(
-                    %address,
-                    error = %cause,
-                    "the HTTP API is not served at its default address: set ports.http to a free port, or to -1"
-                ),
-                Err(error) => return Err(error),
-            }
+            let (socket, address) = BoundSocket::bind(&endpoint.address, &settings.unix_sockets)?;
+            ports.endpoints.push(Endpoint { address, ..endpoint.clone() });
+            ports.sockets.push(socket);
         }
         Ok(ports)
     }

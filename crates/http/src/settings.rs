@@ -142,19 +142,17 @@ pub struct Endpoint {
     pub address: Address,
     /// True for HTTPS.
     pub is_tls: bool,
-    /// True for a default that the configuration did not ask for. If its address is taken, a warning is logged and it is left out.
-    pub is_optional: bool,
 }
 
 impl Endpoint {
-    /// A required listener for plain HTTP.
+    /// A listener for plain HTTP.
     pub fn http(address: Address) -> Self {
-        Self { address, is_tls: false, is_optional: false }
+        Self { address, is_tls: false }
     }
 
-    /// A required listener for HTTPS.
+    /// A listener for HTTPS.
     pub fn https(address: Address) -> Self {
-        Self { address, is_tls: true, is_optional: false }
+        Self { address, is_tls: true }
     }
 }
 

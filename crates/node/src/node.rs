@@ -1,7 +1,7 @@
 //! A running node.
 mod anti_entropy_since; // keeps the records of a version without an agent
 mod for_test; // a node on free ports, for the tests of an application
-mod listeners; // opens the listeners of HTTP and DNS
+mod listeners; // the unix sockets of gRPC
 mod reload; // changes of the configuration at run time
 mod role; // the part that differs between a server and a client agent
 mod start; // assembly of a node
@@ -92,12 +92,12 @@ impl Node {
         &self.agent
     }
 
-    /// Listeners of the HTTP API, with the ports that the operating system chose. A default port that was taken is left out.
+    /// Listeners of the HTTP API, with the ports that the operating system chose.
     pub fn http_endpoints(&self) -> &[Endpoint] {
         self.http.endpoints()
     }
 
-    /// Addresses that serve DNS over UDP and TCP. A default port that was taken is left out.
+    /// Addresses that serve DNS over UDP and TCP.
     pub fn dns_addresses(&self) -> &[SocketAddr] {
         &self.dns_addresses
     }

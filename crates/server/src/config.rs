@@ -104,8 +104,6 @@ pub enum PortAt {
     Off,
     /// This port; 0: the operating system chooses. The server does not start if it is taken.
     At(u16),
-    /// This port by default, not by request: if it is taken, the server logs a warning and runs without it.
-    IfFree(u16),
 }
 
 /// Address or unix socket of an admin listener. It is never the server port.
@@ -149,8 +147,8 @@ impl Config {
             grpc_tls_addr: IpAddr::V4(Ipv4Addr::LOCALHOST),
             grpc_listen: Vec::new(),
             grpc_tls_listen: Vec::new(),
-            grpc: PortAt::IfFree(GRPC_PORT_DEFAULT),
-            grpc_tls: PortAt::IfFree(GRPC_TLS_PORT_DEFAULT),
+            grpc: PortAt::At(GRPC_PORT_DEFAULT),
+            grpc_tls: PortAt::At(GRPC_TLS_PORT_DEFAULT),
             admin: Vec::new(),
             restore: None,
         }

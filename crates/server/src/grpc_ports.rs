@@ -1,6 +1,5 @@
 //! gRPC ports. They are bound before the rest of the server exists, and served afterwards.
 use std::{
-    io,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     sync::Arc,
@@ -128,26 +127,16 @@ fn bind_sockets(
 }
 
 fn bind(at: PortAt, key: &'static str, places: &[ListenAt]) -> Result<Vec<Listener>, StartError> {
-    let (mut port, required) = match at {
-        PortAt::Off => return Ok(Vec::new()),
-        PortAt::At(port) => (port, true),
-        PortAt::IfFree(port) => (port, false),
-    };
+    let PortAt::At(mut port) = at else { return Ok(Vec::new()) };
     let mut bound = Vec::new();
     for place in places {
         let ListenAt::Ip(ip) = place else { continue };
         let address = SocketAddr::new(*ip, port);
-        match Listener::bind_dual_stack(address) {
-            Ok(listener) => {
-                // A port that the operating system chose is the same on every address.
-                port = listener.address().port();
-                bound.push(listener);
-            }
-            Err(error) if !required && error.kind() == io::ErrorKind::AddrInUse => {
-                tracing::warn!(%address, key, "the port is taken; the server runs without it");
-            }
-            Err(source) => return Err(StartError::BindGrpc { key, address, source }),
-        }
+        let listener =
+            Listener::bind_dual_stack(address).map_err(|source| StartError::BindGrpc { key, address, source })?;
+        // A port that the operating system chose is the same on every address.
+        port = listener.address().port();
+        bound.push(listener);
     }
     Ok(bound)
 }

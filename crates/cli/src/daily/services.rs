@@ -142,12 +142,14 @@ fn of_flags(flags: &Register) -> Result<Value> {
 
 /// Reads the services of configuration files, as bodies of a registration.
 fn of_files(files: &[PathBuf]) -> Result<Vec<Value>> {
-    let loaded = crate::config::load(files, proconsul_server::Config::dev()).context("Error")?;
-    // The loader leaves out a definition that is not valid, and only warns of it.
+    // The files are only a part of the agent's configuration, which decides whether scripts are allowed.
+    let flags = crate::config::Flags { mode: crate::config::Mode::Validate, ..Default::default() };
+    let loaded = crate::config::load_with(files, &flags, proconsul_server::Config::dev()).context("Error")?;
+    // The loader leaves out a sidecar that is not valid, and only warns of it.
     let (dropped, warnings): (Vec<_>, Vec<_>) = loaded
         .warnings
         .iter()
-        .partition(|warning| warning.harmful && warning.key.to_ascii_lowercase().starts_with("service"));
+        .partition(|warning| warning.harmful && warning.key.to_ascii_lowercase().contains("service"));
     for warning in warnings {
         eprintln!("{warning}");
     }

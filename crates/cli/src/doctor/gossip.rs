@@ -192,7 +192,7 @@ impl Tester {
 fn number(port: PortAt) -> u16 {
     match port {
         PortAt::Off => 0,
-        PortAt::At(port) | PortAt::IfFree(port) => port,
+        PortAt::At(port) => port,
     }
 }
 

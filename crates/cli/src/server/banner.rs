@@ -16,7 +16,7 @@ fn text(config: &Loaded, node_id: &str) -> String {
     let Loaded { server, features, gossip, .. } = config;
     let number = |port| match port {
         PortAt::Off => -1,
-        PortAt::At(port) | PortAt::IfFree(port) => i32::from(port),
+        PortAt::At(port) => i32::from(port),
     };
     let [http, https] = [false, true].map(|is_tls| {
         let mut endpoints = config.http.endpoints.iter().filter(|endpoint| endpoint.is_tls == is_tls);

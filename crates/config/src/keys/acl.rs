@@ -69,7 +69,7 @@ static TOKENS: Keys = Keys(&[
         "token that the server uses to update its own node",
     ),
     key("config_file_service_registration", Text)
-        .applies(acl::registration_token, "token for the services and checks in configuration files that have none"),
+        .sets(acl::registration_token, "token for the services and checks in configuration files that have none"),
     key("dns", Text)
         .sets(|to, value| acl::token(to, value, |tokens| &mut tokens.dns), "token for DNS queries that carry no token"),
     key("managed_service_provider", Tables(&PROVIDER_TOKEN)).enterprise(),

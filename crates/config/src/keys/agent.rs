@@ -67,11 +67,11 @@ pub(crate) static TOP: Keys = Keys(&[
         "servers without data bootstrap a cluster once this many have joined each other",
     ),
     key("cache", Table(&CACHE)),
-    key("check", Table(&CHECK)).applies(
+    key("check", Table(&CHECK)).sets(
         agent::checks,
         "a health check of this node, with [these keys](#services-and-checks)",
     ),
-    key("check_output_max_size", Int).default("4096").applies(
+    key("check_output_max_size", Int).default("4096").sets(
         agent::check_output_max_size,
         "size in bytes at which the output of a check is truncated",
     ),
@@ -79,11 +79,11 @@ pub(crate) static TOP: Keys = Keys(&[
         node::check_state_max_age,
         "proconsul only: highest age at which a check's saved status is restored at a start; 0: none is restored",
     ),
-    key("check_update_interval", Duration).default("5m").applies(
+    key("check_update_interval", Duration).default("5m").sets(
         |to, value| fields::time(to, value, |all| &mut all.agent.check_update_interval),
         "time for which a change of a check's output alone is not written to the catalog; 0: it is written at once",
     ),
-    key("checks", Tables(&CHECK)).applies(agent::checks, "health checks of this node"),
+    key("checks", Tables(&CHECK)).sets(agent::checks, "health checks of this node"),
     key("client_addr", Text).default("127.0.0.1").sets(
         |to, value| addresses::store(to, "client_addr", value),
         "IP addresses of the HTTP, HTTPS, DNS and gRPC ports, separated by spaces",
@@ -117,15 +117,15 @@ pub(crate) static TOP: Keys = Keys(&[
         "decision when no intention matches: `allow` or `deny`. Default: the ACL default policy",
     ),
     key("disable_anonymous_signature", Bool).needless(NO_UPDATE_CHECK),
-    key("disable_coordinates", Bool).default("false").applies(
+    key("disable_coordinates", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.agent.disable_coordinates),
         "do not report this node's network coordinate",
     ),
-    key("disable_host_node_id", Bool).default("true").applies(
+    key("disable_host_node_id", Bool).default("true").sets(
         |to, value| fields::switch(to, value, |all| &mut all.node.disable_host_node_id),
         "false: a node without an ID derives it from the machine's ID, as Consul does",
     ),
-    key("disable_http_unprintable_char_filter", Bool).default("false").applies(
+    key("disable_http_unprintable_char_filter", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.http.disable_unprintable_char_filter),
         "accept HTTP paths with unprintable characters",
     ),
@@ -139,35 +139,35 @@ pub(crate) static TOP: Keys = Keys(&[
     ),
     key("disable_remote_exec", Bool).default("true").harmful("proconsul never runs the commands of `consul exec`"),
     key("disable_update_check", Bool).needless(NO_UPDATE_CHECK),
-    key("discard_check_output", Bool).default("false").applies(
+    key("discard_check_output", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.agent.discard_check_output),
         "do not store the output of checks",
     ),
-    key("discovery_max_stale", Duration).default("0s").applies(
+    key("discovery_max_stale", Duration).default("0s").sets(
         |to, value| fields::time(to, value, |all| &mut all.http.discovery_max_stale),
         "above zero: catalog and health queries of the HTTP API may be this stale by default",
     ),
-    key("enable_agent_tls_for_checks", Bool).default("false").applies(
+    key("enable_agent_tls_for_checks", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.node.enable_agent_tls_for_checks),
         "HTTPS, gRPC and HTTP/2 checks use the CA and the certificate of `tls.internal_rpc`",
     ),
-    key("enable_central_service_config", Bool).default("true").applies(
+    key("enable_central_service_config", Bool).default("true").sets(
         |to, value| fields::switch(to, value, |all| &mut all.agent.enable_central_service_config),
         "merge `proxy-defaults` and `service-defaults` into this node's proxies",
     ),
-    key("enable_debug", Bool).default("false").applies(
+    key("enable_debug", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.http.enable_debug),
         "serve [profiles](debug/telemetry.md#profiles) although ACLs are off",
     ),
-    key("enable_script_checks", Bool).default("false").applies(
+    key("enable_script_checks", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.agent.enable_script_checks),
         "allow script and Docker checks, also from the HTTP API: without ACLs, every client can then run commands",
     ),
-    key("enable_local_script_checks", Bool).applies(
+    key("enable_local_script_checks", Bool).sets(
         agent::local_script_checks,
         "allow script and Docker checks in configuration files. Default: `enable_script_checks`",
     ),
-    key("enable_syslog", Bool).default("false").applies(
+    key("enable_syslog", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.log.syslog),
         "also write the log to syslog",
     ),
@@ -196,23 +196,23 @@ pub(crate) static TOP: Keys = Keys(&[
     key("log_level", Text)
         .default("info")
         .sets(set::log_level, "lowest level that is logged: trace, debug, info, warn or error"),
-    key("log_json", Bool).default("false").applies(
+    key("log_json", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.log.json),
         "write the log as JSON, one object a line",
     ),
-    key("log_file", Text).applies(
+    key("log_file", Text).sets(
         |to, value| fields::path(to, value, |all| &mut all.log.file),
         "file that the log is also written to; with a trailing slash, its directory",
     ),
-    key("log_rotate_duration", Duration).applies(
+    key("log_rotate_duration", Duration).sets(
         |to, value| fields::time(to, value, |all| &mut all.log.rotate_duration),
         "age at which the log file is rotated. Default: 24h",
     ),
-    key("log_rotate_bytes", Int).applies(
+    key("log_rotate_bytes", Int).sets(
         |to, value| fields::count(to, value, |all| &mut all.log.rotate_bytes),
         "size at which the log file is rotated. Default: no limit",
     ),
-    key("log_rotate_max_files", Int).applies(
+    key("log_rotate_max_files", Int).sets(
         |to, value| fields::integer(to, value, |all| &mut all.log.rotate_max_files),
         "rotated log files that are kept; -1: none. Default: all",
     ),
@@ -234,7 +234,7 @@ pub(crate) static TOP: Keys = Keys(&[
     key("node_name", Text).default("proconsul").sets(node::node_name, "name of this node"),
     key("peering", Table(&PEERING)),
     key("performance", Table(&PERFORMANCE)),
-    key("pid_file", Text).applies(
+    key("pid_file", Text).sets(
         |to, value| fields::path(to, value, |all| &mut all.node.pid_file),
         "file that holds the process ID while the server runs",
     ),
@@ -285,7 +285,7 @@ pub(crate) static TOP: Keys = Keys(&[
         |to, value| gossip::switch(to, value, |all| &mut all.rejoin_after_leave),
         "a server that left its cluster rejoins it at its next start",
     ),
-    key("auto_reload_config", Bool).default("false").applies(
+    key("auto_reload_config", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.node.auto_reload_config),
         "[reload](run/running.md#reloading) when a configuration file changes",
     ),
@@ -332,7 +332,7 @@ pub(crate) static TOP: Keys = Keys(&[
         set::server_mode,
         "`agent` without this key or `-dev` is a [client agent](run/agents.md); `server` is always a server. If this key is set, a cluster is bootstrapped only with `bootstrap` or `bootstrap_expect`",
     ),
-    key("server_name", Text).applies(
+    key("server_name", Text).sets(
         |to, value| fields::string(to, value, |all| &mut all.node.server_name),
         "shown in `/v1/agent/self`. As in Consul 1.21, no connection uses it",
     ),
@@ -340,18 +340,18 @@ pub(crate) static TOP: Keys = Keys(&[
         cluster::rejoin_age_max,
         "a server that was offline for longer [does not start](run/data-directory.md#faults); at least 6h",
     ),
-    key("service", Table(&SERVICE)).applies(
+    key("service", Table(&SERVICE)).sets(
         agent::services,
         "a service of this node, with [these keys](#services-and-checks)",
     ),
-    key("services", Tables(&SERVICE)).applies(agent::services, "services of this node"),
+    key("services", Tables(&SERVICE)).sets(agent::services, "services of this node"),
     key("session_ttl_min", Duration)
         .default("10s")
         .sets(set::session_ttl_min, "shortest TTL of a session; 0: the default"),
     key("skip_leave_on_interrupt", Bool)
         .default("true")
         .sets(gossip::skip_leave_on_interrupt, "on SIGINT the server stops without leaving its cluster"),
-    key("syslog_facility", Text).default("LOCAL0").applies(
+    key("syslog_facility", Text).default("LOCAL0").sets(
         telemetry::syslog_facility,
         "facility of the messages to syslog",
     ),
@@ -361,20 +361,20 @@ pub(crate) static TOP: Keys = Keys(&[
     key("telemetry", Table(&TELEMETRY)),
     key("token_dirs", Text)
         .sets(newer::token_dirs, "comma-separated directories from which the Vault CA provider may read credentials"),
-    key("translate_wan_addrs", Bool).default("false").applies(
+    key("translate_wan_addrs", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.http.translate_wan_addrs),
         "give the WAN addresses of nodes and services in other datacenters",
     ),
     key("xds", Table(&XDS)),
-    older("ui", Bool, "ui_config.enabled").formerly_ignored(),
-    older("ui_content_path", Text, "ui_config.content_path").formerly_ignored(),
-    older("ui_dir", Text, "ui_config.dir").formerly_ignored(),
+    older("ui", Bool, "ui_config.enabled"),
+    older("ui_content_path", Text, "ui_config.content_path"),
+    older("ui_dir", Text, "ui_config.dir"),
     key("ui_config", Table(&UI_CONFIG)),
     key("unix_sockets", Table(&UNIX_SOCKETS)),
-    key("watches", Free).applies(agent::watches, "queries whose changes are handed to a command or an HTTP endpoint"),
+    key("watches", Free).sets(agent::watches, "queries whose changes are handed to a command or an HTTP endpoint"),
     key("rpc", Table(&RPC)),
     key("raft_logstore", Table(&RAFT_LOGSTORE)),
-    key("use_streaming_backend", Bool).default("true").applies(
+    key("use_streaming_backend", Bool).default("true").sets(
         |to, value| fields::switch(to, value, |all| &mut all.http.use_streaming_backend),
         "a client agent serves blocking health queries from a subscription; on a server it only sets `X-Consul-Query-Backend`",
     ),

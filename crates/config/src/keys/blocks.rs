@@ -36,25 +36,25 @@ pub(super) static ADDRESSES: Keys = Keys(&[
 ]);
 
 pub(super) static AUTO_CONFIG: Keys = Keys(&[
-    key("enabled", Bool).default("false").applies(
+    key("enabled", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |to| &mut to.client.has_auto_config),
         "client agents only: get a certificate, a token and the gossip key [from the servers](run/agents.md#auto_config)",
     ),
     key("intro_token", Text)
-        .applies(client::intro_token, "the JWT that proves the agent's name; `CONSUL_INTRO_TOKEN` overrides it"),
-    key("intro_token_file", Text).applies(
+        .sets(client::intro_token, "the JWT that proves the agent's name; `CONSUL_INTRO_TOKEN` overrides it"),
+    key("intro_token_file", Text).sets(
         |to, value| fields::path(to, value, |to| &mut to.client.intro.intro_token_file),
         "file with that JWT, read at each attempt",
     ),
-    key("server_addresses", Texts).applies(
+    key("server_addresses", Texts).sets(
         |to, value| addresses::store_all(to, addresses::AUTO_CONFIG_SERVERS, value),
         "servers to ask: `HOST`, `HOST:PORT`, `provider=…` or `exec=COMMAND`; the default port is `ports.server`",
     ),
-    key("dns_sans", Texts).applies(
+    key("dns_sans", Texts).sets(
         |to, value| fields::list(to, value, |to| &mut to.client.auto_config.dns_sans),
         "further host names in the agent's certificate",
     ),
-    key("ip_sans", Texts).applies(
+    key("ip_sans", Texts).sets(
         |to, value| client::ip_sans(to, value, |keys| &mut keys.auto_config),
         "further addresses in the agent's certificate",
     ),
@@ -89,11 +89,11 @@ pub(super) static AUTOPILOT: Keys = Keys(&[
 ]);
 
 pub(super) static CACHE: Keys = Keys(&[
-    key("entry_fetch_max_burst", Int).default("2").applies(
+    key("entry_fetch_max_burst", Int).default("2").sets(
         node::entry_fetch_max_burst,
         "refreshes of one entry that may exceed `cache.entry_fetch_rate` in a burst",
     ),
-    key("entry_fetch_rate", Float).applies(node::entry_fetch_rate, "refreshes a second of one entry of the cache"),
+    key("entry_fetch_rate", Float).sets(node::entry_fetch_rate, "refreshes a second of one entry of the cache"),
 ]);
 
 pub(super) static CLOUD: Keys = Keys(&[
@@ -113,11 +113,11 @@ pub(super) static AUTO_ENCRYPT: Keys = Keys(&[
         |to, value| fields::switch(to, value, |to| &mut to.client.has_auto_encrypt),
         "client agents only: get a certificate [from the servers](run/agents.md#auto_encrypt)",
     ),
-    key("dns_san", Texts).applies(
+    key("dns_san", Texts).sets(
         |to, value| fields::list(to, value, |to| &mut to.client.auto_encrypt.dns_sans),
         "further host names in the agent's certificate",
     ),
-    key("ip_san", Texts).applies(
+    key("ip_san", Texts).sets(
         |to, value| client::ip_sans(to, value, |keys| &mut keys.auto_encrypt),
         "further addresses in the agent's certificate",
     ),
@@ -144,7 +144,7 @@ pub(super) static CONNECT: Keys = Keys(&[
 ]);
 
 pub(super) static DNS_CONFIG: Keys = Keys(&[
-    key("allow_stale", Bool).default("true").applies(
+    key("allow_stale", Bool).default("true").sets(
         |to, value| fields::switch(to, value, |all| &mut all.dns.allow_stale),
         "false: only the leader answers lookups",
     ),
@@ -157,7 +157,7 @@ pub(super) static DNS_CONFIG: Keys = Keys(&[
     key("enable_truncate", Bool)
         .default("false")
         .sets(dns::enable_truncate, "set the truncated flag on responses that omit records"),
-    key("max_stale", Duration).default("87600h").applies(
+    key("max_stale", Duration).default("87600h").sets(
         |to, value| fields::time(to, value, |all| &mut all.dns.max_stale),
         "a lookup goes to the leader if this server has not heard from the leader for this long",
     ),
@@ -167,10 +167,10 @@ pub(super) static DNS_CONFIG: Keys = Keys(&[
         .sets(dns::only_passing, "omit instances in the warning state too, not only critical instances"),
     key("recursor_strategy", Text)
         .default("sequential")
-        .applies(dns::recursor_strategy, "order in which recursors are tried: `sequential` or `random`"),
+        .sets(dns::recursor_strategy, "order in which recursors are tried: `sequential` or `random`"),
     key("recursor_timeout", Duration)
         .default("2s")
-        .applies(dns::recursor_timeout, "time that one recursor has for its response"),
+        .sets(dns::recursor_timeout, "time that one recursor has for its response"),
     key("service_ttl", TextMap).sets(dns::service_ttl, "TTL of service records, by service name or prefix (`web-*`)"),
     key("udp_answer_limit", Int)
         .default("3")
@@ -179,11 +179,11 @@ pub(super) static DNS_CONFIG: Keys = Keys(&[
         .default("true")
         .sets(dns::node_meta_txt, "add node metadata to responses as TXT records"),
     key("soa", Table(&SOA)),
-    key("use_cache", Bool).default("false").applies(
+    key("use_cache", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.dns.use_cache),
         "answer from a client's cache or a server's state store, even without `allow_stale`",
     ),
-    key("cache_max_age", Duration).default("0s").applies(
+    key("cache_max_age", Duration).default("0s").sets(
         |to, value| fields::time(to, value, |all| &mut all.dns.cache_max_age),
         "with `use_cache`, a further limit like `max_stale`; 0: none",
     ),
@@ -195,11 +195,11 @@ pub(super) static LIMITS: Keys = Keys(&[
         set::grpc_max_conns_per_client,
         "connections to each gRPC port that one client address may hold; 0: no limit. Consul has the key since 2.0.3",
     ),
-    key("http_max_conns_per_client", Int).default("200").applies(
+    key("http_max_conns_per_client", Int).default("200").sets(
         |to, value| fields::count(to, value, |all| &mut all.http.max_conns_per_client),
         "connections to the HTTP API that one client address may hold; 0: no limit",
     ),
-    key("https_handshake_timeout", Duration).default("5s").applies(
+    key("https_handshake_timeout", Duration).default("5s").sets(
         |to, value| fields::time(to, value, |all| &mut all.http.https_handshake_timeout),
         "time in which a new HTTPS connection must begin its first request",
     ),
@@ -214,20 +214,20 @@ pub(super) static LIMITS: Keys = Keys(&[
     ),
     key("rpc_max_burst", Int)
         .default("1000")
-        .applies(node::rpc_max_burst, "RPCs that may be made at once within `limits.rpc_rate`"),
+        .sets(node::rpc_max_burst, "RPCs that may be made at once within `limits.rpc_rate`"),
     key("rpc_max_conns_per_client", Int).default("100").sets(
         set::rpc_max_conns_per_client,
         "connections to the server port that one client address may hold; 0: no limit",
     ),
     key("rpc_rate", Float)
         .default("-1")
-        .applies(node::rpc_rate, "RPCs per second that this node's HTTP API and agent may make; negative: no limit"),
-    key("kv_max_value_size", Uint).default("524288").applies(
+        .sets(node::rpc_rate, "RPCs per second that this node's HTTP API and agent may make; negative: no limit"),
+    key("kv_max_value_size", Uint).default("524288").sets(
         |to, value| fields::count(to, value, |all| &mut all.http.kv_max_value_size),
         "largest value of a key that the HTTP API accepts, in bytes",
     ),
     key("token_limits", Table(&TOKEN_LIMITS)),
-    key("txn_max_req_len", Uint).default("524288").applies(
+    key("txn_max_req_len", Uint).default("524288").sets(
         |to, value| fields::count(to, value, |all| &mut all.http.txn_max_req_len),
         "largest transaction that the HTTP API accepts, in bytes",
     ),
@@ -257,44 +257,42 @@ pub(super) static PERFORMANCE: Keys = Keys(&[
     ),
     key("grpc_keepalive_interval", Duration).default("30s").harmful("idle gRPC connections are pinged every 30s"),
     key("grpc_keepalive_timeout", Duration).default("20s").harmful("a gRPC client has 20s to answer a ping"),
-    key("enable_xds_load_balancing", Bool).default("true").applies(
+    key("enable_xds_load_balancing", Bool).default("true").sets(
         |to, value| fields::switch(to, value, |all| &mut all.node.xds_load_balancing),
         "a server rejects and closes xDS streams above its share of the proxies; turn it off behind a load balancer",
     ),
 ]);
 
 pub(super) static PORTS: Keys = Keys(&[
-    key("dns", Int).default("8600").applies(
+    key("dns", Int).default("8600").sets(
         |to, value| ports::set(to, value, |ports| &mut ports.dns),
-        "DNS port, UDP and TCP; [0](#port-0) or -1: none. If the default port is in use, the server runs without it",
+        "DNS port, UDP and TCP; [0](#port-0) or -1: none",
     ),
-    key("http", Int).default("8500").applies(
+    key("http", Int).default("8500").sets(
         |to, value| ports::set(to, value, |ports| &mut ports.http),
-        "HTTP API port; [0](#port-0) or -1: none. If the default port is in use, the server runs without it",
+        "HTTP API port; [0](#port-0) or -1: none",
     ),
-    key("https", Int).default("-1").applies(
+    key("https", Int).default("-1").sets(
         |to, value| ports::set(to, value, |ports| &mut ports.https),
         "HTTPS API port, configured by `tls.https`; [0](#port-0) or -1: none",
     ),
     key("serf_lan", Int).default("8301").sets(
         gossip::lan_port,
-        "LAN gossip port, TCP and UDP; 0: the operating system chooses. If the default port is in use, `--dev` runs without LAN gossip",
+        "LAN gossip port, TCP and UDP; 0: the operating system chooses",
     ),
     key("serf_wan", Int)
         .default("8302")
-        .sets(gossip::wan_port, "WAN gossip port, TCP and UDP; 0 or -1: none. If the default port is in use, the server runs without WAN gossip"),
+        .sets(gossip::wan_port, "WAN gossip port, TCP and UDP; 0 or -1: none"),
     key("server", Int)
         .default("8300")
         .sets(set::server_port, "server RPC port; 0: the operating system chooses"),
     key("grpc", Int).default("8502").sets(
         set::grpc_port,
-        "plaintext gRPC port, for data planes and other clients; 0 or -1: none. If the default port is in use, the server runs \
-         without it",
+        "plaintext gRPC port, for data planes and other clients; 0 or -1: none",
     ),
     key("grpc_tls", Int).default("8503").sets(
         set::grpc_tls_port,
-        "gRPC port with [TLS](#tls), configured by `tls.grpc`; 0 or -1: none. If the default port is in use, the server runs \
-         without it",
+        "gRPC port with [TLS](#tls), configured by `tls.grpc`; 0 or -1: none",
     ),
     key("admin", Int).default("8310").sets(
         set::admin_port,
@@ -303,19 +301,19 @@ pub(super) static PORTS: Keys = Keys(&[
     ),
     key("proxy_min_port", Int).default("20000").obsolete(),
     key("proxy_max_port", Int).default("20255").obsolete(),
-    key("sidecar_min_port", Int).default("21000").applies(
+    key("sidecar_min_port", Int).default("21000").sets(
         |to, value| agent::port_range(to, value, RangeEnd::SidecarMin),
         "lowest port that is assigned to a sidecar service; 0: none is assigned",
     ),
-    key("sidecar_max_port", Int).default("21255").applies(
+    key("sidecar_max_port", Int).default("21255").sets(
         |to, value| agent::port_range(to, value, RangeEnd::SidecarMax),
         "highest port that is assigned to a sidecar service",
     ),
-    key("expose_min_port", Int).default("21500").applies(
+    key("expose_min_port", Int).default("21500").sets(
         |to, value| agent::port_range(to, value, RangeEnd::ExposeMin),
         "lowest port that is assigned to a check which a proxy exposes",
     ),
-    key("expose_max_port", Int).default("21755").applies(
+    key("expose_max_port", Int).default("21755").sets(
         |to, value| agent::port_range(to, value, RangeEnd::ExposeMax),
         "highest port that is assigned to a check which a proxy exposes",
     ),
@@ -324,7 +322,7 @@ pub(super) static PORTS: Keys = Keys(&[
 pub(super) static XDS: Keys = Keys(&[key("inline_certificates", Bool).default("false").sets(
     |to, value| fields::switch(to, value, |all| &mut all.node.xds_inline_certificates),
     "proconsul only: send leaves and roots inside listeners and clusters, and not as [secrets](mesh/xds.md#certificates); each renewal then drains connections",
-), key("update_max_per_second", Float).applies(
+), key("update_max_per_second", Float).sets(
     node::xds_update_rate,
     "most configuration updates a second for all proxies together; unset: no limit (Consul: 250)",
 )]);
@@ -339,7 +337,7 @@ pub(super) static RPC: Keys = Keys(&[
 ]);
 
 pub(super) static RAFT_LOGSTORE: Keys = Keys(&[
-    key("backend", Text).applies(cluster::log_backend, "with `boltdb`, a raft-wal store of Consul is not imported"),
+    key("backend", Text).sets(cluster::log_backend, "with `boltdb`, a raft-wal store of Consul is not imported"),
     key("disable_log_cache", Bool).needless(ONE_LOG_STORE),
     key("verification", Table(&RAFT_VERIFICATION))
         .harmful("proconsul checksums every log entry, and compares the servers' state stores instead (raft_store_check_interval)"),

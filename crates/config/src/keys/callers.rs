@@ -7,30 +7,28 @@ use super::{
 use crate::{callers, fields};
 
 pub(super) static AUDIT: Keys = Keys(&[
-    key("enabled", Bool).default("false").applies(
+    key("enabled", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.node.audit.enabled),
         "write an [audit log](debug/incidents.md#the-audit-log) of this node's HTTP API",
     ),
     key("sink", Named(&AUDIT_SINK)),
-    key("rpc_enabled", Bool).default("false").applies(
+    key("rpc_enabled", Bool).default("false").sets(
         |to, value| fields::switch(to, value, |all| &mut all.node.audit.rpc_enabled),
         "on a server, also log writes on the server port and the gRPC ports",
     ),
 ]);
 
 static AUDIT_SINK: Keys = Keys(&[
-    key("type", Text).applies(|to, value| callers::sink_word(to, value, "file"), "only `file`"),
-    key("format", Text).applies(|to, value| callers::sink_word(to, value, "json"), "only `json`"),
+    key("type", Text).sets(|to, value| callers::sink_word(to, value, "file"), "only `file`"),
+    key("format", Text).sets(|to, value| callers::sink_word(to, value, "json"), "only `json`"),
     key("path", Text)
-        .applies(callers::sink_path, "the file, or `/dev/stdout`; with a final slash, the directory of `audit.json`"),
+        .sets(callers::sink_path, "the file, or `/dev/stdout`; with a final slash, the directory of `audit.json`"),
     key("delivery_guarantee", Text)
-        .applies(|to, value| callers::sink_word(to, value, "best-effort"), "only `best-effort`"),
-    key("mode", Text).default("0600").applies(callers::sink_mode, "permission bits of new files, in octal"),
-    key("rotate_bytes", Int).applies(callers::sink_rotate_bytes, "size at which the file is rotated"),
-    key("rotate_duration", Text)
-        .default("24h")
-        .applies(callers::sink_rotate_duration, "age at which the file is rotated"),
-    key("rotate_max_files", Int).applies(callers::sink_rotate_max_files, "rotated files to keep; 0: all, -1: none"),
+        .sets(|to, value| callers::sink_word(to, value, "best-effort"), "only `best-effort`"),
+    key("mode", Text).default("0600").sets(callers::sink_mode, "permission bits of new files, in octal"),
+    key("rotate_bytes", Int).sets(callers::sink_rotate_bytes, "size at which the file is rotated"),
+    key("rotate_duration", Text).default("24h").sets(callers::sink_rotate_duration, "age at which the file is rotated"),
+    key("rotate_max_files", Int).sets(callers::sink_rotate_max_files, "rotated files to keep; 0: all, -1: none"),
     key("name", Text).obsolete(),
 ]);
 

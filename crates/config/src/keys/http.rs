@@ -11,21 +11,21 @@ use crate::{
 };
 
 pub(super) static HTTP_CONFIG: Keys = Keys(&[
-    key("block_endpoints", Texts).applies(
+    key("block_endpoints", Texts).sets(
         |to, value| list(to, value, |all| &mut all.http.block_endpoints),
         "prefixes of paths that the HTTP API rejects with status 403",
     ),
-    key("allow_write_http_from", Texts).applies(
+    key("allow_write_http_from", Texts).sets(
         http::allow_write_from,
         "networks from which the HTTP API accepts writes, for example `127.0.0.0/8`. Default: all",
     ),
     key("response_headers", TextMap)
-        .applies(http::response_headers, "headers that are added to the responses of the API and the UI"),
-    key("use_cache", Bool).default("true").applies(
+        .sets(http::response_headers, "headers that are added to the responses of the API and the UI"),
+    key("use_cache", Bool).default("true").sets(
         |to, value| switch(to, value, |all| &mut all.http.use_cache),
         "false: the HTTP API ignores `?cached`, and does not cache the CA roots",
     ),
-    key("max_header_bytes", Int).applies(
+    key("max_header_bytes", Int).sets(
         |to, value| count(to, value, |all| &mut all.http.max_header_bytes),
         "largest size of the head of an HTTP request. Default: 1 MiB",
     ),
@@ -48,12 +48,12 @@ pub(super) static HTTP_CONFIG: Keys = Keys(&[
 ]);
 
 pub(super) static UNIX_SOCKETS: Keys = Keys(&[
-    key("group", Text).applies(
+    key("group", Text).sets(
         |to, value| string(to, value, |all| &mut all.http.unix_sockets.group),
         "numeric group ID of the unix sockets of HTTP and gRPC",
     ),
-    key("mode", Text).applies(http::socket_mode, "permission bits of the unix sockets of HTTP and gRPC, in octal"),
-    key("user", Text).applies(
+    key("mode", Text).sets(http::socket_mode, "permission bits of the unix sockets of HTTP and gRPC, in octal"),
+    key("user", Text).sets(
         |to, value| string(to, value, |all| &mut all.http.unix_sockets.user),
         "name or numeric ID of the owner of the unix sockets of HTTP and gRPC",
     ),

@@ -28,48 +28,48 @@ pub(super) static TELEMETRY: Keys = Keys(&[
     circonus("circonus_check_tags"),
     circonus("circonus_submission_interval"),
     circonus("circonus_submission_url"),
-    key("disable_hostname", Bool).default("false").applies(
+    key("disable_hostname", Bool).default("false").sets(
         |to, value| switch(to, value, |all| &mut all.metrics.disable_hostname),
         "leave the host name out of the names of gauges",
     ),
     key("disable_per_tenancy_usage_metrics", Bool).enterprise(),
-    key("enable_host_metrics", Bool).default("false").applies(
+    key("enable_host_metrics", Bool).default("false").sets(
         |to, value| switch(to, value, |all| &mut all.metrics.enable_host_metrics),
         "record the machine's CPU, memory and disk usage",
     ),
-    key("dogstatsd_addr", Text).applies(
+    key("dogstatsd_addr", Text).sets(
         |to, value| optional(to, value, |all| &mut all.metrics.dogstatsd_addr),
         "DogStatsD server that receives the metrics: `HOST:PORT` (UDP) or `unix://PATH`",
     ),
-    key("dogstatsd_tags", Texts).applies(
+    key("dogstatsd_tags", Texts).sets(
         |to, value| list(to, value, |all| &mut all.metrics.dogstatsd_tags),
         "tags of every metric that is sent to DogStatsD, each as `NAME:VALUE`",
     ),
-    key("retry_failed_connection", Bool).default("true").applies(
+    key("retry_failed_connection", Bool).default("true").sets(
         |to, value| switch(to, value, |all| &mut all.metrics.retry_failed_connection),
         "keep trying a sink whose name does not resolve at the start",
     ),
-    key("filter_default", Bool).default("true").applies(
+    key("filter_default", Bool).default("true").sets(
         |to, value| switch(to, value, |all| &mut all.metrics.filter_default),
         "publish the metrics that no rule of `prefix_filter` matches",
     ),
-    key("prefix_filter", Texts).applies(
+    key("prefix_filter", Texts).sets(
         telemetry::prefix_filter,
         "rules that allow (`+consul.raft`) or block (`-consul.http`) metrics by prefix; the longest match wins",
     ),
-    key("metrics_prefix", Text).default("consul").applies(
+    key("metrics_prefix", Text).default("consul").sets(
         |to, value| string(to, value, |all| &mut all.metrics.metrics_prefix),
         "first word of every metric's name",
     ),
-    key("prometheus_retention_time", Duration).default("0s").applies(
+    key("prometheus_retention_time", Duration).default("0s").sets(
         |to, value| time(to, value, |all| &mut all.metrics.prometheus_retention_time),
         "any duration above zero turns on Prometheus's format at `/v1/agent/metrics`",
     ),
-    key("statsd_address", Text).applies(
+    key("statsd_address", Text).sets(
         |to, value| optional(to, value, |all| &mut all.metrics.statsd_address),
         "statsd server that receives the metrics over UDP, `HOST:PORT`",
     ),
-    key("statsite_address", Text).applies(
+    key("statsite_address", Text).sets(
         |to, value| optional(to, value, |all| &mut all.metrics.statsite_address),
         "statsite server that receives the metrics over TCP, `HOST:PORT`",
     ),

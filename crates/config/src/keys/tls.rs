@@ -142,14 +142,14 @@ static GRPC: Keys = Keys(&[
 
 /// HTTPS port of the HTTP API.
 static HTTPS: Keys = Keys(&[
-    row!(https, ca_file).formerly_ignored(),
-    row!(https, ca_path).formerly_ignored(),
-    row!(https, cert_file).formerly_ignored(),
-    row!(https, key_file).formerly_ignored(),
-    row!(https, tls_min_version).formerly_ignored(),
-    row!(https, tls_cipher_suites).formerly_ignored(),
+    row!(https, ca_file),
+    row!(https, ca_path),
+    row!(https, cert_file),
+    row!(https, key_file),
+    row!(https, tls_min_version),
+    row!(https, tls_cipher_suites),
     row!(https, tls_ecdh_curves),
-    row!(https, verify_incoming, "require mTLS on the HTTPS port").formerly_ignored(),
+    row!(https, verify_incoming, "require mTLS on the HTTPS port"),
     key("verify_outgoing", Bool).needless("watches call the HTTP API within the process"),
     key("verify_server_hostname", Bool).refused(HOSTNAME_IS_RPC),
     key("use_auto_cert", Bool).refused(AUTO_CERT_IS_GRPC),

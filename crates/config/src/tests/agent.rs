@@ -56,13 +56,11 @@ fn read(is_agent: bool, text: &str, flags: &[&str]) -> Result<Loaded, ConfigErro
     read_with(&[], Flags { is_agent, set, fragments, ..Flags::default() })
 }
 
-/// Lists the HTTP and DNS listeners; a default that may be taken has a question mark.
+/// Lists the HTTP and DNS listeners.
 fn listeners(loaded: &Loaded) -> String {
-    let mark = |is_optional| if is_optional { "?" } else { "" };
     let http = loaded.http.endpoints.iter();
-    let http =
-        http.map(|at| format!("{} {}{}", if at.is_tls { "https" } else { "http" }, at.address, mark(at.is_optional)));
-    let dns = loaded.dns.addresses.iter().map(|at| format!("dns {at}{}", mark(loaded.dns.is_optional)));
+    let http = http.map(|at| format!("{} {}", if at.is_tls { "https" } else { "http" }, at.address));
+    let dns = loaded.dns.addresses.iter().map(|at| format!("dns {at}"));
     http.chain(dns).collect::<Vec<_>>().join(", ")
 }
 
@@ -138,14 +136,14 @@ fn a_port_of_zero_is_off_wherever_consul_would_run() {
     let zeros = ["http-port 0", "https-port 0", "dns-port 0"];
     let chosen = "http 127.0.0.1:0, https 127.0.0.1:0, dns 127.0.0.1:0";
     for (is_agent, text, flags, expected) in [
-        (true, "", &[][..], "http 127.0.0.1:8500?, dns 127.0.0.1:8600?"),
-        (false, "client_addr = \"::1\"", &["dns-port 8600"], "http [::1]:8500?, dns [::1]:8600"),
+        (true, "", &[][..], "http 127.0.0.1:8500, dns 127.0.0.1:8600"),
+        (false, "client_addr = \"::1\"", &["dns-port 8600"], "http [::1]:8500, dns [::1]:8600"),
         (false, "ports { http = 0, https = 0, dns = 0 }", &[], ""),
         (true, "", &zeros, ""),
         (false, "", &zeros, chosen),
         (true, "ports { server = 0 }", &zeros, chosen),
         (true, "ports { server = 0, http = 0, https = 0, dns = 0 }", &[], chosen),
-        (true, "ports { server = 0 }", &[], "http 127.0.0.1:0?, dns 127.0.0.1:0?"),
+        (true, "ports { server = 0 }", &[], "http 127.0.0.1:0, dns 127.0.0.1:0"),
         (true, "ports { server = 0, http = -1, dns = -1 }", &[], ""),
     ] {
         assert_eq!(listeners(&read(is_agent, text, flags).unwrap()), expected, "{is_agent} {text} {flags:?}");
@@ -155,26 +153,22 @@ fn a_port_of_zero_is_off_wherever_consul_would_run() {
 }
 
 #[test]
-fn values_that_released_versions_ignored_stop_agent_and_not_server() {
-    let dns = "dns 127.0.0.1:8600?";
-    let both = "http 127.0.0.1:8500?, dns 127.0.0.1:8600?";
-    for (text, fault, left) in [
-        ("ports { http = 70000 }", "is 70000", dns),
-        ("http_config { allow_write_http_from = [\"10.0.0.1\"] }", "an invalid cidr", dns),
-        ("unix_sockets { mode = \"rw\" }", "in octal", dns),
-        ("tls { https { tls_min_version = \"TLSv9\" } }", "no matching TLS version", dns),
-        ("ports { https = 1 }\ntls { https { verify_incoming = true } }", "cannot be used for HTTPS", both),
-        ("check_output_max_size = 0", "must be positive", both),
-        ("ports { sidecar_max_port = 1 }", "smaller than ports.sidecar_min_port", both),
-        ("watches = [{ type = \"key\", args = [\"true\"] }]", "an invalid watch", both),
-        ("check { ttl = \"1s\", header = 1 }", "of the wrong form", both),
+fn an_unusable_value_stops_both_agent_and_server() {
+    for (text, fault) in [
+        ("ports { http = 70000 }", "is 70000"),
+        ("http_config { allow_write_http_from = [\"10.0.0.1\"] }", "an invalid cidr"),
+        ("unix_sockets { mode = \"rw\" }", "in octal"),
+        ("tls { https { tls_min_version = \"TLSv9\" } }", "no matching TLS version"),
+        ("ports { https = 1 }\ntls { https { verify_incoming = true } }", "cannot be used for HTTPS"),
+        ("check_output_max_size = 0", "must be positive"),
+        ("ports { sidecar_max_port = 1 }", "smaller than ports.sidecar_min_port"),
+        ("watches = [{ type = \"key\", args = [\"true\"] }]", "an invalid watch"),
+        ("check { ttl = \"1s\", header = 1 }", "of the wrong form"),
     ] {
-        let error = read(true, text, &[]).expect_err(text).to_string();
-        assert!(error.contains(fault), "{text}: {error}");
-        let loaded = read(false, text, &[]).unwrap();
-        let warning = &loaded.warnings[0].text;
-        assert!(warning.starts_with("is NOT IN EFFECT") && warning.contains(fault), "{text}: {warning}");
-        assert_eq!(listeners(&loaded), left, "{text}");
+        for is_agent in [true, false] {
+            let error = read(is_agent, text, &[]).expect_err(text).to_string();
+            assert!(error.contains(fault), "{text}: {error}");
+        }
     }
 }
 
@@ -204,6 +198,7 @@ fn definitions_get_the_defaults_that_consul_gives_them_in_files() {
           connect { sidecar_service { proxy { upstreams { destination_name = "db", local_bind_port = 3 } } } }
         }
         check { id = "own", service_id = "web", token = "t2", args = ["a", "b"], interval = "1s" }
+        enable_local_script_checks = true
     "#;
     let agent = load_texts(&[("a.hcl", text), ("b.json", r#"{"service": {"name": "db"}}"#)]).unwrap().agent;
     let [web, db] = &agent.services[..] else { panic!("{:?}", agent.services) };
@@ -294,9 +289,8 @@ fn the_keys_of_the_web_ui_take_effect() {
         "content_path = \"/a b/\"",
         "dashboard_url_templates { service = \"javascript:alert(1)\" }",
     ] {
-        let loaded = hcl(&format!("ui_config {{ {invalid} }}")).unwrap();
-        assert!(loaded.warnings.iter().any(|warning| warning.harmful), "{invalid}");
-        assert!(loaded.http.ui_content_path == "/ui/" && loaded.http.ui_dashboard_url_templates.is_empty());
+        let told = problems(hcl(&format!("ui_config {{ {invalid} }}")));
+        assert!(told.len() == 1 && told[0].starts_with("1 ui_config."), "{invalid}: {told:?}");
     }
 }
 

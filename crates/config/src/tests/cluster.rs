@@ -100,7 +100,7 @@ fn a_server_listens_everywhere_only_if_it_was_told_of_others() {
 }
 
 #[test]
-fn values_that_no_cluster_runs_with_are_errors_except_with_dev() {
+fn values_that_no_cluster_runs_with_are_errors() {
     for (text, words) in [
         ("bootstrap = true\nbootstrap_expect = 3", "mutually exclusive"),
         ("bootstrap = true\nread_replica = true", "bootstrap bootstraps a cluster of one"),
@@ -116,7 +116,11 @@ fn values_that_no_cluster_runs_with_are_errors_except_with_dev() {
             let error = read(mode, &[BASE, text]).unwrap_err();
             assert!(error.contains(words), "{text}: {error}");
         }
-        assert!(read(Mode::Dev, &[text]).unwrap().cluster.is_none());
+        assert_eq!(
+            read(Mode::Dev, &[text]).is_ok(),
+            text.starts_with("bootstrap"),
+            "--dev bootstraps no cluster: {text}"
+        );
     }
     assert!(read(Mode::Clustered, &[BASE, "raft_protocol = 2", "Raft_Protocol = 3"]).is_ok(), "the last value counts");
 }

@@ -31,12 +31,12 @@ fn checks_are_held_to_consuls_rules() {
         ("ttl = \"5s\" failures_before_warning = 2 failures_before_critical = 1", "failures_before_warning above"),
     ] {
         for text in [
-            format!("check {{ {check} }}"),
-            format!("checks = [{{ {check} }}]"),
+            format!("check {{ id = \"a\" {check} }}"),
+            format!("checks = [{{ id = \"a\" {check} }}]"),
             format!("service {{\n name = \"a\" check {{ {check} }} }}"),
             format!("services {{\n name = \"a\" checks {{ {check} }} }}"),
         ] {
-            match hcl(&text) {
+            match hcl(&format!("{text}\nenable_local_script_checks = true")) {
                 Ok(_) => assert!(fault.is_empty(), "{text} is refused by Consul"),
                 result => {
                     let told = problems(result);

@@ -71,7 +71,7 @@ fn a_gossip_port_of_zero_is_any_port_as_a_flag() {
         let gossip = with_flags(&[("a.hcl", "ports {\n  serf_wan = -1\n}")], flags).unwrap().gossip;
         (gossip.lan.port, gossip.wan.map(|wan| wan.port))
     };
-    assert_eq!(ports(&[]), (PortAt::IfFree(8301), None));
+    assert_eq!(ports(&[]), (PortAt::At(8301), None));
     assert_eq!(ports(&["serf-lan-port 0", "serf-wan-port 0"]), (PortAt::At(0), Some(PortAt::At(0))));
     assert_eq!(ports(&["serf-lan-port 1", "serf-wan-port 2"]), (PortAt::At(1), Some(PortAt::At(2))));
 }

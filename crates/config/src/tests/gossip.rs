@@ -156,7 +156,10 @@ fn cloud_auto_join_entries_and_commands_are_kept_and_an_unusable_one_is_reported
         "retry_join = [\n  \"10.0.0.1\",\n  \"provider=linode api_token=s3cret\",\n  \"exec=discover provider=aws\",\n  {VALID:?},\n]\n"
     );
     let loaded = hcl(&text).unwrap();
-    assert_eq!(loaded.gossip.lan.retry_join.addresses, ["10.0.0.1", "exec=discover provider=aws", VALID]);
+    assert_eq!(
+        loaded.gossip.lan.retry_join.addresses,
+        ["10.0.0.1", "provider=linode api_token=s3cret", "exec=discover provider=aws", VALID]
+    );
     assert!(!format!("{loaded:?}").contains("s3cret"));
     assert_eq!(warned(&loaded), [(3, "retry_join", true)]);
     let problems = loaded.check_joins().expect_err("nobody looks it up").problems();
@@ -205,18 +208,12 @@ fn there_is_no_gossip_in_clear_where_a_key_was_asked_for() {
         ("AAAAAAAAAAAAAAAA\\nAAAAAAAAAAAAAAAA\\n", Some(24)),
         ("AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=", Some(32)),
     ] {
-        let Loaded { gossip, warnings, .. } = hcl(&format!("encrypt = \"{key}\"\n")).unwrap();
-        assert_eq!(gossip.encrypt.as_ref().map(|key| key.reveal().len()), expected, "{key}");
-        let is_on = gossip.lan.port != PortAt::Off;
-        assert_eq!((is_on, gossip.wan.is_some()), (expected.is_some(), expected.is_some()), "{key}");
-        assert_eq!(warnings.len(), usize::from(expected.is_none()), "{key}: {warnings:?}");
-        for warning in warnings {
-            assert!(warning.harmful && warning.line == 1 && warning.key == "encrypt", "{warning}");
-            assert!(
-                warning.text.contains("NOT IN EFFECT: it is no gossip key, and Consul does not start with it"),
-                "{warning}"
-            );
-            assert!(!warning.text.contains(key), "a key is not told: {warning}");
+        match hcl(&format!("encrypt = \"{key}\"\n")).map_err(|error| error.to_string()) {
+            Ok(loaded) => assert_eq!(loaded.gossip.encrypt.map(|key| key.reveal().len()), expected, "{key}"),
+            Err(error) => {
+                assert!(expected.is_none() && error.contains("a.hcl:1: encrypt is no gossip key"), "{error}");
+                assert!(!error.contains(key), "a key is not shown: {error}");
+            }
         }
     }
 }
@@ -227,21 +224,19 @@ fn only_the_gossip_key_of_the_last_file_counts() {
     let of = |first, second| load_texts(&[("a.hcl", first), ("b.hcl", second)]).unwrap();
     let fixed = of(bad, good);
     assert!(fixed.gossip.encrypt.is_some() && fixed.gossip.lan.port != PortAt::Off && fixed.warnings.is_empty());
-    let broken = of(good, bad);
-    assert!(broken.gossip.encrypt.is_none() && broken.gossip.lan.port == PortAt::Off && broken.warnings.len() == 1);
+    load_texts(&[("a.hcl", good), ("b.hcl", bad)]).unwrap_err();
     let without = of(bad, "encrypt = \"\"");
     assert!(without.gossip.encrypt.is_none() && without.gossip.lan.port != PortAt::Off);
 }
 
 #[test]
-fn a_pool_has_its_default_port_only_if_it_is_free() {
+fn a_pool_has_its_default_port_unless_another_is_set() {
     let ports = |text: &str| {
         let gossip = hcl(text).unwrap_or_else(|error| panic!("{error}")).gossip;
         (gossip.lan.port, gossip.wan.map(|wan| wan.port))
     };
-    let default = (PortAt::IfFree(8301), Some(PortAt::IfFree(8302)));
+    let default = (PortAt::At(8301), Some(PortAt::At(8302)));
     assert_eq!(ports(""), default);
-    assert_eq!(ports("ports { server = 8301 }"), default, "a default gives way");
     assert_eq!(ports("ports { serf_lan = 8301 }").0, PortAt::At(8301));
     assert_eq!(ports("ports { serf_lan = 0 }").0, PortAt::At(0));
     for off in ["-1", "0", "-7"] {

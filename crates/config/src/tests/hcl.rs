@@ -42,15 +42,17 @@ fn a_text_with_a_dollar_is_taken_as_it_is() {
 }
 
 #[test]
-fn what_hcl_2_alone_has_keeps_its_meaning() {
-    for (text, name) in [
-        ("node_name = \"$${a}\"\n", "${a}"),
-        ("node_name = (\"a\")\n", "a"),
-        ("node_name = \"a\"\nports = { server: 1 }\nlog_file = null\n", "a"),
-        ("node_name = <<E\na\nE", "a"),
-        ("node_name = <<-E\n    a\n  E\n", "a"),
-    ] {
-        assert_eq!(hcl(text).unwrap_or_else(|error| panic!("{text}: {error}")).server.node_name, name, "{text}");
+fn a_text_that_is_also_hcl_2_has_the_meaning_of_hcl_1() {
+    for (written, meant) in [("\"$${a}\"", "$${a}"), ("\"%%{a}\"", "%%{a}"), ("<<E\n$${a}\nE", "$${a}\n")] {
+        let loaded = hcl(&format!("node_meta {{\n  note = {written}\n}}\n")).unwrap();
+        assert_eq!(loaded.server.node_meta["note"], meant);
+    }
+}
+
+#[test]
+fn what_only_hcl_2_has_is_a_syntax_error() {
+    for text in ["node_name = (\"a\")\n", "ports = { server: 1 }\n", "log_file = null\n"] {
+        assert!(matches!(hcl(text), Err(crate::ConfigError::Syntax { .. })), "{text}");
     }
 }
 

@@ -92,24 +92,16 @@ impl Ports {
     /// Binds UDP and TCP on each address.
     ///
     /// # Errors
-    /// An address cannot be bound, unless the port is [optional](ListenerSettings::is_optional).
+    /// An address cannot be bound.
     pub fn bind(settings: &ListenerSettings) -> io::Result<Self> {
         let mut ports = Self { sockets: Vec::new(), addresses: Vec::new() };
         for &address in &settings.addresses {
-            match bind_both(address) {
-                Ok((udp, tcp)) => {
-                    ports.addresses.push(with_port_of(address, &tcp)?);
-                    ports.sockets.push((udp, tcp));
-                }
-                Err(error) if settings.is_optional => {
-                    tracing::warn!(%address, %error, "the default DNS port is not served; set ports.dns to a free port, or to -1");
-                }
-                Err(error) => {
-                    let text =
-                        format!("cannot listen for DNS on {address}: {error}; change ports.dns or addresses.dns");
-                    return Err(io::Error::new(error.kind(), text));
-                }
-            }
+            let (udp, tcp) = bind_both(address).map_err(|error| {
+                let text = format!("cannot listen for DNS on {address}: {error}; change ports.dns or addresses.dns");
+                io::Error::new(error.kind(), text)
+            })?;
+            ports.addresses.push(with_port_of(address, &tcp)?);
+            ports.sockets.push((udp, tcp));
         }
         Ok(ports)
     }

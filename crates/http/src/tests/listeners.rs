@@ -28,13 +28,11 @@ async fn connect(http: &Http) -> std::io::Result<TcpStream> {
 }
 
 #[test]
-fn a_taken_port_is_an_error_unless_it_is_a_default() {
+fn a_taken_port_is_an_error() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoints = vec![Endpoint::http(Address::Tcp(taken.local_addr().unwrap())), Endpoint::http(FREE_PORT)];
-    let mut settings = Settings { endpoints, ..Settings::default() };
+    let settings = Settings { endpoints, ..Settings::default() };
     assert!(HttpPorts::bind(&settings).unwrap_err().to_string().contains("free the address"));
-    settings.endpoints[0].is_optional = true;
-    assert_eq!(HttpPorts::bind(&settings).unwrap().endpoints().len(), 1);
 }
 
 #[tokio::test]

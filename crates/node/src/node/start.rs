@@ -5,18 +5,16 @@ use futures_util::future::BoxFuture;
 use proconsul_agent::{Agent, watches::Watches};
 use proconsul_backend::SharedBackend;
 use proconsul_config::Loaded;
-use proconsul_http::Address;
+use proconsul_http::{Address, HttpPorts};
 use proconsul_server::{Server, migrate};
 use proconsul_telemetry::AuditFiles;
 
-use super::{
-    Node, Observability, Role, anti_entropy_since,
-    listeners::{bind_dns, bind_http, restrict_grpc_sockets},
-};
+use super::{Node, Observability, Role, anti_entropy_since, listeners::restrict_grpc_sockets};
 use crate::{
     StartError, agent_view,
     client::Prepared,
     debug_config::Listening,
+    dns::DnsPorts,
     held_tokens::{Recipient, TokenReports},
     host::{HostSettings, NodeHost},
     settle_node_id,
@@ -31,7 +29,7 @@ impl Node {
     /// `auto_config`, it waits for as long as no server issues a certificate.
     ///
     /// # Errors
-    /// See [`StartError`]. A default HTTP or DNS port that cannot be opened is only logged.
+    /// See [`StartError`].
     pub async fn start(config: Loaded, observability: Observability) -> Result<Self, StartError> {
         Self::start_boxed(config, observability).await
     }
@@ -46,21 +44,18 @@ impl Node {
         config.create_data_dir().map_err(StartError::DataDir)?;
         settle_node_id(&mut config);
         let prepared = Box::pin(Prepared::load(&mut config)).await?;
-        // A port that was asked for fails the start before the data directory is opened. A default port is bound after the server's
-        // ports, so that it gives way if the configuration has its number for a server port. So is a unix socket: binding replaces its
-        // file, and a second process, which fails on the server port, must not take the socket from the first.
-        let asked_http =
-            config.http.endpoints.iter().all(|at| !at.is_optional && matches!(at.address, Address::Tcp(_)));
-        let http_ports = asked_http.then(|| bind_http(&config)).transpose()?;
-        let dns_ports = (!config.dns.is_optional).then(|| bind_dns(&config)).transpose()?;
+        // A port that is in use fails the start before the data directory is opened. A unix socket is bound after the server's ports:
+        // binding replaces its file, and a second process, which fails on the server port, must not take the socket from the first.
+        let is_tcp_only = config.http.endpoints.iter().all(|at| matches!(at.address, Address::Tcp(_)));
+        let http_ports = is_tcp_only.then(|| HttpPorts::bind(&config.http)).transpose()?;
+        let dns_ports = DnsPorts::bind(&config.dns).map_err(StartError::Dns)?;
 
         let data_dir = config.cluster.as_ref().map(|cluster| cluster.config.data_dir.clone());
         // The import locks Consul out, so what would fail after the import must fail here.
         if let Some(directory) = data_dir.as_deref().filter(|directory| migrate::is_consuls(directory)) {
             migrate::check_access(directory).map_err(StartError::DataDir)?;
-            if config.is_agent {
-                config.check_outputs().map_err(StartError::DataDir)?;
-            }
+            config.check_outputs().map_err(StartError::DataDir)?;
+            config.agent.check_saved_files()?;
         }
         let since = match &data_dir {
             Some(directory) => anti_entropy_since::read(directory).map_err(StartError::DataDir)?,
@@ -74,8 +69,7 @@ impl Node {
 
         let rest = async {
             restrict_grpc_sockets(&config)?;
-            let http_ports = http_ports.map_or_else(|| bind_http(&config), Ok)?;
-            let dns_ports = dns_ports.map_or_else(|| bind_dns(&config), Ok)?;
+            let http_ports = http_ports.map_or_else(|| HttpPorts::bind(&config.http), Ok)?;
             if let Role::Client(client) = &mut role {
                 client.start_renewal(http_ports.issued_certificate(), &config)?;
             }
@@ -100,9 +94,9 @@ impl Node {
                 _ => since.unwrap_or(0),
             };
             let agent = Agent::start(settings, role.backend(), Arc::clone(&host) as _).await?;
-            Ok::<_, StartError>((http_ports, dns_ports, dns_addresses, host, reload_requests, agent))
+            Ok::<_, StartError>((http_ports, dns_addresses, host, reload_requests, agent))
         };
-        let (http_ports, dns_ports, dns_addresses, host, reload_requests, agent) = match rest.await {
+        let (http_ports, dns_addresses, host, reload_requests, agent) = match rest.await {
             Ok(parts) => parts,
             Err(error) => {
                 role.stop(ABORT_GRACE).await;

@@ -15,7 +15,7 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{BINARY, PROMPTLY, ReservedPort, Running, code, err, eventually, out, proconsul, run};
+use crate::support::{BINARY, PROMPTLY, ReservedPort, Running, code, err, eventually, out, proconsul, refusal, run};
 
 /// Ports that the operating system picks. Those of HTTP and DNS follow the server port.
 const PORTS: [&str; 2] =
@@ -122,18 +122,24 @@ fn a_client_agent_without_a_data_directory_is_refused_with_the_remedy() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_default_port_that_is_taken_is_only_a_warning() {
+fn a_default_port_that_is_taken_fails_the_start() {
     // A loopback address of this test's own. If a bind fails, the port is taken all the same.
     let [_, _, high, low] = std::process::id().to_be_bytes();
     let ip = format!("127.85.{high}.{}", low | 1);
-    let _taken = [8500, 8600].map(|port| TcpListener::bind((ip.as_str(), port)));
-    let reserved = ReservedPort::new();
-    let server_port = reserved.address.port();
-    let folder = Installation::new(&format!("bind_addr = {ip:?}\nclient_addr = {ip:?}"));
-    let server = Running::of(folder.command("agent").args(["-hcl", &format!("ports {{ server = {server_port} }}")]));
-    assert!(server.logged(":8500").contains("WARN") && server.logged(":8600").contains("WARN"));
-    assert!(server.announced["listening"]["http"].is_null() && server.announced["listening"]["dns"].is_null());
-    server.put("a", "MQ==");
+    let defaults =
+        [("http", 8500), ("dns", 8600), ("grpc", 8502), ("grpc_tls", 8503), ("serf_lan", 8301), ("serf_wan", 8302)];
+    let _taken = defaults.map(|(_, port)| TcpListener::bind((ip.as_str(), port)));
+    for ((key, port), name) in defaults.into_iter().flat_map(|port| [(port, "server"), (port, "agent")]) {
+        let reserved = ReservedPort::new();
+        let mut ports = json!({
+            "server": reserved.address.port(), "serf_lan": 0, "serf_wan": -1, "http": -1, "dns": -1, "grpc": -1, "grpc_tls": -1,
+            "admin": -1,
+        });
+        ports.as_object_mut().unwrap().remove(key);
+        let config = json!({"bind_addr": ip, "client_addr": ip, "ports": ports}).to_string();
+        let error = refusal(proconsul().args([name, "-dev", "-json", "-log-level=error", "-hcl", &config]));
+        assert!(error.contains(&format!("{ip}:{port}")), "{name} {key}: {error}");
+    }
 }
 
 #[test]
@@ -151,18 +157,19 @@ fn a_port_that_was_asked_for_must_be_free() {
 }
 
 #[test]
-fn server_starts_with_what_released_versions_ignored_and_agent_does_not() {
+fn neither_server_nor_agent_starts_without_a_part_of_its_configuration() {
     for (config, fault) in [
         ("pid_file = \"missing/a.pid\"", "pid_file"),
         ("addresses { http = \"unix://missing/http.sock\" }", "listen for HTTP"),
         ("log_file = \"consul/a.log\"", "log_file"),
+        ("encrypt = \"short\"", "no gossip key"),
+        ("node_meta = { a: \"only HCL 2 has this\" }", "a.hcl:1"),
         ("check { name = \"a\", args = [\"true\"], interval = \"1h\" }", "cripts are disabled"),
     ] {
-        let folder = Installation::new(config);
-        let warning = Running::of(&mut folder.command("server")).logged("NOT IN EFFECT");
-        assert!(warning.contains(fault), "{config}: {warning}");
-        let output = folder.command("agent").output().unwrap();
-        assert!(code(&output) == Some(1) && err(&output).contains(fault), "{config}: {}", err(&output));
+        for name in ["server", "agent"] {
+            let error = refusal(&mut Installation::new(config).command(name));
+            assert!(error.contains(fault), "{name} {config}: {error}");
+        }
     }
 }
 

@@ -182,7 +182,7 @@ impl PoolConfig {
     pub fn lan() -> Self {
         Self {
             bind: IpAddr::V4(Ipv4Addr::LOCALHOST),
-            port: PortAt::IfFree(SERF_LAN_PORT_DEFAULT),
+            port: PortAt::At(SERF_LAN_PORT_DEFAULT),
             advertise: None,
             allowed: Vec::new(),
             gossip_interval: Duration::from_millis(200),
@@ -201,7 +201,7 @@ impl PoolConfig {
     /// Defaults of the pool between datacenters.
     pub fn wan() -> Self {
         Self {
-            port: PortAt::IfFree(SERF_WAN_PORT_DEFAULT),
+            port: PortAt::At(SERF_WAN_PORT_DEFAULT),
             gossip_interval: Duration::from_millis(500),
             gossip_nodes: 3,
             probe_interval: Duration::from_secs(5),

@@ -304,11 +304,7 @@ async fn start(
     own: Profile<'_>,
     transport: Option<Arc<dyn Transport>>,
 ) -> Result<Option<(Pool, Receiver<Event>)>, StartError> {
-    let (port, required) = match pool.port {
-        PortAt::Off => return Ok(None),
-        PortAt::At(port) => (port, true),
-        PortAt::IfFree(port) => (port, false),
-    };
+    let PortAt::At(port) = pool.port else { return Ok(None) };
     let serf = serf_config(config, pool, &kind, own)?;
     let options = PoolOptions {
         bind: SocketAddr::new(pool.bind, port),
@@ -317,14 +313,8 @@ async fn start(
         rejoin_after_leave: config.rejoin_after_leave,
         label: kind.label,
     };
-    match Pool::start_with(serf, options, transport).await {
-        Ok(started) => Ok(Some(started)),
-        Err(error) if !required && error.is_in_use() => {
-            tracing::warn!(%error, key = kind.key, "another process has this gossip port: the server runs without it");
-            Ok(None)
-        }
-        Err(source) => Err(StartError::Gossip { key: kind.key, source }),
-    }
+    let started = Pool::start_with(serf, options, transport).await;
+    started.map(Some).map_err(|source| StartError::Gossip { key: kind.key, source })
 }
 
 fn serf_config(
