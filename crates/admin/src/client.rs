@@ -190,7 +190,22 @@ impl Client {
     /// Sends a request within its time limit, and returns the body of a successful answer.
     async fn ask(&self, method: Method, path: &str, token: Option<&Token>, body: Bytes) -> Result<Bytes, ClientError> {
         let late = || ClientError::TimedOut { address: self.address.clone(), path: path.to_owned() };
-        timeout(time_max(path), self.ask_without_limit(method, path, token, body)).await.map_err(|_| late())?
+        let token = token.or(self.token.as_ref());
+        let asking = async {
+            if matches!(self.address, Address::Tcp(_)) && (token.is_some() || !body.is_empty()) {
+                self.confirm_plaintext().await?;
+            }
+            self.ask_without_limit(method, path, token, body).await
+        };
+        timeout(time_max(path), asking).await.map_err(|_| late())?
+    }
+
+    /// Sends a request without secrets, in case the address is a TLS port. Such a port closes the connection, or responds with 400.
+    async fn confirm_plaintext(&self) -> Result<(), ClientError> {
+        match self.ask_without_limit(Method::HEAD, "/", None, Bytes::new()).await {
+            Err(ClientError::Refused { status, .. }) if status != StatusCode::BAD_REQUEST => Ok(()),
+            asked => asked.map(drop),
+        }
     }
 
     async fn ask_without_limit(
@@ -205,7 +220,7 @@ impl Client {
             Address::Tcp(address) => address.to_string(),
         };
         let mut request = Request::builder().method(method).uri(path).header(HOST, host).header(CONNECTION, "close");
-        if let Some(token) = token.or(self.token.as_ref()) {
+        if let Some(token) = token {
             request = request.header(TOKEN_HEADER, token.reveal());
         }
         let request = request.body(Full::new(body)).map_err(|error| self.broken(path, error))?;

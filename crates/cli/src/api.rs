@@ -12,8 +12,8 @@ use anyhow::{Context, Result};
 pub(crate) use {
     client::Client,
     flags::{
-        ClientFlags, ConnectionFlags, NativeChoice, QueryFlags, Settings, TenancyFlags, flag_or_variable, switch,
-        variable,
+        ClientFlags, ConnectionFlags, NativeChoice, QueryFlags, Settings, TLS_BY_ENVIRONMENT, TenancyFlags,
+        environment_asks_for_tls, flag_or_variable, switch, variable,
     },
     proconsul_http_client::agent::{SettingNames, TlsSettings, without_port},
     request::{Fields, HttpError, Request},

@@ -17,6 +17,7 @@ use std::{net::IpAddr, time::Duration};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use proconsul_client::{Client, Options, SharedToken, Transport};
+use proconsul_structs::Token;
 use tokio::{net::lookup_host, runtime, time::timeout};
 
 use crate::{number::within, rpc::TlsArguments, snapshot::TokenArguments};
@@ -92,7 +93,7 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
         is_there(arguments).await?;
         let mut printed = report::Report::new(json);
         for scenario in scenario::chosen(&arguments.scenario) {
-            let clients = connect(arguments).await?;
+            let clients = connect(arguments, Some(arguments.secret.token()))?;
             let measured = measure(scenario, arguments, &clients).await;
             let swept = scenario.sweep(&clients[0]).await;
             for client in &clients {
@@ -112,7 +113,8 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
 /// It does not, or not in time.
 async fn is_there(arguments: &Arguments) -> Result<()> {
     let server = &arguments.server;
-    let clients = connect(arguments).await?;
+    // The ping has no token, because the port may refuse plaintext.
+    let clients = connect(arguments, None)?;
     for ping in scenario::chosen("ping") {
         let answer = timeout(FIRST_ANSWER_MAX, load::first(ping, &clients[0])).await;
         answer.with_context(|| match crate::address::hint(server) {
@@ -135,9 +137,9 @@ async fn measure(scenario: &'static Scenario, arguments: &Arguments, clients: &[
     }
 }
 
-async fn connect(arguments: &Arguments) -> Result<Vec<Client>> {
+fn connect(arguments: &Arguments, token: Option<Token>) -> Result<Vec<Client>> {
     let via = arguments.tls.via()?;
-    let token = Some(arguments.secret.token()).filter(|token| !token.is_anonymous());
+    let token = token.filter(|token| !token.is_anonymous());
     let mut clients = Vec::new();
     for _ in 0..arguments.connections {
         // No retries: a failed call is counted.

@@ -103,6 +103,9 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
 /// Loads the certificates, and chooses the transport to servers.
 fn via(arguments: &Arguments) -> Result<Via> {
     if !arguments.tls && !arguments.alpn {
+        if crate::api::environment_asks_for_tls()? {
+            return crate::rpc::TlsArguments::of_proxy(arguments).via_to(Route::InternalGrpc);
+        }
         if arguments.ca_file.is_some() || arguments.ca_path.is_some() || arguments.client_cert.is_some() {
             bail!("certificates apply only to TLS: pass --tls (type byte 3) or --alpn");
         }

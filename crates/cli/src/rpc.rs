@@ -21,7 +21,7 @@ use crate::api::block_on;
 pub(crate) use arguments::{Command, secret};
 pub(crate) use exchange::{NoAnswer, Session};
 pub(crate) use grpc::{Refused, status_error};
-pub(crate) use via::{TlsArguments, dial_help};
+pub(crate) use via::TlsArguments;
 
 pub(crate) fn run(command: Command, json: bool) -> Result<()> {
     match command {

@@ -4,13 +4,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use proconsul_admin::{Address, Token, client::Client};
 
 use crate::{
     address::read,
-    api::NativeChoice,
+    api::{NativeChoice, TLS_BY_ENVIRONMENT, environment_asks_for_tls},
     config::{ADMIN_PORT_DEFAULT, ADMIN_SOCKET},
     input::{file_or_stdin, token_from_environment},
 };
@@ -44,7 +44,16 @@ impl AdminListener {
         };
         let token =
             if matches!(address, Address::Tcp(_)) { self.token(variable("PROCONSUL_ADMIN_TOKEN"))? } else { None };
+        if token.is_some() {
+            refuse_plaintext_if_asked(&address)?;
+        }
         Ok(token.into_iter().fold(Client::new(address), Client::with_token))
+    }
+
+    /// As [`client`](Self::client), for a request that may have a secret in its body.
+    pub(crate) fn client_for_secrets(&self) -> Result<Client> {
+        let client = self.client()?;
+        refuse_plaintext_if_asked(client.address()).map(|()| client)
     }
 
     /// Tells how firmly the flags and the environment choose the admin listener.
@@ -72,6 +81,16 @@ impl AdminListener {
         };
         Ok(Some(Token::told(&text)).filter(|token| !token.reveal().is_empty()))
     }
+}
+
+/// The admin listener has no TLS, so only its unix socket can keep a secret off the network.
+fn refuse_plaintext_if_asked(address: &Address) -> Result<()> {
+    ensure!(
+        !matches!(address, Address::Tcp(_)) || !environment_asks_for_tls()?,
+        "the admin listener at {address} has no TLS, so no secret is sent to it: use its unix socket (--admin DATA_DIR) \
+         ({TLS_BY_ENVIRONMENT})"
+    );
+    Ok(())
 }
 
 fn variable(name: &str) -> Option<String> {

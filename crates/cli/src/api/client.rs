@@ -2,6 +2,7 @@
 use std::{
     error::Error,
     io,
+    sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
 
@@ -10,8 +11,8 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{
-    HeaderMap, Method,
-    body::Incoming,
+    HeaderMap, Method, StatusCode,
+    body::{Body as _, Incoming},
     client::conn::http1::Builder,
     header::{self, HeaderValue},
 };
@@ -49,6 +50,8 @@ pub(crate) struct Client {
     /// Connection of the last request, and the time at which it was completed.
     idle: Mutex<Option<(Connection<Body>, Instant)>>,
     time_limit: Option<Duration>,
+    /// True until a TCP port without TLS has shown that it accepts plaintext.
+    may_require_tls: AtomicBool,
 }
 
 /// Response whose body is still to be read.
@@ -70,7 +73,8 @@ impl Client {
         let endpoint = &settings.endpoint;
         let tls = endpoint.is_tls.then(|| settings.tls.dial(endpoint.host_and_port().0, SettingNames::FLAGS));
         let tls = tls.transpose()?.map(|dial| (dial.config.into(), dial.name));
-        Ok(Self { settings, tls, idle: Mutex::new(None), time_limit: None })
+        let may_require_tls = AtomicBool::new(settings.is_agent && tls.is_none() && endpoint.socket.is_none());
+        Ok(Self { settings, tls, idle: Mutex::new(None), time_limit: None, may_require_tls })
     }
 
     /// Limits the time of each request of [`send`](Self::send).
@@ -153,10 +157,36 @@ impl Client {
         let message = self.message(verb, target, headers, body).ok_or(HttpError::Unsendable)?;
         let request = self.describe(verb, target);
         let failed = |why| HttpError::NoResponse { request: request.clone(), why };
+        let has_secret =
+            !self.settings.token.is_anonymous() || self.settings.basic_auth.is_some() || verb != Method::GET;
+        if has_secret && self.may_require_tls.load(Ordering::Relaxed) {
+            Box::pin(self.confirm_plaintext()).await.map_err(failed)?;
+        }
         let mut connection = self.connection().await.map_err(failed)?;
         let response = connection.send(message).await.map_err(|error| failed(cause(&error)))?;
         let (head, body) = response.into_parts();
         Ok(Download { status: head.status.as_u16(), headers: head.headers, body, connection, request })
+    }
+
+    /// Sends a request without secrets, in case the address is an HTTPS port. Such a port closes the connection, or responds with 400 as
+    /// Go and nginx do. Any other status will do, so the request needs no permission and no leader.
+    async fn confirm_plaintext(&self) -> Result<(), String> {
+        const REMEDY: &str = "if the port requires TLS, write https:// or set CONSUL_HTTP_SSL=true";
+        let endpoint = &self.settings.endpoint;
+        let message = hyper::Request::options(format!("{}/v1/status/leader", endpoint.prefix))
+            .header(header::HOST, &endpoint.authority)
+            .body(Full::default().map_err(|never| match never {}).boxed_unsync())
+            .map_err(|error| error.to_string())?;
+        let mut connection = self.connection().await?;
+        let response = connection.send(message).await.map_err(|error| format!("{} ({REMEDY})", cause(&error)))?;
+        if response.status() == StatusCode::BAD_REQUEST {
+            return Err(format!("the port rejects a request in plaintext with status 400 ({REMEDY})"));
+        }
+        self.may_require_tls.store(false, Ordering::Relaxed);
+        if response.body().is_end_stream() {
+            *self.idle.lock() = Some((connection, Instant::now()));
+        }
+        Ok(())
     }
 
     fn message(

@@ -87,6 +87,8 @@ pub(crate) struct Settings {
     pub(super) basic_auth: Option<String>,
     /// Query parameters of every request.
     pub(super) scope: Vec<(&'static str, String)>,
+    /// False for another service, such as Envoy's admin API.
+    pub(super) is_agent: bool,
 }
 
 /// How firmly a command line chooses the server port or the admin listener.
@@ -128,7 +130,9 @@ impl ConnectionFlags {
     /// The address or a variable has no valid form.
     pub(crate) fn settings(&self, token: Token) -> Result<Settings> {
         let address = flag_or_variable(&self.http_addr, "CONSUL_HTTP_ADDR");
-        let is_tls = switch("CONSUL_HTTP_SSL")?.unwrap_or(false);
+        // As in Consul, `-http-addr http://…` replaces an `https://` of the environment, but not `CONSUL_HTTP_SSL`.
+        let has_scheme = address.as_ref().is_some_and(|address| address.contains("://"));
+        let is_tls = if has_scheme { switch("CONSUL_HTTP_SSL")? == Some(true) } else { environment_asks_for_tls()? };
         let path = |flag, name| flag_or_variable(flag, name).map(PathBuf::from);
         Ok(Settings {
             endpoint: Endpoint::parse(address.as_deref().unwrap_or(ADDRESS_DEFAULT), is_tls)?,
@@ -143,6 +147,7 @@ impl ConnectionFlags {
             token,
             basic_auth: variable("CONSUL_HTTP_AUTH").map(|text| if text.contains(':') { text } else { text + ":" }),
             scope: Vec::new(),
+            is_agent: true,
         })
     }
 }
@@ -223,9 +228,27 @@ impl Settings {
     /// The URL has no valid form.
     pub(crate) fn of_url(url: &str) -> Result<Self> {
         let endpoint = Endpoint::parse(url, false)?;
-        Ok(Self { endpoint, tls: TlsSettings::default(), token: Token::default(), basic_auth: None, scope: Vec::new() })
+        Ok(Self {
+            endpoint,
+            tls: TlsSettings::default(),
+            token: Token::default(),
+            basic_auth: None,
+            scope: Vec::new(),
+            is_agent: false,
+        })
     }
 }
+
+/// Tells whether `CONSUL_HTTP_SSL` is true or, if it is not set, `CONSUL_HTTP_ADDR` begins with `https://`. No transport then sends a token
+/// in plaintext. As in Consul, the variables that name certificates do not ask for TLS.
+pub(crate) fn environment_asks_for_tls() -> Result<bool> {
+    let is_https = || variable("CONSUL_HTTP_ADDR").is_some_and(|address| address.starts_with("https://"));
+    Ok(switch("CONSUL_HTTP_SSL")?.unwrap_or_else(is_https))
+}
+
+/// Explains why a command uses TLS although no flag asks for it.
+pub(crate) const TLS_BY_ENVIRONMENT: &str =
+    "CONSUL_HTTP_SSL or CONSUL_HTTP_ADDR asks for TLS; CONSUL_HTTP_SSL=false allows plaintext";
 
 pub(crate) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())

@@ -38,7 +38,7 @@ impl AdminAccess {
     pub(super) fn ask(&self, request: &GossipRequest) -> Result<GossipAnswer> {
         match self.http(self.listener.choice())? {
             Some(client) => block_on(http::ask(&client, request)),
-            None => wait(self.listener.client()?.gossip(request, None)),
+            None => wait(self.listener.client_for_secrets()?.gossip(request, None)),
         }
     }
 
@@ -52,7 +52,7 @@ impl AdminAccess {
             client.json(Request::put(format!("/v1/agent/token/{}", request.kind)).json(&body)).await?;
             return Ok(None);
         }
-        let answer = self.listener.client()?.set_agent_token(request, None).await;
+        let answer = self.listener.client_for_secrets()?.set_agent_token(request, None).await;
         Ok(Some(answer.map_err(|cause| Failure::Client { cause })?))
     }
 }

@@ -10,7 +10,7 @@ use proconsul_tls::io_in_words;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split},
     net::TcpStream,
-    sync::watch,
+    sync::{oneshot, watch},
     time::sleep,
 };
 
@@ -18,6 +18,9 @@ use super::{IDLE_TIME, targets::Server};
 
 /// Buffer size of each direction.
 const PIECE_BYTES: usize = 16 * 1024;
+
+/// Length of the fixed text that an HTTP/2 client begins with.
+const PREFACE_BYTES: u64 = 24;
 
 /// Side whose connection failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,10 +35,10 @@ enum Side {
 /// # Errors
 /// The server closed without sending anything, or its connection failed. A client that disconnects is no error.
 pub(super) async fn relay(client: TcpStream, server: Server, mut stopping: watch::Receiver<bool>) -> Result<()> {
-    let Server { io, first, mut refusal, .. } = server;
+    let Server { io, first, mut refusal, may_require_tls, .. } = server;
     let answered = AtomicU64::new(first.len() as u64);
     let moved = AtomicU64::new(0);
-    let both = both_ways(client, io, &first, &answered, &moved);
+    let both = both_ways(client, io, &first, may_require_tls, &answered, &moved);
     let idle = async {
         // A dropped sender also means that the proxy stops.
         drop(stopping.wait_for(|stopping| *stopping).await);
@@ -72,11 +75,13 @@ enum Last {
     Server,
 }
 
-/// Copies both directions until both have ended.
+/// Copies both directions until both have ended. If the server `may_require_tls`, it gets only the preface of HTTP/2 until it has sent
+/// something: the bytes after the preface may have a token.
 async fn both_ways(
     client: TcpStream,
     server: Dialled,
     first: &[u8],
+    may_require_tls: bool,
     answered: &AtomicU64,
     moved: &AtomicU64,
 ) -> Result<Last, (Side, io::Error)> {
@@ -84,12 +89,25 @@ async fn both_ways(
     let (mut from_server, mut to_server) = split(server);
     to_client.write_all(first).await.map_err(|error| (Side::Client, error))?;
     let client_ended = AtomicBool::new(false);
+    let (has_spoken, speaks) = oneshot::channel();
     let up = async {
+        if may_require_tls {
+            let mut preface = (&mut from_client).take(PREFACE_BYTES);
+            copy(&mut preface, &mut to_server, moved).await.map_err(|failed| failed.of(Side::Client, Side::Server))?;
+            if preface.limit() == 0 && speaks.await != Ok(true) {
+                return Ok(());
+            }
+        }
         pass(&mut from_client, &mut to_server, moved).await.map_err(|failed| failed.of(Side::Client, Side::Server))?;
         client_ended.store(true, Ordering::Relaxed);
         Ok(())
     };
     let down = async {
+        if may_require_tls {
+            let mut first = (&mut from_server).take(1);
+            copy(&mut first, &mut to_client, answered).await.map_err(|failed| failed.of(Side::Server, Side::Client))?;
+            let _client_has_ended = has_spoken.send(first.limit() == 0);
+        }
         pass(&mut from_server, &mut to_client, answered)
             .await
             .map_err(|failed| failed.of(Side::Server, Side::Client))?;
@@ -120,6 +138,15 @@ async fn pass(
     to: &mut (impl AsyncWrite + Unpin),
     moved: &AtomicU64,
 ) -> Result<(), Failed> {
+    copy(from, to, moved).await?;
+    to.shutdown().await.map_err(Failed::Writing)
+}
+
+async fn copy(
+    from: &mut (impl AsyncRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+    moved: &AtomicU64,
+) -> Result<(), Failed> {
     let mut piece = vec![0; PIECE_BYTES];
     loop {
         let count = match from.read(&mut piece).await {
@@ -129,7 +156,7 @@ async fn pass(
             Err(error) => return Err(Failed::Reading(error)),
         };
         if count == 0 {
-            return to.shutdown().await.map_err(Failed::Writing);
+            return Ok(());
         }
         to.write_all(&piece[..count]).await.map_err(Failed::Writing)?;
         to.flush().await.map_err(Failed::Writing)?;

@@ -31,6 +31,8 @@ pub(super) struct Targets {
 
 /// Connection to a server that accepted the route, or has not refused it yet.
 pub(super) struct Server {
+    /// The connection is in plaintext, and the server has sent nothing yet.
+    pub(super) may_require_tls: bool,
     pub(super) io: Dialled,
     /// Bytes that it has sent already.
     pub(super) first: Vec<u8>,
@@ -90,7 +92,8 @@ impl Targets {
                 return Err(refusal.into());
             }
         }
-        Ok(Server { io, first, failures: Vec::new(), refusal })
+        let may_require_tls = first.is_empty() && matches!(self.via, Via::Plain);
+        Ok(Server { io, first, may_require_tls, failures: Vec::new(), refusal })
     }
 
     /// Adds advice to the error if the TLS handshake failed.

@@ -18,10 +18,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
-    arguments::CallArguments,
-    via::{TlsArguments, dial_help},
-};
+use super::{arguments::CallArguments, via::TlsArguments};
 use crate::address;
 
 /// Time limit for connecting if the call has none.
@@ -77,7 +74,7 @@ impl<'a> Session<'a> {
         let callee = Callee { server, tls, method };
         let via = tls.via()?;
         let dialled = dial(server, tls.route(), &via, limit).await.map_err(|error| {
-            let said = format!("cannot call {server} (--server{})", dial_help(&error));
+            let said = format!("cannot call {server} (--server{})", tls.dial_help(&error));
             anyhow::Error::new(error).context(said)
         })?;
         let dialled = InWords(dialled);
@@ -86,13 +83,34 @@ impl<'a> Session<'a> {
         }
         let (control, _incoming, driver) = Connection::new(dialled, Side::Client, Config::default());
         let mut connection = Some(tokio::spawn(driver));
-        match control.open().await {
+        // A port that requires TLS closes the connection. Only a pong shows that the request, with its token, may follow in plaintext.
+        let confirmed = if tls.is_plain() { control.ping().await.map(drop).map_err(io::Error::other) } else { Ok(()) };
+        let opened = match confirmed {
+            Ok(()) => control.open().await.map_err(io::Error::other),
+            Err(error) => Err(error),
+        };
+        match opened {
             Ok(stream) => Ok(Self { callee, client: Client::new(Box::new(stream)), connection }),
-            Err(error) => {
-                let error = CallError::from(io::Error::other(error));
-                Err(no_answer(callee, &why(&mut connection, error).await).into())
-            }
+            Err(error) => Err(no_answer(callee, &why(&mut connection, error.into()).await).into()),
         }
+    }
+
+    /// Checks that a server accepts plaintext, if the flags choose it. It precedes a connection that begins with a secret, and names
+    /// that connection's `purpose` in its error.
+    ///
+    /// # Errors
+    /// The same as of [`open`](Self::open).
+    pub(crate) async fn confirm_plaintext(
+        server: &str,
+        tls: &TlsArguments,
+        purpose: &str,
+        limit: Duration,
+    ) -> Result<()> {
+        if tls.is_plain() {
+            let session = Session::connect(server, tls, purpose, limit).await?;
+            session.connection.iter().for_each(JoinHandle::abort);
+        }
+        Ok(())
     }
 
     /// Calls the method with an encoded request.

@@ -181,6 +181,10 @@ fn channel(arguments: &CallArguments) -> Result<GrpcChannel> {
     let options = GrpcOptions { dial_timeout: connect_limit(arguments), retries: false, ..GrpcOptions::default() };
     let via = arguments.tls.via_to(Route::InternalGrpc)?;
     let server = server(arguments);
+    if arguments.grpc.is_some() && arguments.tls.is_plain() && crate::api::switch("CONSUL_GRPC_TLS")? == Some(true) {
+        bail!("CONSUL_GRPC_TLS asks for TLS: pass --tls and --ca-file");
+    }
+    // A channel sends no call before the server's SETTINGS, so no token goes to a port that refuses plaintext.
     Ok(match (arguments.grpc.is_some(), via) {
         (false, via) => GrpcChannel::new(server, Transport::Via(via), options),
         (true, Via::Plain) => GrpcChannel::new(server, GrpcPort::Plain, options),

@@ -11,12 +11,12 @@ use proconsul_mux::{
 use proconsul_tls::{Outgoing, Policy, Settings, Tls};
 use rustls::{CertificateError, pki_types::ServerName};
 
-use crate::api::ConnectionFlags;
+use crate::api::{ConnectionFlags, TLS_BY_ENVIRONMENT, environment_asks_for_tls, variable};
 
 /// Flags of commands that call a server.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct TlsArguments {
-    /// Connect with TLS after type byte 3.
+    /// Connect with TLS after type byte 3. Default: CONSUL_HTTP_SSL, with the certificates of CONSUL_CACERT and its like.
     #[arg(long, conflicts_with = "alpn")]
     tls: bool,
     /// Connect with TLS by an ALPN name, which needs a client certificate.
@@ -52,17 +52,6 @@ pub(crate) struct TlsArguments {
     any_name: bool,
 }
 
-/// Suggests flags after a failed dial; the text follows `--server` in the error.
-pub(crate) fn dial_help(error: &DialError) -> &'static str {
-    use CertificateError::{NotValidForName, NotValidForNameContext};
-    match error.tls() {
-        Some(rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
-            "; --tls-server-name asks for another name, --any-name for none"
-        }
-        _ => "",
-    }
-}
-
 /// Default datacenter in the name that the server's certificate must have.
 const DATACENTER: &str = "dc1";
 
@@ -79,7 +68,56 @@ impl TlsArguments {
 
     /// Tells whether the connection is without TLS.
     pub(crate) fn is_plain(&self) -> bool {
-        !self.tls && !self.alpn && !self.insecure_rpc
+        !self.has_tls_flag() && !self.is_tls_by_environment()
+    }
+
+    fn has_tls_flag(&self) -> bool {
+        self.tls || self.alpn || self.insecure_rpc
+    }
+
+    /// A variable that has no valid form does not allow plaintext. [`via_to`](Self::via_to) reports it.
+    fn is_tls_by_environment(&self) -> bool {
+        !self.has_tls_flag() && environment_asks_for_tls().unwrap_or(true)
+    }
+
+    /// Returns the flags that the environment stands for. The variables of the HTTP API fill in the flags that are not given.
+    fn of_environment(&self) -> Self {
+        let path = |flag: &Option<PathBuf>, name| flag.clone().or_else(|| variable(name).map(PathBuf::from));
+        let name = variable("CONSUL_TLS_SERVER_NAME").filter(|_| !self.any_name);
+        Self {
+            tls: true,
+            ca_file: path(&self.ca_file, "CONSUL_CACERT").filter(|_| self.ca_file.is_some() || self.ca_path.is_none()),
+            ca_path: path(&self.ca_path, "CONSUL_CAPATH"),
+            client_cert: path(&self.client_cert, "CONSUL_CLIENT_CERT"),
+            client_key: path(&self.client_key, "CONSUL_CLIENT_KEY"),
+            tls_server_name: self.tls_server_name.clone().or(name),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the arguments of `grpc-proxy` without `--tls` and `--alpn`.
+    pub(crate) fn of_proxy(flags: &crate::grpc_proxy::Arguments) -> Self {
+        Self {
+            ca_file: flags.ca_file.clone(),
+            ca_path: flags.ca_path.clone(),
+            client_cert: flags.client_cert.clone(),
+            client_key: flags.client_key.clone(),
+            dc: Some(flags.dc.clone()),
+            domain: flags.domain.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Suggests flags after a failed dial; the text follows `--server` in the error.
+    pub(crate) fn dial_help(&self, error: &DialError) -> String {
+        use CertificateError::{NotValidForName, NotValidForNameContext};
+        match error.tls() {
+            Some(rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
+                "; --tls-server-name asks for another name, --any-name for none".to_owned()
+            }
+            _ if self.is_tls_by_environment() => format!("; {TLS_BY_ENVIRONMENT}"),
+            _ => String::new(),
+        }
     }
 
     /// Returns a given flag that has a meaning for the server port only.
@@ -108,7 +146,7 @@ impl TlsArguments {
 
     /// Tells whether a client certificate is presented.
     pub(crate) fn shows_a_certificate(&self) -> bool {
-        self.client_cert.is_some()
+        self.client_cert.is_some() || self.is_tls_by_environment() && self.of_environment().client_cert.is_some()
     }
 
     /// Transport for net/rpc calls.
@@ -124,6 +162,9 @@ impl TlsArguments {
     /// # Errors
     /// Flags contradict each other, or a file cannot be used.
     pub(crate) fn via_to(&self, route: Route) -> Result<Via> {
+        if !self.has_tls_flag() && environment_asks_for_tls()? {
+            return self.of_environment().via_to(route).context(TLS_BY_ENVIRONMENT);
+        }
         if self.client_cert.is_some() != self.client_key.is_some() {
             bail!("a client certificate needs both --client-cert and --client-key");
         }

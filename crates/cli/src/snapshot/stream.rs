@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use super::ServerArguments;
-use crate::{address, rpc::dial_help};
+use crate::{address, rpc::Session};
 
 /// Time limit for connecting.
 const CONNECT_MAX: Duration = Duration::from_secs(30);
@@ -77,9 +77,10 @@ impl Stream {
             bail!("byte 7 leads to no snapshots: use --tls or --alpn");
         }
         let via = tls.via_to(Route::Snapshot)?;
+        Session::confirm_plaintext(server, tls, "a ping", CONNECT_MAX).await?;
         let io = dial(server, Route::Snapshot, &via, CONNECT_MAX).await;
         let io = io.map_err(|error| {
-            let said = format!("cannot ask {server} (--server{})", dial_help(&error));
+            let said = format!("cannot ask {server} (--server{})", tls.dial_help(&error));
             anyhow::Error::new(error).context(said)
         })?;
         let request = SnapshotRequest { datacenter, token: arguments.token(), allow_stale, op };

@@ -25,6 +25,7 @@ mod incidents; // traces, usage of tokens, their limits, and the audit log
 mod limits; // rate limits
 mod manual; // the commands of the README and of the manual
 mod peer; // faulty servers
+mod plaintext; // commands keep secrets out of plaintext
 mod process; // metrics, logs, members, tokens and limits of an agent
 mod registrations; // services and checks of the node, across restarts and reloads
 mod released; // commands, keys and data of released versions

@@ -226,6 +226,11 @@ fn written(command: &mut Command, until: &str) -> (String, Output) {
     let child = piped(command.args(["--server", &address]));
     let (mut peer, _) = port.accept().expect("it connects");
     peer.set_read_timeout(Some(PROMPTLY)).expect("a timeout");
+    // The type byte and a yamux ping come first. The pong has the flag ACK in place of SYN.
+    let mut first = [0; 13];
+    peer.read_exact(&mut first).expect("a ping");
+    first[4] = 2;
+    peer.write_all(&first[1..]).expect("it waits for the pong");
     let text = read_until(&mut peer, until);
     drop(peer);
     (text, child.wait_with_output().expect("it ends"))

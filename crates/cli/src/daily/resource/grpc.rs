@@ -78,7 +78,7 @@ pub(crate) struct Port {
     /// gRPC port of an agent: HOST:PORT or https://HOST:PORT. Default: CONSUL_GRPC_ADDR, or 127.0.0.1:8502.
     #[arg(long, value_name = "ADDRESS")]
     grpc_addr: Option<String>,
-    /// Use TLS. Default: CONSUL_GRPC_TLS. As in Consul, the certificate is verified only with CONSUL_GRPC_TLS_VERIFY=true.
+    /// Use TLS. Default: CONSUL_GRPC_TLS, or CONSUL_HTTP_SSL. As in Consul, the certificate is verified only with CONSUL_GRPC_TLS_VERIFY=true.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, num_args = 0..=1, default_value = "false",
         default_missing_value = "true", value_parser = boolean)]
     grpc_tls: bool,
@@ -123,8 +123,10 @@ impl<T: Args> Scoped<T> {
 impl Port {
     fn client(&self) -> Result<ResourceServiceClient<GrpcChannel>> {
         let given = flag_or_variable(&self.grpc_addr, "CONSUL_GRPC_ADDR").unwrap_or_else(|| ADDRESS_DEFAULT.to_owned());
-        let (scheme, address) = given.split_once("://").unwrap_or(("http", &given));
-        let is_tls = switch("CONSUL_GRPC_TLS")? == Some(true) || self.grpc_tls || scheme.eq_ignore_ascii_case("https");
+        let (scheme, address) = given.split_once("://").unwrap_or(("", &given));
+        let is_default = scheme.is_empty() && crate::api::environment_asks_for_tls()?;
+        let is_tls =
+            switch("CONSUL_GRPC_TLS")?.unwrap_or(is_default) || self.grpc_tls || scheme.eq_ignore_ascii_case("https");
         let port = if is_tls {
             self.tls(without_port(address).0).context("Error connecting to Consul agent")?
         } else {

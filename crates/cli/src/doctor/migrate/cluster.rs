@@ -28,7 +28,8 @@ pub(super) fn agent_client(loaded: &Loaded, arguments: &Arguments) -> Result<Cli
     let mut flags = arguments.connection.clone();
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     if flags.http_addr.is_none() && !is_set("CONSUL_HTTP_ADDR") {
-        let endpoint = loaded.http.endpoints.iter().min_by_key(|endpoint| endpoint.is_tls);
+        let wants_tls = crate::api::environment_asks_for_tls()?;
+        let endpoint = loaded.http.endpoints.iter().min_by_key(|endpoint| endpoint.is_tls != wants_tls);
         let endpoint = endpoint.context("the agent has no HTTP port")?;
         let scheme = if endpoint.is_tls { "https" } else { "http" };
         flags.http_addr = Some(match &endpoint.address {

@@ -1,6 +1,6 @@
 //! `debug`, `resource`, `operator usage` and `operator feature`, and command lines that scripts write.
 use std::{
-    io::{BufRead, BufReader, Read, Write},
+    io::{Read, Write},
     net::TcpListener,
     process::Output,
     thread,
@@ -87,11 +87,10 @@ fn feature(line: &str, status: u16, response: &Value) -> (Output, String) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, response) = (format!("-http-addr={}", listener.local_addr().unwrap()), response.to_string());
     let agent = thread::spawn(move || {
-        let (mut stream, _) = listener.accept().unwrap();
-        let mut reader = BufReader::new(&stream);
-        let head: Vec<String> = (&mut reader).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+        let (mut reader, head) = super::transports::next_request(&listener);
         let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
-        let body = std::io::read_to_string(reader.take(length)).unwrap();
+        let body = std::io::read_to_string((&mut reader).take(length)).unwrap();
+        let mut stream = reader.into_inner();
         write!(stream, "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{response}", response.len()).unwrap();
         head[0].replace("HTTP/1.1", &body).trim_end().to_owned()
     });

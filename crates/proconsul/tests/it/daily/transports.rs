@@ -1,7 +1,7 @@
 //! Addresses of the HTTP API, HTTPS, and the choice between that API and the other transports.
 use std::{
     io::{BufRead, BufReader, Write},
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     thread,
 };
 
@@ -110,14 +110,25 @@ fn https_verifies_the_agent_and_presents_a_certificate() {
     shell.prints(&format!("{variables} CONSUL_HTTP_SSL_VERIFY=false {list} -ca-file other-agent-ca.pem"));
 }
 
+/// Accepts a request, and returns its connection and its head. It answers the `OPTIONS` by which a command tries plaintext first.
+pub(super) fn next_request(listener: &TcpListener) -> (BufReader<TcpStream>, Vec<String>) {
+    loop {
+        let mut reader = BufReader::new(listener.accept().unwrap().0);
+        let head: Vec<_> = (&mut reader).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+        if !head[0].starts_with("OPTIONS ") {
+            return (reader, head);
+        }
+        reader.get_mut().write_all(b"HTTP/1.1 405 x\r\nConnection: close\r\n\r\n").unwrap();
+    }
+}
+
 /// Starts a listener that sends `response` to one request. Its thread returns the head of that request.
 fn responding(response: String) -> (String, thread::JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let serve = move || {
-        let (mut stream, _) = listener.accept().unwrap();
-        let head = BufReader::new(&stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
-        stream.write_all(response.as_bytes()).unwrap();
+        let (mut reader, head) = next_request(&listener);
+        reader.get_mut().write_all(response.as_bytes()).unwrap();
         head
     };
     (address, thread::spawn(serve))
