@@ -48,7 +48,7 @@ impl Bodies {
 
     fn hidden(&self, shape: Shape, mut json: Value) -> Value {
         if !self.secrets {
-            secret::hide(shape, &mut json);
+            secret::hide_in_body(shape, &mut json);
         }
         json
     }

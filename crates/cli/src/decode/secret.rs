@@ -1,7 +1,8 @@
 //! Hides secrets, so that shared output does not reveal a cluster's keys. `--secrets` shows them.
 //!
 //! The definition of a field says whether it is a secret: a structure's field by its type, and a protobuf message's field by its
-//! comment. So the JSON of a body is walked together with its type. A part without a type is compared with all known types.
+//! comment. So the JSON of a body is walked together with its type. A body of an unknown type shows only the texts that the
+//! known types vouch for, so the secret of a new structure is hidden too.
 mod known_types; // the fields of all structures and messages
 #[cfg(test)]
 mod tests;
@@ -20,7 +21,29 @@ pub(super) const HIDDEN: &str = "<hidden>";
 const SERVER_TOKEN: &str = "server-management-token";
 
 /// Hides the secrets in the JSON of a msgpack value.
-pub(super) fn hide(shape: Shape, value: &mut Value) {
+pub(super) fn hide_in_body(shape: Shape, body: &mut Value) {
+    if matches!(shape, Shape::Any) {
+        hide_unknown_texts(body);
+    }
+    hide(shape, body);
+}
+
+/// Hides each text of a value, unless it is a field of an object that fits known types, none of which has a secret there.
+fn hide_unknown_texts(value: &mut Value) {
+    match value {
+        Value::String(_) => replace(value),
+        Value::Array(items) => items.iter_mut().for_each(hide_unknown_texts),
+        Value::Object(fields) => {
+            let keys: Vec<String> = fields.keys().cloned().collect();
+            let fits = KNOWN.candidates(&keys);
+            let is_harmless = |key: &str, value: &Value| value.is_string() && !fits.may_be_secret(key);
+            fields.iter_mut().filter(|(key, it)| !is_harmless(key, it)).for_each(|(_, it)| hide_unknown_texts(it));
+        }
+        _ => {}
+    }
+}
+
+fn hide(shape: Shape, value: &mut Value) {
     match (shape, value) {
         (Shape::Optional(inner) | Shape::Nested(inner), value) => hide(inner(), value),
         (Shape::List(item), Value::Array(items)) => items.iter_mut().for_each(|it| hide(item(), it)),
@@ -50,7 +73,7 @@ fn hide_in_structure(of: &StructShape, fields: &mut Map<String, Value>) {
         match of.get(key) {
             Some(field) if field.is_secret => replace(value),
             Some(field) => hide((field.shape)(), value),
-            None if KNOWN.may_be_secret(key, &[]) => replace(value),
+            None if KNOWN.is_name_of_a_secret(key) => replace(value),
             None => hide_untyped(value),
         }
     }
@@ -75,7 +98,7 @@ fn hide_in_message(of: &MessageDescriptor, value: &mut Value) {
     }
 }
 
-/// Hides what may be a secret in a value whose type is not known, such as the request of an unknown method.
+/// Hides what may be a secret in a value that has no type, such as a proxy's free-form settings.
 fn hide_untyped(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(hide_untyped),
@@ -86,7 +109,9 @@ fn hide_untyped(value: &mut Value) {
                 match key.as_str() {
                     // Raw bytes may be a nested structure, and the pairs of an irregular map may be its fields.
                     "$bytes" | "$map" => replace(value),
-                    key if KNOWN.may_be_secret(key, &keys) => replace(value),
+                    key if KNOWN.is_name_of_a_secret(key) && KNOWN.candidates(&keys).may_be_secret(key) => {
+                        replace(value)
+                    }
                     _ => hide_untyped(value),
                 }
             }

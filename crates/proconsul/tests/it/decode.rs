@@ -84,13 +84,17 @@ fn tokens_are_hidden_unless_asked_for() {
 }
 
 #[test]
-fn the_token_that_an_agent_resolves_is_hidden() {
+fn the_tokens_that_an_agent_resolves_and_reports_are_hidden() {
     let text = |text: &str| {
         format!("{:x}", 0xa0 + text.len()) + &text.bytes().map(|byte| format!("{byte:02x}")).collect::<String>()
     };
-    let header = ["82", &text("Seq"), "01", &text("ServiceMethod"), &text("ACL.TokenRead")].concat();
-    let (_dir, path) = scratch("hex", format!("> 00 {header} 81{}{}\n", text("TokenID"), text("s3cret")).as_bytes());
-    assert_eq!(of(&events(&[&path]), "call")[0]["body"]["TokenID"], "<hidden>");
+    for (method, field, list) in [("ACL.TokenRead", "TokenID", ""), ("ACL.HoldTokens", "Tokens", "91")] {
+        let header = ["82", &text("Seq"), "01", &text("ServiceMethod"), &text(method)].concat();
+        let (_dir, path) =
+            scratch("hex", format!("> 00 {header} 81{}{list}{}\n", text(field), text("s3cret")).as_bytes());
+        let shown = of(&events(&[&path]), "call")[0]["body"][field].to_string();
+        assert_eq!(shown.trim_matches(['[', ']']), r#""<hidden>""#, "{method}");
+    }
 }
 
 #[test]

@@ -12,10 +12,12 @@ const MARK: &str = "Secret:";
 
 pub(super) static KNOWN: LazyLock<KnownTypes> = LazyLock::new(KnownTypes::collect);
 
+/// The fields of a type: the [`plain`] name of each, and whether it is a secret.
+type Fields = Vec<(String, bool)>;
+
 #[derive(Default)]
 pub(super) struct KnownTypes {
-    /// Each type as its fields: the [`plain`] name, and whether the field is a secret.
-    types: Vec<Vec<(String, bool)>>,
+    types: Vec<Fields>,
     /// The plain names of all secret fields.
     secret_names: BTreeSet<String>,
     /// The full names of the secret fields of messages.
@@ -47,19 +49,27 @@ impl KnownTypes {
         self.secret_message_fields.contains(field.full_name())
     }
 
-    /// Tells whether the field `key` may be a secret in an object of an unknown type that has the fields `keys`.
-    ///
-    /// The types that have all these fields decide. So `Key` is shown beside `Value`, as in a KV entry, and is hidden beside `RelayFactor`,
-    /// as in a keyring request. If no type has them all, it is enough that any type has a secret of this name.
-    pub(super) fn may_be_secret(&self, key: &str, keys: &[String]) -> bool {
-        let secret = (plain(key), true);
-        if !self.secret_names.contains(&secret.0) {
-            return false;
-        }
+    pub(super) fn is_name_of_a_secret(&self, key: &str) -> bool {
+        self.secret_names.contains(&plain(key))
+    }
+
+    /// Returns the types that an object with these keys can be.
+    pub(super) fn candidates(&self, keys: &[String]) -> Candidates<'_> {
         let names: Vec<_> = keys.iter().map(|key| plain(key)).collect();
-        let has_all = |fields: &&Vec<(String, bool)>| names.iter().all(|name| fields.iter().any(|it| it.0 == *name));
-        let mut candidates = self.types.iter().filter(has_all).peekable();
-        candidates.peek().is_none() || candidates.any(|fields| fields.contains(&secret))
+        let has_all = |fields: &&Fields| names.iter().all(|name| fields.iter().any(|(own, _)| own == name));
+        Candidates(self.types.iter().filter(has_all).collect())
+    }
+}
+
+/// The known types that have all the fields of an object.
+pub(super) struct Candidates<'a>(Vec<&'a Fields>);
+
+impl Candidates<'_> {
+    /// `Key` is no secret beside `Value`, as in a KV entry, and is one beside `RelayFactor`, as in a keyring request. Any field of an object
+    /// that fits no type may be a secret.
+    pub(super) fn may_be_secret(&self, key: &str) -> bool {
+        let secret = (plain(key), true);
+        self.0.is_empty() || self.0.iter().any(|fields| fields.contains(&secret))
     }
 }
 

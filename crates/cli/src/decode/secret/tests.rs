@@ -109,7 +109,10 @@ fn a_name_is_hidden_only_where_its_field_is_a_secret() {
         ("structs.SystemMetadataRequest", json!({"Entry": {"Key": "virtual-ips", "Value": PLANTED}}), false),
         ("", json!({"Key": PLANTED, "RelayFactor": 1}), true),
         ("", json!({"Key": PLANTED, "Value": "a"}), false),
-        ("", json!([{"user": "a", "secret_id": PLANTED}]), true),
+        ("", json!([{"user": "a", "passphrase": PLANTED}]), true),
+        ("", json!({"Datacenter": "dc1", "Tokens": [PLANTED]}), true),
+        ("structs.RegisterRequest", json!({"Service": {"Proxy": {"Config": {"token": PLANTED}}}}), true),
+        ("structs.RegisterRequest", json!({"Service": {"Proxy": {"Config": {"protocol": PLANTED}}}}), false),
     ] {
         let shown = printed(type_name, Encoding::Msgpack, &encoded(type_name, &value), false);
         assert_eq!(!shown.contains(PLANTED), is_secret, "{type_name}: {shown}");
