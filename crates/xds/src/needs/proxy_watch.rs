@@ -154,7 +154,9 @@ impl ProxyWatch {
                     }
                 }
                 // The servers cannot be reached. The periodic check of tokens wakes the stream again.
-                Err(status) if status.code() == Code::Internal => self.proxy.seen.lock().permissions = None,
+                Err(status) if matches!(status.code(), Code::Internal | Code::Unavailable) => {
+                    self.proxy.seen.lock().permissions = None;
+                }
                 Err(status) => return Err(status),
             }
             let local_change = async {

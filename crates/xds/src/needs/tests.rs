@@ -215,6 +215,20 @@ async fn deleting_the_token_of_a_shared_query_closes_only_its_own_stream() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_token_that_cannot_be_resolved_without_a_leader_is_unavailable_and_its_watch_goes_on() {
+    let (cluster, watcher) = start(READS_DB, Sharing::EqualPermissions);
+    let (_, mut proxy, _other) = lender_and_borrower(&cluster, &watcher, "Intention.Match").await;
+    cluster.write(|state| _ = state.failing.insert("ACL.TokenRead"));
+    assert_eq!(proxy.authorize().await.unwrap_err().code(), Code::Unavailable);
+    timeout(Duration::from_secs(60), proxy.next()).await.map(drop).unwrap_err();
+    cluster.write(|state| {
+        state.failing.clear();
+        deny(state, "cart");
+    });
+    assert!(mentions(&update(&mut proxy).await, Listener, "cart"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn limit_keeps_no_denial_from_another_proxy() {
     let (cluster, watcher) = start(READS_DB, Sharing::EqualPermissions);
     let (number, mut lender, mut borrower) = lender_and_borrower(&cluster, &watcher, "Intention.Match").await;

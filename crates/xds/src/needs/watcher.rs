@@ -8,7 +8,7 @@ use std::{
 };
 
 use proconsul_agent::{Agent, host::Rights};
-use proconsul_backend::SharedBackend;
+use proconsul_backend::{ErrorKind, SharedBackend};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Token;
 use tokio::{
@@ -19,7 +19,6 @@ use tonic::Status;
 
 use super::{
     Environment, EnvoyVersion, ProxyWatch,
-    fetch::{ErrorKind, FetchError},
     group::Groups,
     principal::{Principals, Sharing},
     process::{AgentProcess, Process},
@@ -120,7 +119,7 @@ impl Watcher {
     /// Checks that a token exists. A stream does so before it reads its first request.
     ///
     /// # Errors
-    /// `Unauthenticated`, or `Internal` if the token cannot be resolved at present.
+    /// `Unauthenticated`, `Unavailable` without a leader, or `Internal` if the token cannot be resolved for another reason.
     pub(crate) async fn authenticate(&self, token: &Token) -> Result<(), Status> {
         self.0.rights(token).await.map(drop)
     }
@@ -149,10 +148,11 @@ impl Inner {
 
     pub(super) async fn rights(&self, token: &Token) -> Result<Rights, Status> {
         self.table.process.rights(token).await.map_err(|error| {
-            let FetchError { kind, text } = error.into();
-            match kind {
+            let text = error.to_string();
+            match error.kind() {
                 ErrorKind::UnknownToken => Status::unauthenticated(format!("unauthenticated: {text}")),
-                ErrorKind::Denied => Status::permission_denied(text),
+                ErrorKind::PermissionDenied => Status::permission_denied(text),
+                ErrorKind::NoLeader => Status::unavailable(format!("error resolving acl token: {text}")),
                 _ => Status::internal(format!("error resolving acl token: {text}")),
             }
         })

@@ -145,6 +145,9 @@ impl State {
     }
 
     fn rights(&self, token: &GoStr) -> Result<Rights, CallError> {
+        if self.failing.contains("ACL.TokenRead") {
+            return Err(CallError::NoLeader);
+        }
         match self.tokens.get(token) {
             Some(grant) => Ok(Rights::new(Arc::new(grant.clone()))),
             None if token.is_empty() || *token == SERVER_TOKEN => Ok(Rights::default()),
