@@ -1,7 +1,7 @@
 //! Hides secrets, so that shared output does not reveal a cluster's keys. `--secrets` shows them.
 //!
 //! The definition of a field says whether it is a secret: a structure's field by its type, and a protobuf message's field by its
-//! comment. So the JSON of a body is walked together with its type. A body of an unknown type shows only the texts that the
+//! option `debug_redact`. So the JSON of a body is walked together with its type. A body of an unknown type shows only the texts that the
 //! known types vouch for, so the secret of a new structure is hidden too.
 mod known_types; // the fields of all structures and messages
 #[cfg(test)]
@@ -11,7 +11,7 @@ use proconsul_msgpack::{Shape, StructShape};
 use prost_reflect::MessageDescriptor;
 use serde_json::{Map, Value};
 
-use self::known_types::KNOWN;
+use self::known_types::{KNOWN, is_redacted};
 use super::protobuf::{WELL_KNOWN, contained, pool};
 
 /// Replacement for a secret.
@@ -87,7 +87,7 @@ fn hide_in_message(of: &MessageDescriptor, value: &mut Value) {
         let Some(field) = of.get_field_by_json_name(key) else { continue };
         let item = field.kind().as_message().filter(|_| field.is_map()).map(MessageDescriptor::map_entry_value_field);
         match (item.as_ref().unwrap_or(&field).kind().as_message(), value) {
-            (_, value) if KNOWN.is_secret(&field) => replace(value),
+            (_, value) if is_redacted(&field) => replace(value),
             (Some(of), Value::Object(items)) if field.is_map() => {
                 items.values_mut().for_each(|it| hide_in_message(of, it));
             }

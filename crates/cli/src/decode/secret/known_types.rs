@@ -3,12 +3,9 @@ use std::{collections::BTreeSet, sync::LazyLock};
 
 use proconsul_msgpack::{Shape, StructShape};
 use proconsul_structs::registry;
-use prost_reflect::{FieldDescriptor, MessageDescriptor};
+use prost_reflect::FieldDescriptor;
 
 use crate::decode::protobuf::pool;
-
-/// First word of the comment on a secret field in a `.proto` file. The generated `Debug` of a message goes by the same mark.
-const MARK: &str = "Secret:";
 
 pub(super) static KNOWN: LazyLock<KnownTypes> = LazyLock::new(KnownTypes::collect);
 
@@ -20,8 +17,6 @@ pub(super) struct KnownTypes {
     types: Vec<Fields>,
     /// The plain names of all secret fields.
     secret_names: BTreeSet<String>,
-    /// The full names of the secret fields of messages.
-    secret_message_fields: BTreeSet<String>,
 }
 
 impl KnownTypes {
@@ -30,23 +25,12 @@ impl KnownTypes {
         for structure in structures() {
             known.types.push(structure.fields.iter().map(|field| (plain(field.key), field.is_secret)).collect());
         }
-        pool().all_messages().for_each(|message| known.add(&message));
+        for message in pool().all_messages() {
+            known.types.push(message.fields().map(|field| (plain(field.name()), is_redacted(&field))).collect());
+        }
         let secrets = known.types.iter().flatten().filter(|(_, is_secret)| *is_secret);
         known.secret_names = secrets.map(|(name, _)| name.clone()).collect();
         known
-    }
-
-    fn add(&mut self, message: &MessageDescriptor) {
-        let file = message.parent_file();
-        let places = file.file_descriptor_proto().source_code_info.iter().flat_map(|info| &info.location);
-        let marked: Vec<_> = places.filter(|place| place.leading_comments().trim_start().starts_with(MARK)).collect();
-        let is_secret = |field: &FieldDescriptor| marked.iter().any(|place| place.path == field.path());
-        self.types.push(message.fields().map(|field| (plain(field.name()), is_secret(&field))).collect());
-        self.secret_message_fields.extend(message.fields().filter(is_secret).map(|field| field.full_name().to_owned()));
-    }
-
-    pub(super) fn is_secret(&self, field: &FieldDescriptor) -> bool {
-        self.secret_message_fields.contains(field.full_name())
     }
 
     pub(super) fn is_name_of_a_secret(&self, key: &str) -> bool {
@@ -71,6 +55,11 @@ impl Candidates<'_> {
         let secret = (plain(key), true);
         self.0.is_empty() || self.0.iter().any(|fields| fields.contains(&secret))
     }
+}
+
+/// Returns true if a field has protobuf's option `debug_redact`, which the generated `Debug` of its message follows too.
+pub(super) fn is_redacted(field: &FieldDescriptor) -> bool {
+    field.options().get_field_by_name("debug_redact").is_some_and(|option| option.as_bool() == Some(true))
 }
 
 /// Returns a name in lower case and without separators between words.
