@@ -47,6 +47,7 @@ fn hide(shape: Shape, value: &mut Value) {
     match (shape, value) {
         (Shape::Optional(inner) | Shape::Nested(inner), value) => hide(inner(), value),
         (Shape::List(item), Value::Array(items)) => items.iter_mut().for_each(|it| hide(item(), it)),
+        (Shape::Map(item), value) if matches!(item(), Shape::Any | Shape::Text) => hide_untyped(value),
         (Shape::Map(item) | Shape::Pairs(_, item), Value::Object(items)) => {
             items.values_mut().for_each(|it| hide(item(), it));
         }
