@@ -13,5 +13,5 @@ pub use event::{
 };
 #[doc(hidden)] // former names, for programs that have them
 pub use event::{What, Whose};
-pub use layer::{HEADER_BLOCK_BYTES_MAX, STREAMS_MAX, WAITING_MAX, raft_shape};
+pub use layer::{HEADER_BLOCK_BYTES_MAX, STREAMS_MAX, WAITING_MAX, is_secret_header, raft_shape};
 pub use values::MESSAGE_BYTES_MAX;

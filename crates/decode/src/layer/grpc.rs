@@ -19,8 +19,10 @@ const FIELD_BYTES_MAX: usize = 4096;
 const USUAL: &[&str] =
     &[":method", ":scheme", ":authority", "te", "content-type", "accept-encoding", "grpc-accept-encoding"];
 
-/// Headers that hold secrets. Their values are hidden.
-const SECRET: &[&str] = &["x-consul-token", "authorization", "cookie"];
+/// Returns true for an HTTP header that holds credentials. Headers have no types, so their names have to tell.
+pub fn is_secret_header(name: &str) -> bool {
+    ["x-consul-token", "authorization", "proxy-authorization", "cookie"].iter().any(|it| name.eq_ignore_ascii_case(it))
+}
 
 /// Header of a call.
 #[derive(Clone, Debug)]
@@ -39,11 +41,8 @@ impl Field {
         if USUAL.contains(&name.as_str()) {
             return None;
         }
-        let value = if SECRET.contains(&name.as_str()) {
-            "<hidden>".to_owned()
-        } else {
-            String::from_utf8_lossy(value).into_owned()
-        };
+        let value =
+            if is_secret_header(&name) { "<hidden>".to_owned() } else { String::from_utf8_lossy(value).into_owned() };
         Some(Self { name, value })
     }
 }

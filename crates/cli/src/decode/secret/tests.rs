@@ -138,6 +138,20 @@ fn protobuf_messages_hide_the_fields_that_are_marked() {
 }
 
 #[test]
+fn the_credentials_in_a_checks_headers_are_hidden() {
+    let headers = |wrap: fn(&str) -> Value| json!({"Authorization": wrap(PLANTED), "Accept": wrap("text/plain")});
+    let request = json!({"Check": {"Definition": {"Header": headers(|value| json!([value]))}}});
+    let message = "hashicorp.consul.internal.service.HealthCheckDefinition";
+    let definition = json!({"Header": headers(|value| json!({"Value": [value]}))});
+    for shown in [
+        printed("structs.RegisterRequest", Encoding::Msgpack, &encoded("structs.RegisterRequest", &request), false),
+        printed(message, Encoding::Protobuf, &Messages.to_bytes(message, &definition).unwrap().unwrap(), false),
+    ] {
+        assert!(shown.contains("text/plain") && !shown.contains(PLANTED), "{shown}");
+    }
+}
+
+#[test]
 fn bytes_that_cannot_be_decoded_are_hidden() {
     for encoding in [Encoding::Msgpack, Encoding::Protobuf, Encoding::Compressed, Encoding::Opaque] {
         let shows = |secrets| printed("", encoding, b"\xc1\xab\xcd", secrets).contains("c1abcd");
