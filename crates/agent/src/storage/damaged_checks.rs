@@ -2,7 +2,7 @@
 //!
 //! The name of a file is the hash of its check's ID, and most IDs follow from the ID of the service. So the IDs that the loaded services
 //! could have are hashed, to find the owner of a damaged file.
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use proconsul_msgpack::GoStr;
 
@@ -31,7 +31,7 @@ impl Storage {
         let configured = loaded.checks.iter().filter(|(id, entry)| !entry.source.is_saved() && is_damaged(id));
         let replaced: Vec<_> = configured.map(|(id, _)| self.path(CHECKS, id)).collect();
         let mut unknown = Vec::new();
-        for path in damaged.iter().filter(|path| !replaced.contains(path)) {
+        for path in damaged.iter().filter(|path| is_named_by_a_hash(path) && !replaced.contains(path)) {
             // `service:web:1` has two possible owners if there are the services `web` and `web:1`.
             match &found.extract_if(.., |(id, _)| self.path(CHECKS, id) == *path).collect::<Vec<_>>()[..] {
                 [(id, service)] => loaded.add_stand_in(id, service),
@@ -47,6 +47,11 @@ impl Storage {
             unknown.join(", ")
         )))
     }
+}
+
+/// Returns false for a file that no agent has written, such as an editor's swap file. Older versions of Consul use a shorter hash.
+fn is_named_by_a_hash(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().iter().all(u8::is_ascii_hexdigit))
 }
 
 /// Returns the IDs that the agent gives to the checks of a service, or of the node if `service` is empty, each with that owner.

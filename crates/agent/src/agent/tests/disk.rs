@@ -207,6 +207,13 @@ async fn the_default_checks_of_a_sidecar_do_not_replace_its_damaged_checks() {
 }
 
 #[tokio::test]
+async fn a_stray_file_among_the_checks_is_no_damaged_check() {
+    let stray: fn(&Path) = |file| empty(&file.with_extension("swp"));
+    let data_dir = with_damage(&[json!({"Name": "db", "Check": {"TTL": "1h"}})], &["service:db"], stray).await;
+    assert!(stand_ins(&start(&data_dir).await).is_empty());
+}
+
+#[tokio::test]
 async fn a_damaged_check_without_one_known_service_stops_the_start() {
     let no_directory: fn(&Path) = |file| {
         fs::remove_dir_all(file.parent().unwrap()).unwrap();
