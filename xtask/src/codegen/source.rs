@@ -80,7 +80,10 @@ impl Reader {
             }
             let Some(imported) = self.parsed(name)? else {
                 let line = line_of(&importer, &[IMPORTS, i32::try_from(at)?]);
-                bail!("{}:{line}: the import {name} is not found: put it at that path", importer.name());
+                bail!(
+                    "{}:{line}: the import {name} is not found: put it at that path. A file of proto-public cannot import one of proto",
+                    importer.name()
+                );
             };
             visible.add(&imported);
             for at in &imported.public_dependency {
