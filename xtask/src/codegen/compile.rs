@@ -11,7 +11,7 @@ use tonic_prost_build::{Config, FileDescriptorSet};
 
 use super::{Crate, docs, names, packages, refusals, secrets, source};
 
-/// The files that `codegen` writes beside those of the packages, without `.rs`.
+/// The files that `codegen` writes beside the packages' files, without `.rs`.
 const OWN_FILES: [&str; 4] = ["methods", "modules", "packages", "secrets"];
 
 /// The Rust module that has the types of each `.proto` file, by the file's name.

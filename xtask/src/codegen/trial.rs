@@ -166,7 +166,7 @@ impl Trial {
 
     /// Returns the first error of each module that does not compile.
     ///
-    /// An error of an early pass hides those of the later passes, so the crate is checked again without the failed modules.
+    /// An error of an early pass hides the errors of later passes, so the crate is checked again without the failed modules.
     fn failures(&self, mut modules: Modules) -> Result<BTreeMap<String, String>> {
         let mut failed = BTreeMap::new();
         loop {

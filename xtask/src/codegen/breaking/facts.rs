@@ -17,7 +17,7 @@ use crate::codegen::names::WELL_KNOWN;
 /// The facts of a descriptor set.
 #[derive(Default)]
 pub(super) struct Facts {
-    /// What must stay the same, by subject. The subject of a part begins with that of the whole: `message a.B`, `message a.B field 1`.
+    /// What must stay the same, by subject. A part's subject begins with its parent's subject: `message a.B`, `message a.B field 1`.
     pub(super) fixed: BTreeMap<String, String>,
     /// Sets of numbers that may only grow, by subject and purpose.
     pub(super) ranges: BTreeMap<(String, &'static str), Vec<RangeInclusive<i64>>>,

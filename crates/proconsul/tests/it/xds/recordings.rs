@@ -121,7 +121,7 @@ fn close_forwarded_certificate_hole(recordings: &str) -> String {
     recordings.replace("\"^[^,]+;URI=", &start[..start.len() - 1]).replace("(?:,.*)?$\"", "(?:(?:;DNS=|,).*)?$\"")
 }
 
-/// Rewrites the connection managers of a service that is not exported. Consul's pass on a caller's own `x-forwarded-client-cert`.
+/// Rewrites the connection managers of a service that is not exported. Consul forwards a caller's own `x-forwarded-client-cert`.
 fn close_claimed_certificate_hole(scenario: &mut Value) {
     each_object(scenario, &mut |manager| {
         if manager["forwardClientCertDetails"] == "APPEND_FORWARD" {
