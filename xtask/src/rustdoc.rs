@@ -10,7 +10,7 @@ use crate::run::{command, succeed};
 
 /// Packages whose API no version has promised.
 pub(crate) const NEVER_RELEASED: &[&str] =
-    &["proconsul", "proconsul-cli", "proconsul-fuzzing", "proconsul-testkit", "proconsul-tests", "xtask"];
+    &["proconsul", "proconsul-fuzzing", "proconsul-testkit", "proconsul-tests", "xtask"];
 
 /// Unpacks a commit into a folder of `work`, and returns that folder.
 pub(crate) fn unpack(commit: &str, work: &Path) -> Result<PathBuf> {

@@ -12,7 +12,7 @@ use hyper::{
     },
     http::request::Parts,
 };
-use proconsul_audit::{CallRecord, Ids, hide_ids};
+use proconsul_backend::audit::{CallRecord, Ids, hide_ids};
 use serde::Serialize;
 use tokio::{
     sync::{Semaphore, watch},

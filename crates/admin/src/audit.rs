@@ -3,7 +3,7 @@ use hyper::{
     header::{HOST, USER_AGENT},
     http::request::Parts,
 };
-use proconsul_audit::{Auditor, CallRecord, Request};
+use proconsul_backend::audit::{Auditor, CallRecord, Request};
 
 use crate::view::{GossipAnswer, GossipRequest};
 

@@ -123,7 +123,7 @@ pub trait Source: Send + Sync + 'static {
 
     /// Returns the auditor of requests for changes; `None`: the audit log is off.
     #[doc(hidden)]
-    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+    fn auditor(&self) -> Option<proconsul_backend::audit::Auditor> {
         None
     }
 

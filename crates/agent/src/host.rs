@@ -75,13 +75,13 @@ pub trait Host: Send + Sync + 'static {
 
     /// Returns the secrets that are no UUIDs, which the log of the HTTP API hides.
     #[doc(hidden)]
-    fn free_form_secrets(&self) -> Arc<proconsul_audit::FreeFormSecrets> {
+    fn free_form_secrets(&self) -> Arc<proconsul_backend::audit::FreeFormSecrets> {
         Arc::default()
     }
 
     /// Returns the auditor of the HTTP API; `None`: the audit log is off.
     #[doc(hidden)]
-    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+    fn auditor(&self) -> Option<proconsul_backend::audit::Auditor> {
         None
     }
 

@@ -1,4 +1,5 @@
 #![doc = include_str!("../README.md")]
+pub mod audit; // audit events in the format of Consul Enterprise
 mod cache_status; // how a cache served a call
 mod kind; // what an error means to its caller
 mod late_writes; // which writes do harm after their client has gone

@@ -9,8 +9,8 @@ use std::{
     path::PathBuf,
 };
 
+use proconsul_discover::sockaddr::{Flags, Machine, Network, expand};
 use proconsul_server::{Advertise, Config, ListenAt, PortAt};
-use proconsul_sockaddr::{Flags, Machine, Network, expand};
 
 use super::{
     error::{Place, PlacedProblem, Warning},

@@ -223,7 +223,7 @@ pub(super) fn allowed(
 /// Parses an address with the length of its prefix, which Consul requires.
 pub(super) fn network(text: &str) -> Option<Network> {
     let (_, prefix) = text.split_once('/')?;
-    let network: proconsul_sockaddr::Network = text.parse().ok()?;
+    let network: proconsul_discover::sockaddr::Network = text.parse().ok()?;
     prefix
         .bytes()
         .all(|byte| byte.is_ascii_digit())

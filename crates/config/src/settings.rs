@@ -2,8 +2,8 @@
 use std::{path::PathBuf, time::Duration};
 
 use proconsul_agent::watches::Watch;
+use proconsul_discover::sockaddr::Machine;
 use proconsul_server::{Config, Features, LimitMode, PortAt};
-use proconsul_sockaddr::Machine;
 use proconsul_telemetry::{LogSettings, MetricsSettings};
 
 use super::{

@@ -10,6 +10,8 @@ mod proxy; // pbservice: proxies
 mod raw; // messages in raw values
 mod service; // pbservice: nodes, services, checks
 
+pub mod methods; // the method table of both RPC systems
+
 mod define; // macros that define conversions
 mod error; // errors of values without a counterpart
 mod mirror; // the conversion trait, with its impls for simple types

@@ -13,6 +13,7 @@ mod environment; // variables, files and helper programs
 mod gce; // instances of Google Compute Engine
 mod http; // requests within the limits of one lookup
 mod k8s; // pods of Kubernetes
+pub mod sockaddr; // addresses of this machine, by go-sockaddr templates
 mod srv; // SRV records
 
 pub use {

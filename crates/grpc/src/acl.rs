@@ -1,7 +1,7 @@
 //! `hashicorp.consul.acl.ACLService`: login and logout, at the leader of the datacenter that the message names.
 use std::{fmt::Display, sync::Arc};
 
-use proconsul_audit::CallRecord;
+use proconsul_backend::audit::CallRecord;
 use proconsul_proto_public::pbacl::{
     LoginRequest, LoginResponse, LoginToken, LogoutRequest, LogoutResponse,
     acl_service_server::{AclService, SERVICE_NAME},

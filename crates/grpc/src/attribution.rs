@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, header::USER_AGENT, request::Parts};
 use http_body::Frame;
-use proconsul_audit::{Auditor, CallRecord};
+use proconsul_backend::audit::{Auditor, CallRecord};
 use proconsul_grpc_server::{Peer, Refusal, code_name};
 use proconsul_services::{
     Context,
@@ -49,7 +49,7 @@ impl Attribution {
             self.context.decide_on_hops(&hops, &rights);
         }
         let auditor = self.auditor.as_ref().filter(|_| !method.row.changes_nothing() && !method.server_streaming)?;
-        let mut request = proconsul_audit::Request::rpc("grpc", method.path, peer(&head.extensions));
+        let mut request = proconsul_backend::audit::Request::rpc("grpc", method.path, peer(&head.extensions));
         request.user_agent = head
             .headers
             .get(USER_AGENT)

@@ -36,7 +36,7 @@ impl Operator {
     ) -> Result<Response<TransferLeaderResponse>, Status> {
         options::demand(&self.context, request.metadata(), Access::OperatorWrite).await?;
         let id = request.into_inner().id;
-        proconsul_audit::CallRecord::note_target("transfer-leader", id.as_bytes());
+        proconsul_backend::audit::CallRecord::note_target("transfer-leader", id.as_bytes());
         let to = Some(&*id).filter(|id| !id.is_empty());
         if to == Some(&*self.node_id) {
             return Err(Status::unknown("cannot transfer leadership to itself"));

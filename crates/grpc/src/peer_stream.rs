@@ -184,7 +184,7 @@ impl PeerStreams {
         if !is_secret(&stored.secret_id, &establishment_secret) {
             return Err(Status::permission_denied("invalid peering establishment secret"));
         }
-        proconsul_audit::CallRecord::note_target("exchange-peering-secret", peer_id.as_bytes());
+        proconsul_backend::audit::CallRecord::note_target("exchange-peering-secret", peer_id.as_bytes());
         let stream_secret = Uuid::new_v4().to_string();
         let exchange = secrets_write_request::ExchangeSecretRequest {
             establishment_secret,

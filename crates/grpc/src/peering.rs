@@ -6,7 +6,7 @@ pub(crate) mod validate; // checks of names and metadata
 
 use std::{sync::Arc, time::SystemTime};
 
-use proconsul_audit::CallRecord;
+use proconsul_backend::audit::CallRecord;
 use proconsul_peering::{Report, Token, entry};
 use proconsul_proto::pbpeering::{
     EstablishRequest, EstablishResponse, GenerateTokenRequest, GenerateTokenResponse, Peering, PeeringDeleteRequest,

@@ -4,7 +4,7 @@
 use std::{convert::Infallible, pin::pin};
 
 use http::{HeaderMap, Request, Response};
-use proconsul_audit::CallRecord;
+use proconsul_backend::audit::CallRecord;
 use proconsul_services::call::Consistency;
 use proconsul_types::{AnsweredBy, GrpcListener, GrpcRow, MethodRow, Operation};
 use tonic::{Status, body::Body, codegen::BoxFuture, server::NamedService};

@@ -13,7 +13,7 @@ pub(crate) use calls::{consistency_level, decode_reply};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use proconsul_agent::{Agent, Host};
-use proconsul_audit::CallRecord;
+use proconsul_backend::audit::CallRecord;
 use proconsul_backend::{CacheReport, Origin, SharedBackend};
 use proconsul_msgpack::GoStr;
 

@@ -21,7 +21,7 @@ pub(crate) struct State {
     pub(crate) agent: Agent,
     pub(crate) host: Arc<dyn Host>,
     /// `None`: the audit log is off.
-    pub(crate) auditor: Option<proconsul_audit::Auditor>,
+    pub(crate) auditor: Option<proconsul_backend::audit::Auditor>,
     pub(crate) router: Router,
     pub(crate) cached_queries: CachedQueries,
     pub(crate) compressed_bodies: CompressedBodies,

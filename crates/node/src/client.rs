@@ -7,6 +7,7 @@ mod stored; // the file auto-config.json
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use crate::remote::{RateLimit, Remote, RemoteSettings};
 use futures_util::future::BoxFuture;
 use proconsul_admin::Recorded;
 use proconsul_agent::{Agent, host::Rights};
@@ -16,7 +17,6 @@ use proconsul_dns::driver::Answerer;
 use proconsul_gossip::Pool;
 use proconsul_http::IssuedCertificate;
 use proconsul_os::SAVE_WAIT_MAX;
-use proconsul_remote::{RateLimit, Remote, RemoteSettings};
 use proconsul_server::{
     Config, NodeAcls,
     client::{Client, ClientIdentity, ClientSetup, ServerLinks},
@@ -204,7 +204,7 @@ pub(crate) fn entry_fetch_rate(config: &Loaded) -> RateLimit {
 /// ACLs whose tokens are resolved at the servers.
 struct RemoteAcls {
     remote: Remote,
-    audit: Option<proconsul_audit::AuditLog>,
+    audit: Option<proconsul_backend::audit::AuditLog>,
 }
 
 impl NodeAcls for RemoteAcls {
@@ -220,7 +220,7 @@ impl NodeAcls for RemoteAcls {
         Box::pin(self.remote.rights(token))
     }
 
-    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+    fn auditor(&self) -> Option<proconsul_backend::audit::Auditor> {
         self.audit.clone().map(|log| self.remote.resolver().auditor(log))
     }
 }

@@ -8,17 +8,17 @@ mod stats; // statistics and usage metrics
 
 use std::{net::SocketAddr, sync::Arc};
 
+use crate::remote::Remote;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use proconsul_agent::host::{
     AclFacts, AgentTls, BoxFuture, Description, GossipEvent, GossipPool, GrpcReply, GrpcRequest, GrpcStatus, Host,
     HostError, LogLevel, Member, MemberDiagnosis, NodeIdentity, Rights, SnapshotStream, Stats, TokenKind,
 };
-use proconsul_audit::{Auditor, FreeFormSecrets};
 use proconsul_backend::CallError;
+use proconsul_backend::audit::{Auditor, FreeFormSecrets};
 use proconsul_config::Loaded;
 use proconsul_msgpack::GoStr;
-use proconsul_remote::Remote;
 use proconsul_server::{CONSUL_VERSION, LocalNode, LocalServer};
 use proconsul_structs::{
     Token, catalog::RegisterRequest, coordinate::Point, query::QueryMeta, snapshot::SnapshotRequest,

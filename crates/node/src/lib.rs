@@ -10,6 +10,7 @@ mod held_tokens; // reports the tokens that the node holds
 mod host; // a node as the host of its agent
 mod node; // a running node: start, reload and stop
 mod node_id; // the ID of a new node
+mod remote; // the backend of a client agent: calls to the servers, and the cache
 mod server; // a server's cache of other datacenters, and its tasks
 mod xds; // Envoy's configuration service
 

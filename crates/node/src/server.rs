@@ -1,10 +1,10 @@
 //! The parts that a server has only when it runs as a whole node.
 use std::{sync::Arc, time::Duration};
 
+use crate::remote::OtherDatacenters;
 use parking_lot::Mutex;
 use proconsul_backend::SharedBackend;
 use proconsul_config::Loaded;
-use proconsul_remote::OtherDatacenters;
 use proconsul_server::Server;
 use proconsul_xds::Xds;
 use tokio::task::JoinSet;

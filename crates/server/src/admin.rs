@@ -226,7 +226,7 @@ impl Source for AdminSource {
         acl::authorizer(&self.0.agent_tokens, &self.0.node, token).await
     }
 
-    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+    fn auditor(&self) -> Option<proconsul_backend::audit::Auditor> {
         self.0.agent_tokens.acls.auditor()
     }
 

@@ -43,13 +43,13 @@ pub trait NodeAcls: Send + Sync + 'static {
     fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>>;
 
     /// Returns the auditor of the admin listeners; `None`: the audit log is off.
-    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+    fn auditor(&self) -> Option<proconsul_backend::audit::Auditor> {
         None
     }
 }
 
 impl NodeAcls for Services {
-    fn auditor(&self) -> Option<proconsul_audit::Auditor> {
+    fn auditor(&self) -> Option<proconsul_backend::audit::Auditor> {
         self.features.admin_audit.clone().map(|log| self.acl.auditor(log))
     }
 

@@ -27,7 +27,7 @@ use futures_util::{
     TryFutureExt,
     future::{BoxFuture, Either},
 };
-use proconsul_audit::Auditor;
+use proconsul_backend::audit::Auditor;
 use proconsul_client::{Options, lifetime};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
@@ -266,7 +266,7 @@ impl<'b> Service<Call<'b>> for Forward {
 
     fn call(&mut self, call: Call<'b>) -> HandlerFuture {
         match &self.auditor {
-            Some(auditor) if proconsul_audit::may_change(call.info.method, call.info.method_index) => {
+            Some(auditor) if proconsul_backend::audit::may_change(call.info.method, call.info.method_index) => {
                 self.call_audited(auditor, call)
             }
             _ => self.call_within_budget(call),

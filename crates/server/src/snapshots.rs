@@ -19,7 +19,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use proconsul_audit::{Auditor, Request as AuditedRequest};
+use proconsul_backend::audit::{Auditor, Request as AuditedRequest};
 use proconsul_msgpack::{GoStr, to_vec};
 use proconsul_mux::{Reason, Route};
 use proconsul_netrpc::server::Stop;

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_audit::{AuditLog, dropped_events};
+use proconsul_backend::audit::{AuditLog, dropped_events};
 use proconsul_types::metric;
 
 use crate::{

@@ -5,9 +5,6 @@ use super::{Checkout, Complaints, layers::crates};
 use crate::metadata::Package;
 
 /// A family or a crate, and the families and crates that it may not compile.
-///
-/// `proconsul-remote` is missing from the second rule. It resolves tokens with the `Resolver` of `proconsul-services`, which a released
-/// method ties to the server's `Context`.
 const KEPT_APART: &[(&[&str], &[&str])] = &[
     (&["rpc"], &["server", "agent", "program"]),
     (&["proconsul-agent", "proconsul-http", "proconsul-xds", "proconsul-dns"], &["proconsul-services"]),
@@ -64,8 +61,8 @@ mod tests {
         assert_eq!(complaints(&[("router", "gossip")]).len(), 1);
         assert_eq!(complaints(&[("client", "entries"), ("entries", "state")]).len(), 1);
         assert_eq!(
-            complaints(&[("xds", "remote"), ("remote", "services")]),
-            ["proconsul-xds may not use proconsul-services: proconsul-xds > proconsul-remote > proconsul-services"]
+            complaints(&[("xds", "grpc"), ("grpc", "services")]),
+            ["proconsul-xds may not use proconsul-services: proconsul-xds > proconsul-grpc > proconsul-services"]
         );
     }
 }

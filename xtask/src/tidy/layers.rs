@@ -27,7 +27,6 @@ const FAMILIES: &[(&str, &[Crate])] = &[
             ("proconsul-http2", Some(3)),
             ("proconsul-yamux", Some(3)),
             ("proconsul-tls", Some(3)),
-            ("proconsul-methods", Some(3)),
             ("proconsul-convert", Some(3)),
             ("proconsul-otlp", Some(5)),
             ("proconsul-trace", Some(2)),
@@ -51,7 +50,6 @@ const FAMILIES: &[(&str, &[Crate])] = &[
             ("proconsul-entries", Some(4)),
             ("proconsul-backend", Some(3)),
             ("proconsul-go-json", Some(3)),
-            ("proconsul-audit", Some(3)),
             ("proconsul-acl", Some(2)),
             ("proconsul-envoy", Some(2)),
             ("proconsul-ca", Some(2)),
@@ -60,7 +58,6 @@ const FAMILIES: &[(&str, &[Crate])] = &[
             ("proconsul-http-client", Some(4)),
             ("proconsul-bexpr", Some(1)),
             ("proconsul-hcl", Some(1)),
-            ("proconsul-sockaddr", Some(1)),
         ],
     ),
     (
@@ -83,7 +80,6 @@ const FAMILIES: &[(&str, &[Crate])] = &[
     (
         "agent",
         &[
-            ("proconsul-remote", Some(7)),
             ("proconsul-http", Some(7)),
             ("proconsul-xds", Some(7)),
             ("proconsul-agent", Some(6)),
@@ -95,7 +91,6 @@ const FAMILIES: &[(&str, &[Crate])] = &[
         "program",
         &[
             ("proconsul", Some(12)),
-            ("proconsul-cli", Some(11)),
             ("proconsul-node", Some(10)),
             ("proconsul-config", Some(9)),
             ("proconsul-telemetry", Some(7)),

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_audit::{CallRecord, Targets, in_current_call};
+use proconsul_backend::audit::{CallRecord, Targets, in_current_call};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{Token, check::CRITICAL};
 use tokio::sync::{OwnedMutexGuard, watch};

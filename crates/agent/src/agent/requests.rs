@@ -121,7 +121,7 @@ impl Agent {
         let current = self.lock_registrations().await;
         let ttl = current.authorize_check_update(&rights, id)?.definition.as_ref().and_then(|it| it.ttl.positive());
         // Only the ID of a known check is noted, because a caller may have put a secret in its place.
-        proconsul_audit::CallRecord::note_target("update-check", id);
+        proconsul_backend::audit::CallRecord::note_target("update-check", id);
         self.ensure_running()?;
         let quoted_id = || GoQuoted(&id.to_str_lossy()).to_string();
         let status = GoStr::from_static(status.as_str());

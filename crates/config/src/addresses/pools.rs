@@ -1,7 +1,7 @@
 //! Addresses of the gossip pools.
 use proconsul_discover::Entry;
+use proconsul_discover::sockaddr::expand;
 use proconsul_server::Config;
-use proconsul_sockaddr::expand;
 
 use super::{AUTO_CONFIG_SERVERS, Expansion};
 use crate::{

@@ -1,6 +1,6 @@
 //! Addresses: templates, several in a value, and the ones to advertise.
+use proconsul_discover::sockaddr::{Flags, InterfaceAddress, Machine};
 use proconsul_server::ListenAt;
-use proconsul_sockaddr::{Flags, InterfaceAddress, Machine};
 
 use super::*;
 

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 
 mod instances; // instances that are encoded without their message
+mod methods;
 mod rules; // rules that the recordings do not cover
 
 use std::{collections::BTreeSet, fmt::Debug, fs, path::PathBuf};

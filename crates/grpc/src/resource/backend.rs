@@ -2,7 +2,7 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
-use proconsul_audit::CallRecord;
+use proconsul_backend::audit::CallRecord;
 use proconsul_proto::pbstorage::{self, log::Request};
 use proconsul_proto_public::pbresource::{Id, Resource, Type};
 use proconsul_services::Context;

@@ -3,7 +3,7 @@ use http::{
     Method, Uri,
     header::{HOST, USER_AGENT},
 };
-use proconsul_audit::{Auditor, CallRecord, Ids};
+use proconsul_backend::audit::{Auditor, CallRecord, Ids};
 use proconsul_types::is_uuid;
 
 use super::{HttpResponse, ResponseFuture, url::hide_tokens};
@@ -28,7 +28,7 @@ pub(super) fn record(auditor: &Auditor, request: &Request, method: &Method, uri:
         hide_tokens(&text).unwrap_or_else(|| text.into_owned())
     };
     let header = |name| request.headers.get(name).map(|value| text(value.as_bytes()));
-    let mut event = proconsul_audit::Request::default();
+    let mut event = proconsul_backend::audit::Request::default();
     event.operation = method.as_str().to_owned();
     // A path that was refused is not decoded.
     event.endpoint =

@@ -3,7 +3,7 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use http::Method;
 use percent_encoding::percent_encode;
-use proconsul_audit::{Ids, hide_ids};
+use proconsul_backend::audit::{Ids, hide_ids};
 use proconsul_structs::GoDuration;
 use proconsul_types::is_uuid;
 

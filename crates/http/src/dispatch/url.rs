@@ -144,7 +144,7 @@ pub(super) fn escape_html(text: &str) -> String {
 /// A cleaned path is not clean, a redirect leaves the host, or the audit log would show a secret.
 #[doc(hidden)]
 pub fn check_url(url: &str) {
-    proconsul_audit::check_hiding(url);
+    proconsul_backend::audit::check_hiding(url);
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let clean = clean_path(path);
     assert_eq!(clean_path(&clean), clean);

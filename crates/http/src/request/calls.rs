@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
-use proconsul_audit::may_change;
+use proconsul_backend::audit::may_change;
 use proconsul_backend::{
     CacheReport, CacheStatus, CallError, Callable, EncodedBackend, EncodedCall, EncodedReply, could_overwrite,
 };

@@ -108,7 +108,7 @@ async fn set_token(request: &Request) -> Result<Response> {
         "dns" | "dns_token" => TokenKind::Dns,
         other => return Err(Error::not_found(format!("Token {other:?} is unknown"))),
     };
-    proconsul_audit::CallRecord::note_target("set-agent-token", request.argument());
+    proconsul_backend::audit::CallRecord::note_target("set-agent-token", request.argument());
     request.host().set_token(kind, token).await?;
     Ok(Response::empty())
 }

@@ -35,7 +35,7 @@ async fn fire(request: &Request) -> Result<Response> {
     event.tag_filter = request.param_or_empty("tag");
     event.payload = Some(request.body().await?).filter(|payload| !payload.is_empty());
     let fired = request.agent().fire_event(request.origin(), request.datacenter(), request.token(), event).await;
-    proconsul_audit::CallRecord::note_target("fire-event", request.argument());
+    proconsul_backend::audit::CallRecord::note_target("fire-event", request.argument());
     // On this route, Consul reports a denial without its details, and an unknown token as 500.
     let denied = WireText::PERMISSION_DENIED;
     match fired.map_err(|error| Error::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())) {

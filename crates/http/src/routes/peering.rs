@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use http::HeaderMap;
-use proconsul_audit::CallRecord;
+use proconsul_backend::audit::CallRecord;
 use proconsul_msgpack::{Time, Wire};
 use proconsul_proto::{
     methods::peering_service::{Establish, GenerateToken, PeeringDelete, PeeringList, PeeringRead},

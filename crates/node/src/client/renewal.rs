@@ -1,10 +1,10 @@
 //! Renews the certificate that the servers have issued: late in its life, after a change of the mesh's root, and after it has expired.
 use std::time::{Duration, SystemTime};
 
+use crate::remote::Remote;
 use proconsul_agent::leaves::renewal::{HeldLeaf, rotation_jitter};
 use proconsul_backend::{Backend, CallError, Origin};
 use proconsul_config::Source;
-use proconsul_remote::Remote;
 use proconsul_router::ErrorChain;
 use proconsul_server::LocalNode;
 use proconsul_structs::{

@@ -1,9 +1,9 @@
 //! What a client agent reports to its servers besides its services: its coordinate, and its whole state when a server arrives.
 use std::time::Duration;
 
+use crate::remote::Remote;
 use proconsul_agent::{Agent, host::TokenKind};
 use proconsul_backend::{Backend, Origin};
-use proconsul_remote::Remote;
 use proconsul_structs::{coordinate::CoordinateUpdateRequest, methods::coordinate::Update, query::WriteRequest};
 use tokio::{sync::watch, time::sleep};
 

@@ -5,10 +5,10 @@ use std::{
     task::{Context, Poll},
 };
 
+use crate::remote::call_unary;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus};
-use proconsul_remote::call_unary;
 use proconsul_server::LocalServer;
 use proconsul_types::WireText;
 use tonic::{body::Body, codegen::Service};

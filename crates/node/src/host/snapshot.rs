@@ -6,10 +6,10 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use crate::remote::exchange_snapshot;
 use futures_util::FutureExt;
 use proconsul_agent::host::SnapshotStream;
 use proconsul_backend::CallError;
-use proconsul_remote::exchange_snapshot;
 use proconsul_server::LocalServer;
 use proconsul_structs::{query::QueryMeta, snapshot::SnapshotRequest};
 use tokio::{

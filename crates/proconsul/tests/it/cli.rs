@@ -52,7 +52,7 @@ fn every_method_is_listed_and_served() {
         serde_json::from_slice(&run(arguments).stdout).expect("--json prints JSON")
     };
     let every = names(&["rpc", "list", "--json"]);
-    assert_eq!(every.len(), proconsul_methods::METHOD_COUNT);
+    assert_eq!(every.len(), proconsul_convert::methods::METHOD_COUNT);
     assert!(every.iter().all(|name| all.contains(name.as_str())));
     let served = names(&["rpc", "list", "--served", "--json"]);
     let missing: Vec<_> = every.iter().filter(|name| !served.contains(name)).collect();

@@ -4,7 +4,7 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use proconsul_methods::AnyMethod;
+use proconsul_convert::methods::AnyMethod;
 use serde_json::{Value, json};
 
 use crate::support::{Refusing, Running, code, err, out, proconsul, run};
@@ -33,7 +33,7 @@ fn reply(output: &Output) -> Value {
 #[test]
 fn every_method_of_grpc_is_listed_described_and_exemplified() {
     let listed = out(&run(&["rpc", "list"]));
-    for row in proconsul_methods::all().filter_map(AnyMethod::grpc) {
+    for row in proconsul_convert::methods::all().filter_map(AnyMethod::grpc) {
         assert!(listed.contains(row.row.name), "{}", row.path);
     }
     let text = out(&run(&["rpc", "describe", WATCH]));

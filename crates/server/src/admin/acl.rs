@@ -2,7 +2,7 @@
 use std::sync::Arc;
 
 use proconsul_admin::{Authorizer, Permission};
-use proconsul_audit::CallRecord;
+use proconsul_backend::audit::CallRecord;
 use proconsul_msgpack::GoStr;
 use proconsul_services::{Access, Rights};
 use proconsul_structs::Token;

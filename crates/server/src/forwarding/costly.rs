@@ -3,7 +3,7 @@
 //! This is in front of forwarding, which reads a request too, and behind the layers, so that a call that starts again is counted and
 //! rate-limited once.
 use bytes::Bytes;
-use proconsul_audit::in_current_call;
+use proconsul_backend::audit::in_current_call;
 use proconsul_budget::{LARGE_REQUEST_BYTES, Reservation, Work};
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded, lending};
 use proconsul_types::{CallInfo, WireText, metric};

@@ -29,7 +29,7 @@ use std::{
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use metrics::{Counter, Histogram};
-use proconsul_audit::FreeFormSecrets;
+use proconsul_backend::audit::FreeFormSecrets;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{

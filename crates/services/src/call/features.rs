@@ -1,5 +1,5 @@
 //! Settings of ACLs and of the service mesh.
-use proconsul_audit::AuditLog;
+use proconsul_backend::audit::AuditLog;
 use proconsul_structs::config_entry::ConfigEntry;
 
 use crate::acl::AclSettings;

@@ -2,8 +2,8 @@
 use std::fmt;
 
 use futures_util::future::BoxFuture;
-use proconsul_audit::CallRecord;
 use proconsul_backend::CallError;
+use proconsul_backend::audit::CallRecord;
 use proconsul_netrpc::{Answer, Fault, HandlerFuture};
 use proconsul_state::Outcome;
 use proconsul_types::WireText;

@@ -3,7 +3,7 @@
 use std::any::Any;
 
 use futures_util::{FutureExt, future::BoxFuture};
-use proconsul_audit::{CallRecord, is_keyring_change, may_change, transaction_denial};
+use proconsul_backend::audit::{CallRecord, is_keyring_change, may_change, transaction_denial};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     Method, RpcInfo,

@@ -4,7 +4,7 @@
 use std::{future::poll_fn, sync::Arc};
 
 use futures_util::{FutureExt, future::BoxFuture};
-use proconsul_audit::{CallRecord, Targets};
+use proconsul_backend::audit::{CallRecord, Targets};
 use proconsul_msgpack::GoStr;
 use proconsul_state::{Entry, Outcome};
 use proconsul_structs::{config_entry::ConfigEntryOp, connect_ca::CaOp};
@@ -147,7 +147,7 @@ fn targets_of(entry: &Entry) -> Option<Targets> {
 
 #[cfg(test)]
 mod tests {
-    use proconsul_audit::{AuditLog, Auditor, Request};
+    use proconsul_backend::audit::{AuditLog, Auditor, Request};
     use proconsul_structs::kvs::{KvOp, KvsRequest};
 
     use super::*;

@@ -102,7 +102,8 @@ fn every_change_has_one_completed_event_with_its_token_and_its_records() {
             trial.check(row.name, if row.changes_nothing() { 1 } else { TRIES }, |trial| trial.call_netrpc(marker));
         }
     }
-    for method in proconsul_methods::all().filter_map(|method| method.grpc()).filter(|it| !it.server_streaming) {
+    for method in proconsul_convert::methods::all().filter_map(|method| method.grpc()).filter(|it| !it.server_streaming)
+    {
         trial.check(method.path, if method.row.changes_nothing() { 1 } else { 2 }, |trial| trial.call_grpc(method));
     }
     // Leaving would end the server.

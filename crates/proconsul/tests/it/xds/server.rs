@@ -6,7 +6,7 @@ use proconsul_admin::{
     client::Client,
     view::{ConnView, ProxiesView, ProxyView},
 };
-use proconsul_methods::AnyMethod;
+use proconsul_convert::methods::AnyMethod;
 use proconsul_structs::{
     json::{Form, from_payload, from_wire, to_wire},
     registry,
@@ -72,7 +72,7 @@ impl Server {
 
     /// Makes a call with the JSON of `proconsul rpc call`. Only a gRPC call starts that command, which costs more than the call.
     pub(super) fn try_call(&self, method: &str, body: &Value) -> Result<String, String> {
-        match proconsul_methods::find(method).expect("a known method") {
+        match proconsul_convert::methods::find(method).expect("a known method") {
             AnyMethod::NetRpc(row) => self.call_directly(row, body),
             AnyMethod::Grpc(_) => self.call_by_command(method, body),
         }

@@ -4,8 +4,8 @@ use std::{
     time::Duration,
 };
 
-use proconsul_audit::{AuditLog, Auditor, Auth, CallRecord, Secrecy};
 use proconsul_backend::ErrorKind;
+use proconsul_backend::audit::{AuditLog, Auditor, Auth, CallRecord, Secrecy};
 use proconsul_layers::CallerRates;
 use proconsul_structs::Token;
 

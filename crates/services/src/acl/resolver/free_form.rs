@@ -3,7 +3,7 @@
 //! An agent token that is set at run time is listed only once it has proved to exist. A caller could otherwise have any text hidden.
 use std::sync::Arc;
 
-use proconsul_audit::FreeFormSecrets;
+use proconsul_backend::audit::FreeFormSecrets;
 use proconsul_state::WatchSet;
 use proconsul_structs::acl::AclToken;
 

@@ -25,7 +25,7 @@ pub(super) async fn set(services: Arc<Services>, rights: Rights, request: CaRequ
     let config = request.config.ok_or_else(|| fault("missing CA configuration"))?;
     let changing = Arc::clone(&services.connect.changing).lock_owned().await;
     // A task finishes the rotation even if the client goes.
-    let change = tokio::spawn(proconsul_audit::in_current_call(Box::pin(async move {
+    let change = tokio::spawn(proconsul_backend::audit::in_current_call(Box::pin(async move {
         let _changing = changing;
         change(&services, config).await
     })));

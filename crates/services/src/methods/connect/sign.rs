@@ -72,7 +72,7 @@ pub async fn sign_unchecked(services: &Services, mut csr: Csr, id: SpiffeId) -> 
     let authority = Authority::ready(services).await?;
     let id = within(&authority.trust_domain, id)?;
     csr.names = Names { uris: vec![certified_uri(&authority.trust_domain, &id)], emails: Vec::new(), ..csr.names };
-    csr.names.uris.iter().for_each(|uri| proconsul_audit::CallRecord::note_target("sign", uri.as_bytes()));
+    csr.names.uris.iter().for_each(|uri| proconsul_backend::audit::CallRecord::note_target("sign", uri.as_bytes()));
     let (is_server, server_names) =
         (matches!(id.identity, Identity::Server { .. }), ServerNames::of(services, &authority.trust_domain));
     let is_forbidden = |name: &str| !is_server && server_names.matches(name);

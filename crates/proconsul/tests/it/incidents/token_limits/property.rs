@@ -9,8 +9,8 @@ use std::{
 };
 
 use fastrand::Rng;
+use proconsul_convert::methods::AnyMethod;
 use proconsul_http::Route;
-use proconsul_methods::AnyMethod;
 use proconsul_msgpack::{Decoder, Value};
 use proconsul_netrpc::ResponseHeader;
 use proconsul_types::{GrpcListener, Listener};
@@ -93,7 +93,7 @@ impl Call<'_> {
 
 /// Returns a call for each route, each method of the server port, and each unary method of the gRPC port.
 fn calls<'a>(site: &'a Site, random: &mut Rng) -> Vec<Call<'a>> {
-    let methods = proconsul_methods::all().filter(|method| match method {
+    let methods = proconsul_convert::methods::all().filter(|method| match method {
         AnyMethod::NetRpc(row) => row.listener == Listener::Rpc,
         AnyMethod::Grpc(row) => {
             row.listeners.contains(&GrpcListener::External) && !row.server_streaming && !row.client_streaming
