@@ -1,6 +1,6 @@
 //! `cargo xtask fuzz`: runs every fuzz target for a limited time, on its corpus, under libFuzzer.
 //!
-//! CI does not run this command. It runs the same targets without coverage guidance, in `crates/fuzzing/tests/it/mutations.rs`.
+//! CI does not run this command. It runs the same targets without coverage guidance, in `tests/fuzzing/tests/it/mutations.rs`.
 mod seeds; // the seed corpora, from the recordings
 
 use std::{fs, process::Command};
@@ -22,11 +22,11 @@ cargo xtask fuzz [--seconds N] [--runs N] [--seed N] [--only TARGET] [--without-
   --only TARGET    this one alone
   --without-agent  leave out the targets of the HTTP API and the agent, which take long to build
   --if-available   without cargo-fuzz or a nightly toolchain, replay the corpora on this toolchain and say so
-  --seeds          write the seed corpora in fuzz/corpus from tests/golden anew, and run nothing
+  --seeds          write the seed corpora in tests/fuzz/corpus from tests/golden anew, and run nothing
 
 The target `structures` begins with every golden encoding as well as with its corpus.
 Needs a nightly toolchain (rustup toolchain install nightly) and cargo-fuzz (cargo install cargo-fuzz). What a run finds
-worth keeping goes to fuzz/corpus-run, which is not committed; a crash is in fuzz/artifacts, with the command that repeats it.";
+worth keeping goes to tests/fuzz/corpus-run, which is not committed; a crash is in tests/fuzz/artifacts, with the command that repeats it.";
 
 /// Turns the address sanitizer off. The workspace has no unsafe code to check, and a sanitized build takes half as long again.
 const SANITIZER: &str = "--sanitizer=none";
@@ -55,7 +55,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     targets.retain(|name| !(options.without_agent && AGENT_TARGETS.contains(&name.as_str())));
     let has_agent = targets.iter().any(|name| AGENT_TARGETS.contains(&name.as_str()));
     let build: &[&str] = if has_agent { &[SANITIZER, "--features=agent"] } else { &[SANITIZER] };
-    ensure!(!targets.is_empty(), "no fuzz target has that name: see fuzz/Cargo.toml");
+    ensure!(!targets.is_empty(), "no fuzz target has that name: see tests/fuzz/Cargo.toml");
     if let Some(missing) = missing_tool() {
         ensure!(options.if_available, "{missing}\n\n{USAGE}");
         println!("{missing}: no target is fuzzed, the corpora are replayed instead");
@@ -64,7 +64,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     succeed(&mut cargo_fuzz(&[&["build"], build].concat())).context("building the fuzz targets")?;
     for target in targets {
         println!("\n== {target}: {}", options.extent());
-        let (found, corpus) = (format!("fuzz/corpus-run/{target}"), format!("fuzz/corpus/{target}"));
+        let (found, corpus) = (format!("tests/fuzz/corpus-run/{target}"), format!("tests/fuzz/corpus/{target}"));
         fs::create_dir_all(workspace_root().join(&found))?;
         let time = format!("-max_total_time={}", options.seconds);
         let mut args = [&["run"], build, &[&target, &found, &corpus]].concat();
@@ -130,9 +130,10 @@ impl Options {
     }
 }
 
-/// The names of the targets: the binaries of `fuzz/Cargo.toml`.
+/// The names of the targets: the binaries of `tests/fuzz/Cargo.toml`.
 fn targets() -> Result<Vec<String>> {
-    let manifest = fs::read_to_string(workspace_root().join("fuzz/Cargo.toml")).context("fuzz/Cargo.toml")?;
+    let manifest =
+        fs::read_to_string(workspace_root().join("tests/fuzz/Cargo.toml")).context("tests/fuzz/Cargo.toml")?;
     Ok(bins(&manifest))
 }
 
@@ -173,7 +174,7 @@ mod tests {
     #[test]
     fn every_target_has_seeds() -> Result<()> {
         for target in targets()? {
-            let dir = workspace_root().join("fuzz/corpus").join(&target);
+            let dir = workspace_root().join("tests/fuzz/corpus").join(&target);
             let count = fs::read_dir(&dir).with_context(|| target.clone())?.count();
             assert!(count > 0, "{target}");
         }

@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// The folder of the UI, whose `package.json` pins the linters and has their command line.
-const FOLDER: &str = "crates/http/ui";
+const FOLDER: &str = "crates/internal/agent/http/ui";
 
 /// Runs `tsc --checkJs` and eslint.
 ///

@@ -15,7 +15,7 @@ _UNITS = {"": 1, "bytes": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "ms
 @functools.cache
 def definitions(crate: str) -> list[tuple[str, str, str]]:
     """Module, name and expression of the constants at the top level of a crate's files."""
-    root = REPOSITORY / "crates" / crate / "src"
+    (root,) = (path for folder in ("", "internal/*/") for path in REPOSITORY.glob(f"crates/{folder}{crate}/src"))
     files = (path.relative_to(root).with_suffix("") for path in sorted(root.rglob("*.rs")))
     return [
         ("::".join(file.parts), name, expression)

@@ -134,7 +134,7 @@ mod tests {
         for (file, reached, spared) in [
             ("crates/rpc/src/lib.rs", "rpc mesh cli tonic-tests tests", "server node router"),
             ("crates/rpc/tests/it/main.rs", "rpc", "mesh cli tests"),
-            ("crates/xds/src/lib.rs", "xds node mesh tests", "rpc server"),
+            ("crates/internal/agent/xds/src/lib.rs", "xds node mesh tests", "rpc server"),
             ("docs/develop/streams.md", "rpc", "router raft"),
             ("docs/configuration.md", "config", "rpc"),
             ("Cargo.lock", "types rpc raft", ""),

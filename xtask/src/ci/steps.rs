@@ -44,7 +44,7 @@ const ALL_TESTS: &str = "cargo test --workspace --locked --no-fail-fast -- --inc
 /// The quick checks come first, so that a run fails early.
 pub(super) const STEPS: &[Step] = &[
     run("fmt", "cargo fmt --all --check"),
-    run("fmt-fuzz", "cargo fmt --manifest-path fuzz/Cargo.toml --check"),
+    run("fmt-fuzz", "cargo fmt --manifest-path tests/fuzz/Cargo.toml --check"),
     run("fmt-echo", "cargo fmt --manifest-path tests/echo/Cargo.toml --check"),
     run("fmt-values", "cargo fmt --manifest-path tests/values/Cargo.toml --check"),
     run("fmt-libs", "cargo fmt --manifest-path tests/libraries/Cargo.toml --check"),
@@ -55,7 +55,7 @@ pub(super) const STEPS: &[Step] = &[
     ours("codegen", "cargo xtask codegen --check", || codegen::run(&["--check".to_owned()])),
     // The code of the fault harness and its unit tests.
     ours("faults", "cargo xtask faults --check", faults::check).needs("go python_linters"),
-    ours("ui", "tsc --checkJs and eslint in crates/http/ui", ui::check).needs("ui_linters"),
+    ours("ui", "tsc --checkJs and eslint in crates/internal/agent/http/ui", ui::check).needs("ui_linters"),
     // Without the advisories: their database is on a git host, which a build machine may not reach.
     ours("licences", "cargo xtask licences --offline", || licences::run(&["--offline".to_owned()])).needs("deny"),
     run("clippy", "cargo clippy --workspace --all-targets --locked -- -D warnings").lint(),

@@ -21,7 +21,7 @@ const RECORDINGS: &[&str] = &["tests/golden/base.jsonl", "tests/golden/limits.js
 const ENCODINGS: &str = "tests/golden/wire/encodings.jsonl";
 const EXPRESSIONS: &str = "crates/bexpr/tests/corpus.txt";
 const POLICIES: &str = "crates/acl/tests/recorded.jsonl";
-const ENTRIES: &str = "crates/entries/golden/verdicts.jsonl";
+const ENTRIES: &str = "crates/internal/model/entries/golden/verdicts.jsonl";
 const HCL_TEXTS: &str = "crates/hcl/tests/golden.jsonl";
 
 /// Input byte that decides into which pieces a target cuts its data. Any value will do.
@@ -40,7 +40,7 @@ impl Corpora {
     }
 }
 
-/// Replaces the seeds in `fuzz/corpus`, except those named after [`FOUND_PREFIX`].
+/// Replaces the seeds in `tests/fuzz/corpus`, except those named after [`FOUND_PREFIX`].
 pub(super) fn write() -> Result<()> {
     let mut corpora = Corpora::default();
     let mut seen = BTreeSet::new();
@@ -81,7 +81,7 @@ pub(super) fn write() -> Result<()> {
     }
     from_test_kit(&mut corpora)?;
     for (target, seeds) in &corpora.0 {
-        let dir = workspace_root().join("fuzz/corpus").join(target);
+        let dir = workspace_root().join("tests/fuzz/corpus").join(target);
         fs::create_dir_all(&dir)?;
         for entry in fs::read_dir(&dir).with_context(|| dir.display().to_string())? {
             let entry = entry?;
@@ -133,7 +133,7 @@ const FOUND_PREFIX: &str = "found-";
 pub(super) const STRUCTURES: &str = "structures";
 
 /// Folder for the seeds of [`structures`]. It is not committed: each seed repeats a line of [`ENCODINGS`].
-const STRUCTURES_DIR: &str = "fuzz/corpus-run/structures-golden";
+const STRUCTURES_DIR: &str = "tests/fuzz/corpus-run/structures-golden";
 
 /// Writes a seed for the target `structures` from every golden encoding in msgpack, and returns their folder.
 pub(super) fn structures() -> Result<&'static str> {

@@ -121,7 +121,7 @@ fn filters_that_leave_nothing_say_so() {
 #[test]
 fn exports_and_packed_captures_are_read() {
     for name in ["tshark-follow-hex.txt", "tcpdump-tttt-XX.txt", "data-only.pcapng.gz"] {
-        let path = format!("{}/../decode/tests/exports/{name}", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("{}/../internal/rpc/decode/tests/exports/{name}", env!("CARGO_MANIFEST_DIR"));
         let events = events(&[&path]);
         assert_eq!((of(&events, "call").len(), of(&events, "reply").len()), (1, 1), "{name}: {events:?}");
     }

@@ -1,4 +1,4 @@
-// Package cabench measures crypto/x509 on the work of crates/ca/benches/leaves.rs: go test -bench . -cpu 1
+// Package cabench measures crypto/x509 on the work of crates/internal/model/ca/benches/leaves.rs: go test -bench . -cpu 1
 package cabench
 
 import (
@@ -29,7 +29,7 @@ func BenchmarkRSA2048(b *testing.B) { leaves(b, must(rsa.GenerateKey(rand.Reader
 
 // leaves runs with the check of the request's signature, as proconsul signs, and without, as Consul does.
 func leaves(b *testing.B, key crypto.Signer) {
-	request := must(os.ReadFile("../../../../crates/ca/src/tests/p256.csr"))
+	request := must(os.ReadFile("../../../../crates/internal/model/ca/src/tests/p256.csr"))
 	root := &x509.Certificate{Subject: pkix.Name{CommonName: "root"}, IsCA: true, BasicConstraintsValid: true, NotBefore: time.Now(), NotAfter: time.Now().Add(time.Hour)}
 	root = must(x509.ParseCertificate(must(x509.CreateCertificate(rand.Reader, root, root, key.Public(), key))))
 	for _, mode := range []string{"checked", "unchecked"} {

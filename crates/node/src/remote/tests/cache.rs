@@ -3,7 +3,7 @@ use proconsul_structs::{catalog::DatacentersRequest, methods::catalog};
 use tokio::time::timeout;
 
 use super::*;
-use crate::remote::{ENTRY_IDLE_TTL, RateLimit, backend::HEALTH};
+use crate::remote::{RateLimit, backend::HEALTH, cache::ENTRY_IDLE_TTL};
 
 const FRESH: Option<CacheStatus> = Some(CacheStatus::Hit(Duration::ZERO));
 

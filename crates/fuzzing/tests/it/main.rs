@@ -1,7 +1,0 @@
-//! The fuzz targets, run over their corpora on every toolchain.
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
-
-mod corpus; // the corpora in `fuzz/corpus`
-mod mutations; // seeded random mutations of the corpora
-mod shims; // the libFuzzer binaries in `fuzz`
-mod structures; // the recorded encodings of every structure

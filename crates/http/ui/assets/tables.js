@@ -1,1 +1,0 @@
-../../../admin/src/page/tables.js

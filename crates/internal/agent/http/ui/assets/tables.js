@@ -1,0 +1,1 @@
+../../../../server/admin/src/page/tables.js
