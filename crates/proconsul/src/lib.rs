@@ -53,14 +53,11 @@ use proconsul_config as config;
 use proconsul_telemetry as telemetry;
 
 /// For the fuzz target.
-#[doc(hidden)]
 pub use daily::resource::definition::parse as parse_resource_definition;
 /// For the fuzz target.
-#[doc(hidden)]
 pub use troubleshoot::describe_config_dump as describe_envoy_config_dump;
 
 /// Runs the command that the process's arguments name, and returns its exit code.
-#[doc(hidden)]
 pub fn run() -> ExitCode {
     memory::avoid_huge_pages();
     if let Some(code) = proconsul_os::child::launch_if_requested().or_else(daily::supervise_if_requested) {

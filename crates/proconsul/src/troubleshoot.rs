@@ -104,7 +104,6 @@ pub(crate) fn run(command: &Command, json: bool) -> ExitCode {
 }
 
 /// Describes every upstream in a `/config_dump` of Envoy, as `upstreams` and `proxy` would. `None`: it is not JSON.
-#[doc(hidden)]
 pub fn describe_config_dump(dump: &[u8]) -> Option<String> {
     let envoy = Envoy { config: serde_json::from_slice(dump).ok()?, ..Envoy::default() };
     let listed = upstreams::list(&envoy);

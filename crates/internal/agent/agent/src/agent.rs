@@ -283,7 +283,6 @@ impl Agent {
 
     /// Returns the definitions of a local service's checks that run through its proxy, with `proxy_http` or `proxy_grpc` set, in order
     /// of their IDs.
-    #[doc(hidden)]
     pub fn exposed_checks(&self, service_id: &GoStr) -> Vec<CheckType> {
         self.0.state.lock().local.exposed_checks(service_id).collect()
     }

@@ -17,7 +17,6 @@ mod tests;
 mod thresholds; // successes and failures in a row
 mod ttl; // expiry of a TTL check
 
-#[doc(hidden)]
 pub use rehearsal::{Rehearsal, Rehearsed, rehearse};
 pub use runner::{CheckSink, LocalHealth, Report, Runner, Runners, StartError};
 pub use spec::{CheckKind, CheckSpec, INTERVAL_MIN, OUTPUT_BYTES_DEFAULT, Status};

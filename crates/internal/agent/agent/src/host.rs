@@ -12,7 +12,6 @@ use bytes::Bytes;
 pub use futures_util::future::BoxFuture;
 use proconsul_backend::CallError;
 pub use proconsul_rights::{Access, Rights};
-#[doc(hidden)]
 pub use proconsul_state::acl::ANONYMOUS_SECRET;
 use proconsul_structs::{Token, coordinate::Point, query::QueryMeta, snapshot::SnapshotRequest};
 use serde_json::Value;
@@ -68,19 +67,16 @@ pub trait Host: Send + Sync + 'static {
 
     /// Returns the management token of this datacenter's servers, which is empty with ACLs off and until a leader has made it. `None`:
     /// the process has no copy of the state store.
-    #[doc(hidden)]
     fn server_token(&self) -> Option<Token> {
         None
     }
 
     /// Returns the secrets that are no UUIDs, which the log of the HTTP API hides.
-    #[doc(hidden)]
     fn free_form_secrets(&self) -> Arc<proconsul_backend::audit::FreeFormSecrets> {
         Arc::default()
     }
 
     /// Returns the auditor of the HTTP API; `None`: the audit log is off.
-    #[doc(hidden)]
     fn auditor(&self) -> Option<proconsul_backend::audit::Auditor> {
         None
     }

@@ -6,7 +6,6 @@
 mod cache; // leaves by token, datacenter and service
 mod expiry; // metrics of expiry and failed renewals
 mod key; // the PEM form of a private key
-#[doc(hidden)]
 pub mod renewal; // decides when a leaf is replaced
 #[cfg(test)]
 mod tests;
@@ -69,7 +68,6 @@ pub struct Leaf {
 }
 
 /// The identity that the leaf of an Envoy proxy certifies.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LeafSubject {
     /// A service, with DNS names besides its SPIFFE ID.
@@ -132,7 +130,6 @@ impl Agent {
     ///
     /// # Errors
     /// See [`LeafError`]. The token needs `service:write`, or `mesh:write` for a mesh gateway.
-    #[doc(hidden)]
     pub async fn proxy_leaf(
         &self,
         subject: &LeafSubject,

@@ -29,7 +29,6 @@ pub use definition::CheckDefinition;
 pub use error::{LoadError, RegistrationError};
 pub use host::Host;
 pub use outbound::lookup::{LOOKUPS_MAX, LOOKUPS_PER_DOMAIN_MAX};
-#[doc(hidden)]
 pub use outbound::response_head::check_response_head;
 pub use registrations::{
     CHECKS_MAX, DEFINITION_BYTES_MAX, NODE_MAINTENANCE_ID, REGISTERED_BYTES_MAX, SERVICE_MAINTENANCE_PREFIX,
@@ -37,9 +36,7 @@ pub use registrations::{
 };
 pub use settings::Settings;
 pub use storage::UNSAVED_CHANGES_MAX;
-#[doc(hidden)]
 pub use storage::decode_saved_file;
 
 /// For the HTTP API, which renders templated policies without a server.
-#[doc(hidden)]
 pub use {proconsul_rights::synthetic_policy, proconsul_state::acl::check_variables};

@@ -7,7 +7,6 @@ const ADDRESS_OPTION: u16 = 8;
 
 /// Options of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Edns {
     /// Largest answer over UDP that the client takes, in bytes.
     pub udp_size: u16,

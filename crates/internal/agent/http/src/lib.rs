@@ -16,7 +16,6 @@ mod settings; // settings of the API and its listeners
 mod state; // what all requests share
 mod table; // the types of the route table
 
-#[doc(hidden)]
 pub use {
     connection::{check_head, check_http2_frames},
     dispatch::check_url,

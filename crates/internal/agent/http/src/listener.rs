@@ -71,7 +71,6 @@ impl HttpPorts {
     }
 
     /// Returns the handle by which a client agent sets the certificate that its servers issue.
-    #[doc(hidden)]
     pub fn issued_certificate(&self) -> IssuedCertificate {
         IssuedCertificate(self.certificates.clone())
     }

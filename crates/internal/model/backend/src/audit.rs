@@ -16,7 +16,6 @@ mod targets; // names of the records that a call changes
 
 pub use auditor::{AuditLog, Auditor, IDENTIFY_TIME_MAX, Operation};
 pub use event::{Auth, Request, TEXT_CHARS_MAX, bounded_text, dropped_events};
-#[doc(hidden)]
 pub use {
     current::in_current_call,
     free_form::FreeFormSecrets,

@@ -4,7 +4,6 @@ mod cache_status; // how a cache served a call
 mod kind; // what an error means to its caller
 mod late_writes; // which writes do harm after their client has gone
 mod shared; // a backend as a trait object
-#[doc(hidden)]
 pub mod token_usage; // the method that reports the use of tokens
 mod watch; // repeats a blocking query
 
@@ -15,7 +14,6 @@ use std::{
 
 pub use cache_status::{CacheReport, CacheStatus};
 pub use kind::ErrorKind;
-#[doc(hidden)]
 pub use late_writes::could_overwrite;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method, RpcInfo};
@@ -120,7 +118,6 @@ impl CallError {
     }
 
     /// Returns true if the call's token has exceeded `limits.token_limits`. The request was not applied.
-    #[doc(hidden)]
     pub fn is_token_limit(&self) -> bool {
         matches!(self, Self::Failed(text) if WireText::is_token_limit(text))
     }

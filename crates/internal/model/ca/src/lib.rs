@@ -3,7 +3,6 @@
 //! Start at [`Signer`]. Permissions, serial numbers, rate limits and the rotation of roots belong to `proconsul-services`.
 #![doc = include_str!("../README.md")]
 
-#[doc(hidden)]
 pub mod agent; // certificates of agents, for proconsul-tls
 mod certificate; // facts of a certificate
 mod csr; // certificate signing requests

@@ -81,7 +81,6 @@ impl PrivateKey {
     }
 
     /// Reads a key in PKCS #8, SEC 1 or PKCS #1. Unlike [`parse`](Self::parse) it accepts Ed25519, which TLS allows and the mesh does not.
-    #[doc(hidden)]
     pub fn from_der(der: &[u8]) -> Result<Self, Error> {
         let ed25519 = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).ok().map(Pair::Ed25519);
         let rsa = || RsaKeyPair::from_pkcs8(der).or_else(|_| RsaKeyPair::from_der(der)).ok().map(Pair::Rsa);
@@ -97,7 +96,6 @@ impl PrivateKey {
     }
 
     /// Returns the key as DER, in PKCS #8.
-    #[doc(hidden)]
     pub fn reveal_pkcs8(&self) -> Result<Vec<u8>, Error> {
         let der = match &self.0 {
             Pair::Ec(pair, _) => pair.to_pkcs8v1().map(|der| der.as_ref().to_vec()),
@@ -108,7 +106,6 @@ impl PrivateKey {
     }
 
     /// Returns the `SubjectPublicKeyInfo` as DER.
-    #[doc(hidden)]
     pub fn public_info(&self) -> Result<Vec<u8>, Error> {
         let der = match &self.0 {
             Pair::Ec(pair, _) => pair.public_key().as_der(),

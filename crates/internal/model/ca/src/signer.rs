@@ -123,7 +123,6 @@ impl Subject {
 
 /// The CA that signs a certificate.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Issuer<'a> {
     /// Subject of the CA's certificate, as DER.
     pub name: &'a [u8],

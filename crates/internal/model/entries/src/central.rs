@@ -3,9 +3,7 @@ mod merge; // merges central settings into service instances
 mod opaque; // settings that only proxies interpret
 mod resolve; // resolves the config entries that apply to one service
 
-#[doc(hidden)]
 pub use merge::in_service_node;
 pub use merge::{in_service, into_proxy};
-#[doc(hidden)]
 pub use opaque::as_value;
 pub use resolve::resolve;

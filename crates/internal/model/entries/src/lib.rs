@@ -2,9 +2,7 @@
 
 pub mod api_gateways; // routes bound to API gateways
 pub mod central; // central proxy settings, resolved and merged into instances
-#[doc(hidden)]
 pub mod extensions; // arguments of Envoy extensions
-#[doc(hidden)]
 pub mod guards; // settings that admit a request only after a check
 pub mod intentions; // intentions as callers see them, and decisions by them
 pub mod loose; // untyped values into structures
@@ -17,10 +15,8 @@ mod untyped; // entries from and to untyped maps
 mod validate; // checks of one entry by itself
 
 pub use normalize::{ENTRY_BYTES_MAX, REPEATED_BYTES_MAX, normalize, same_content, stored_hash};
-#[doc(hidden)]
 pub use syntax::compiles_in_envoy;
 pub use syntax::{ENTRY_REGEX_STEPS_MAX, REGEX_STEPS_MAX, json::check as check_json};
 pub use untyped::from_document;
-#[doc(hidden)]
 pub use validate::CURVES;
 pub use validate::validate;

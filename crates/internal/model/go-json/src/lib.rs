@@ -15,7 +15,6 @@ mod tokens; // the syntax of msgpack
 mod transcode; // from the wire to JSON
 
 pub use body::{BodyError, parse, to_wire, untyped_object, untyped_value};
-#[doc(hidden)]
 pub use client::ClientRules;
 pub use document::{Document, EncodeError, Style, raw};
 pub use parse::{DEPTH_MAX, VALUES_MAX};

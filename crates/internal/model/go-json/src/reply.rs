@@ -85,7 +85,6 @@ pub fn query_meta(reply: &Bytes) -> Result<QueryMeta, EncodeError> {
 }
 
 /// True if this field of an encoded reply is a list with at least one item. The items are not read.
-#[doc(hidden)]
 pub fn has_items(reply: &[u8], key: &str) -> Result<bool, EncodeError> {
     let Some(mut field) = Tokens(reply).find(key)? else { return Ok(false) };
     Ok(matches!(field.token()?, Token::List(1..)))

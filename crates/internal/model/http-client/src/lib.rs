@@ -1,13 +1,11 @@
 //! What proconsul's HTTP clients share: an HTTP/1 [`Connection`] that runs in the task of its caller, and with the feature `proxies`
 //! the choice of a proxy. Their users dial, and set time limits. The feature `bounded` adds a complete client for outside services.
 #[cfg(feature = "bounded")]
-#[doc(hidden)]
 pub mod bounded; // the client for Vault, auth methods and cloud auto-join
 #[cfg(feature = "proxies")]
 mod proxy; // proxies of the environment
 
 #[cfg(feature = "agent")]
-#[doc(hidden)]
 pub mod agent; // the address and the TLS settings of an agent
 
 use std::{

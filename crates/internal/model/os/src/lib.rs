@@ -7,7 +7,6 @@
 pub mod child; // child programs, and their limit of open files
 mod faults; // damaged files, and errors of a failing disk
 #[cfg(feature = "children")]
-#[doc(hidden)]
 pub mod huge_pages; // transparent huge pages, which a node turns off for itself only
 mod saver; // writes in the background, and retries
 

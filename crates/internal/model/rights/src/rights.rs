@@ -148,13 +148,11 @@ pub trait Authorizer: Send + Sync {
     }
 
     /// True if the caller may see every local node, so that lists need not ask for each. False is always a correct answer.
-    #[doc(hidden)]
     fn reads_every_node(&self) -> bool {
         self.allows_all()
     }
 
     /// True if a rule for exactly the name of this access grants it, rather than a prefix or the default policy.
-    #[doc(hidden)]
     fn has_exact_rule(&self, _access: Access<'_>) -> bool {
         false
     }
@@ -179,7 +177,6 @@ pub trait Authorizer: Send + Sync {
 
     /// Like [`version`](Self::version), but a change of the token or its roles that is undone does not bring the earlier number back.
     /// A cache of another process's replies needs that, because it may not have seen the permissions in between.
-    #[doc(hidden)]
     fn revision(&self) -> Option<u64> {
         self.version()
     }
@@ -250,38 +247,32 @@ impl Rights {
 
     /// True if the name of this access is in lower case, and a rule for exactly that name grants the access. No record in another spelling
     /// locks such a caller out.
-    #[doc(hidden)]
     pub fn owns_lower_case(&self, access: Access<'_>) -> bool {
         access.subject().is_some_and(|name| crate::spellings::is_lower_case(name))
             && self.0.as_ref().is_some_and(|authorizer| authorizer.has_exact_rule(access))
     }
 
     /// The authorizer that decides; `None` if ACLs are off.
-    #[doc(hidden)]
     pub fn authorizer(&self) -> Option<&Arc<dyn Authorizer>> {
         self.0.as_ref()
     }
 
     /// Permissions of a caller whose token was not resolved: none.
-    #[doc(hidden)]
     pub fn none() -> Self {
         Self::new(Arc::new(DenyAll))
     }
 
     /// See [`Authorizer::reads_every_node`].
-    #[doc(hidden)]
     pub fn reads_every_node(&self) -> bool {
         self.0.as_ref().is_none_or(|authorizer| authorizer.reads_every_node())
     }
 
     /// See [`Authorizer::allows_imported`].
-    #[doc(hidden)]
     pub fn allows_imported(&self, read_all: Access<'_>) -> bool {
         self.0.as_ref().is_none_or(|authorizer| authorizer.allows_imported(read_all))
     }
 
     /// See [`Authorizer::version`].
-    #[doc(hidden)]
     pub fn version(&self) -> Option<u64> {
         self.0
             .as_ref()
@@ -290,13 +281,11 @@ impl Rights {
     }
 
     /// See [`Authorizer::revision`].
-    #[doc(hidden)]
     pub fn revision(&self) -> Option<u64> {
         self.0.as_ref().map_or(Some(u64::MAX), |authorizer| authorizer.revision())
     }
 
     /// Error for an access that the caller lacks.
-    #[doc(hidden)]
     pub fn refusal(&self, access: Access<'_>) -> Fault {
         denied(self.accessor().as_ref(), access)
     }

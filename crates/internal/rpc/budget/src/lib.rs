@@ -19,18 +19,14 @@ mod meter; // counts the work of this thread, and interrupts it
 #[cfg(feature = "tokio")]
 mod pool; // lanes of threads for costly work
 mod scoped; // thread-local values that last for a scope
-#[doc(hidden)]
 pub mod spare; // reuses the buffers of large messages
 #[cfg(feature = "tokio")]
-#[doc(hidden)]
 pub mod standby; // keeps connections running while a user's code blocks a worker
 #[cfg(feature = "tokio")]
 mod work; // drives a call in its connection's turns or on the pool
 
 #[cfg(feature = "tokio")]
-#[doc(hidden)]
 pub use alarm::SharedAlarm;
-#[doc(hidden)]
 pub use scoped::{Scoped, Slot};
 #[cfg(feature = "tokio")]
 pub use {

@@ -17,10 +17,8 @@ mod error; // errors of values without a counterpart
 mod mirror; // the conversion trait, with its impls for simple types
 mod opaque; // free-form settings
 
-#[doc(hidden)]
 pub use config_entry::narrowed::narrowed;
 pub use error::{ConvertError, Reason};
-#[doc(hidden)]
 pub use instance::{encode_instance, encode_nested};
 pub use mirror::Mirror;
 pub use newer::{add_ports, read_ports};

@@ -18,7 +18,6 @@ const NANOS_MAX: u32 = 999_999_999;
 /// empty, protobuf does not: `from_proto` returns what Consul returns, nil for texts and numbers, empty for lists of messages.
 pub trait Mirror<P>: Sized {
     /// True if an empty list or map of these becomes nil.
-    #[doc(hidden)]
     const NONE_IS_NIL: bool = false;
 
     /// Converts to the protobuf form.

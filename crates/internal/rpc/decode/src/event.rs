@@ -42,7 +42,6 @@ pub struct Event {
 }
 
 // A re-export, as an alias of a type would not let programs import its variants.
-#[doc(hidden)]
 pub use self::EventKind as What;
 
 /// Kind of event, with its facts.
@@ -324,7 +323,6 @@ pub struct GrpcEnd {
 }
 
 // A re-export, as an alias of a type would not let programs import its variants.
-#[doc(hidden)]
 pub use self::GrpcOutcome as Whose;
 
 /// Outcome of a gRPC call.

@@ -46,7 +46,6 @@ pub struct ReceiveWindows {
 
 /// The progress of a stream's reader. All sizes are in bytes.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct Progress {
     /// The stream's identifier.
     pub stream: u32,
@@ -148,7 +147,6 @@ impl ReceiveWindows {
     }
 
     /// As [`measurable`](Self::measurable), for a read that may be [part of a reply](Progress::is_reply).
-    #[doc(hidden)]
     #[inline]
     pub fn measurable_as(&self, is_reply: bool, read: u32, outstanding: u32) -> Option<u32> {
         if !self.knows_round_trip() || self.round_trip_micros < ROUND_TRIP_MICROS_MIN && !is_reply {
@@ -168,7 +166,6 @@ impl ReceiveWindows {
     /// A receiver that is short of CPU would measure its own pauses. So a window that has once been used up, or has grown,
     /// has at least `least` bytes whatever the rate, if its initial size has been read and memory is ample. On a narrow
     /// link neither happens, so no more data waits there in front of small calls.
-    #[doc(hidden)]
     pub fn record_with_least(&mut self, progress: Progress, least: u32, is_used_up: bool) {
         let round_trip = Duration::from_micros(self.round_trip_micros.max(ROUND_TRIP_MICROS_MIN).into());
         self.transfers.get_or_insert_default().record(progress, least, is_used_up, round_trip);

@@ -2,7 +2,6 @@
 //!
 //! Start at [`client::Session`]. The server's session is in `proconsul-grpc-server`. Not here: clocks, tasks and gRPC.
 //! Source: RFC 9113 and RFC 7541.
-#![doc(hidden)]
 mod chunks; // received data, until it is read
 pub mod client; // streams of a client's connection
 pub mod fields; // validation of header fields

@@ -153,7 +153,6 @@ pub(crate) async fn snapshot_with_members<S: Source>(source: &S, caller: &Caller
 }
 
 /// Makes a snapshot of the port, within its bounds. It is for callers with `agent:read`.
-#[doc(hidden)]
 pub async fn snapshot<S: Source>(source: &S) -> Snapshot {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut conns = source.conns(CONNS_SHOWN_MAX).await;

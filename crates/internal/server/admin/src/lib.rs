@@ -24,7 +24,6 @@ pub mod client; // client of an admin listener
 mod legacy; // superseded items
 pub mod view; // types of the JSON answers
 
-#[doc(hidden)]
 pub use events::snapshot;
 #[allow(deprecated, reason = "the name stays for programs that have it")]
 pub use legacy::EVERY;

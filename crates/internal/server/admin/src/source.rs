@@ -122,7 +122,6 @@ pub trait Source: Send + Sync + 'static {
     }
 
     /// Returns the auditor of requests for changes; `None`: the audit log is off.
-    #[doc(hidden)]
     fn auditor(&self) -> Option<proconsul_backend::audit::Auditor> {
         None
     }

@@ -5,7 +5,6 @@
 //! error code. Not here: when to repeat a whole lookup, and its metrics.
 //!
 //! Source: go-discover 1.0.0 for the arguments, and the clouds' SDKs for the environment variables.
-#[doc(hidden)]
 pub mod aws; // EC2 and ECS; credentials and signatures, which `login` uses too
 mod azure; // network interfaces of a subscription or a scale set
 mod entry; // the `key=value` pairs, and the table of providers
@@ -40,7 +39,6 @@ impl Error {
 }
 
 /// Gives bytes to every parser of this crate, and returns how many accept them. For fuzzing.
-#[doc(hidden)]
 pub fn parse_untrusted(bytes: &[u8]) -> usize {
     let text = environment::decode(bytes);
     let accepted = [

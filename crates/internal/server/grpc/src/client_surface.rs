@@ -16,7 +16,6 @@ use crate::{EXTERNAL_MESSAGE_BYTES_MAX, Surface, XDS_METHODS, XdsRoute, dns, imp
 
 /// Returns the surface of a client agent, which has xDS and DNS, as in Consul. `dns_token` returns the token of DNS queries that bring
 /// none.
-#[doc(hidden)]
 pub fn client_surface(
     answerer: Arc<Answerer<SharedBackend>>,
     dns_token: Arc<dyn Fn() -> Token + Send + Sync>,

@@ -32,7 +32,6 @@ mod xds; // the place of Envoy's configuration service
 
 pub use client_surface::client_surface;
 pub use cluster::{CallKind, Cluster, Forwarded, LeaderForwarding};
-#[doc(hidden)]
 pub use dataplane::access_logs::of as admin_access_loggers;
 pub use health::{Health, LEADER, READY};
 #[allow(deprecated, reason = "the name stays for programs that have it")]

@@ -204,7 +204,6 @@ impl Surfaces {
     }
 
     /// Answerer of the DNS service, which the DNS ports share.
-    #[doc(hidden)]
     pub fn dns(&self) -> &Arc<Answerer<ServerBackend>> {
         &self.dns
     }

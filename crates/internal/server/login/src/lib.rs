@@ -18,6 +18,5 @@ pub use http::{ANSWER_BYTES_MAX, CALL_TIME_MAX, CALLS_MAX};
 pub use identity::Identity;
 pub use jwt::key_set::KEY_WAITERS_MAX;
 pub use proconsul_hil as interpolation;
-#[doc(hidden)]
 pub use proconsul_http_client::Proxies;
 pub use validator::{BEARER_BYTES_MAX, LOGIN_TIME_MAX, LOGINS_MAX, Refusal, TYPES, Validator};

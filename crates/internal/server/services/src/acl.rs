@@ -23,16 +23,13 @@ mod token_changes; // methods that change tokens
 mod token_reads; // methods that read tokens
 pub(crate) mod token_writer; // creation, change and deletion of tokens
 pub(crate) mod transcript; // the questions of a read to the permissions of its caller
-#[doc(hidden)]
 pub mod usage; // the use of each token on this server
 pub(crate) mod visible; // ACL filters for the catalog
 
-#[doc(hidden)]
 pub use callers::{Callers, OpenUse, ResolvedCall, Ticket, TokenUse};
 pub use identity::{Identity, Source};
 pub(crate) use initialization::Initialized;
 pub use initialization::initialize;
-#[doc(hidden)]
 pub use proconsul_rights::spellings;
 pub use proconsul_rights::synthetic_policy;
 pub(crate) use replica::ReplicaStatus;

@@ -22,7 +22,6 @@ mod times; // wait times
 
 pub use cache::{KEPT_ANSWER_BYTES_MIN, KEPT_ANSWERS_MAX, KEPT_BYTES_MAX};
 pub(crate) use method::fingerprint_of;
-#[doc(hidden)]
 pub use method::query;
 pub use method::{Found, Query};
 pub use parked::{Counts, PARKED_LARGE_BYTES_MAX, PARKED_MAX, ParkedQueries, WaitingElsewhere};

@@ -32,7 +32,6 @@ mod tar; // the subset of tar that snapshot files use
 mod write; // writer of snapshot files
 
 #[cfg(unix)]
-#[doc(hidden)]
 pub use directory::write_directory;
 pub use error::{ArchiveError, Damage};
 pub use meta::{Configuration, Meta, Server};

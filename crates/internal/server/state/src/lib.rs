@@ -81,6 +81,5 @@ pub use tables::{
 };
 pub use tables::{ChainRead, check_template_limits, is_http, query_name, same_instances, validate_metadata_filter};
 pub use tables::{Exports, PeeringFacts};
-#[doc(hidden)]
 pub use tables::{HealthBuilder, InstanceSelector, StoredCheck, StoredHealth, StoredInstance, merged_tags};
 pub use watch::{Change, Changes, RecordTable, Watch, WatchIndex, WatchKey, WatchSet};

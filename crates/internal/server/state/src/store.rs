@@ -117,7 +117,6 @@ impl Store {
     }
 
     /// Ends all that waits for a change, as [`replace`](Self::replace) does, but keeps the tables.
-    #[doc(hidden)]
     pub fn end_waits(&self) {
         tell(&self.followers.lock(), |follower| follower.replaced());
     }

@@ -22,7 +22,6 @@ pub use {
 };
 
 /// Body of the fuzz target: reads any JSON as a configuration, and any bytes as an error response of Vault.
-#[doc(hidden)]
 pub fn fuzz(bytes: &[u8]) {
     if let Ok(config) = Config::read(&serde_json::from_slice(bytes).unwrap_or_default()) {
         let _either = config.check_supported();

@@ -166,7 +166,6 @@ impl Vault {
     /// Takes the steps of a new leader that change no mount: it connects, logs in or looks up its token, and reads the mounts'
     /// certificates. In place of the writes, it asks Vault whether the token may make them. A token from a login is revoked at the end.
     /// Returns the certificate of the root mount, if this is the primary datacenter and the mount has one.
-    #[doc(hidden)]
     pub async fn check_access(self, is_primary: bool) -> Result<Option<String>, Error> {
         let outcome = self.check_mounts(is_primary).await;
         self.log_out().await;

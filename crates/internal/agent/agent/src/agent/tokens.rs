@@ -13,7 +13,6 @@ use crate::{checks::CheckKind, host::TokenKind};
 impl Agent {
     /// Returns the tokens that the agent will need: those of `acl.tokens`, of services and checks, and of the requests that wait for a
     /// leaf's renewal.
-    #[doc(hidden)]
     pub fn held_tokens(&self) -> HashSet<Token> {
         let kinds = [
             TokenKind::Default,

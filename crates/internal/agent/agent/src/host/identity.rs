@@ -110,7 +110,6 @@ pub struct AgentTls {
 
 impl AgentTls {
     /// Returns the certificates of a node's server port, as its checks use them.
-    #[doc(hidden)]
     pub fn of(tls: &proconsul_tls::Tls, dc: &str) -> Self {
         use proconsul_tls::Outgoing;
 

@@ -145,7 +145,6 @@ fn fault(what: &str, text: &[u8]) -> String {
 ///
 /// # Panics
 /// The result depends on where the reads end, or the new form of a head is not accepted as it is.
-#[doc(hidden)]
 pub fn check_response_head(input: &[u8]) {
     let whole = HeadReader::default().push(input);
     let mut reader = HeadReader::default();

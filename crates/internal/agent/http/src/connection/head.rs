@@ -77,7 +77,6 @@ pub(super) fn escape_target(target: &[u8]) -> Option<Vec<u8>> {
 ///
 /// # Panics
 /// The result depends on where the reads end, or escaping moves the end of the head.
-#[doc(hidden)]
 pub fn check_head(input: &[u8]) {
     let whole = HeadScanner::default().scan(input);
     let mut scanner = HeadScanner::default();

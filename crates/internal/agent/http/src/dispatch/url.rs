@@ -142,7 +142,6 @@ pub(super) fn escape_html(text: &str) -> String {
 ///
 /// # Panics
 /// A cleaned path is not clean, a redirect leaves the host, or the audit log would show a secret.
-#[doc(hidden)]
 pub fn check_url(url: &str) {
     proconsul_backend::audit::check_hiding(url);
     let (path, query) = url.split_once('?').unwrap_or((url, ""));

@@ -85,7 +85,6 @@ impl Certificates {
 
 /// Sets the certificate that HTTPS presents if `tls.https` names none, on a client agent with `auto_encrypt` or `auto_config`.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct IssuedCertificate(pub(super) Option<Arc<Certificates>>);
 
 impl IssuedCertificate {

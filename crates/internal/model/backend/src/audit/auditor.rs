@@ -57,7 +57,6 @@ impl Auditor {
     }
 
     /// Also hides the secrets of other tokens than the caller's. `secrecy` must not wait.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_secrecy(
         self,

@@ -80,7 +80,6 @@ fn merged(
 }
 
 /// Merges resolved central settings into the configuration of a proxy or a gateway.
-#[doc(hidden)]
 pub fn into_proxy(proxy: &mut ConnectProxyConfig, central: &ServiceConfig) {
     merge_proxy(proxy, central);
     merge_upstreams(proxy, central);

@@ -32,7 +32,6 @@ pub trait Authorizers: Send + Sync {
     }
 
     /// Like [`fetch`](Self::fetch), with [`Failure::NOT_LEADER`] if the leader can resolve the token and this server cannot.
-    #[doc(hidden)]
     fn fetch_or_forward<'a>(&'a self, token: Option<&'a Token>) -> BoxFuture<'a, Result<Rights, Failure>> {
         Box::pin(async move { self.fetch(token).await.map_err(Failure::from_text) })
     }
@@ -54,7 +53,6 @@ pub trait Authorizers: Send + Sync {
     }
 
     /// Like [`resolve_locally`](Self::resolve_locally), for a result that goes to [`account_for`](Self::account_for).
-    #[doc(hidden)]
     fn resolve_for_admission(&self, token: Option<&Token>) -> Result<Option<Rights>, Fault> {
         self.resolve_locally(token)
     }
@@ -63,24 +61,20 @@ pub trait Authorizers: Send + Sync {
     ///
     /// # Errors
     /// The caller has exceeded a rate that is enforced.
-    #[doc(hidden)]
     fn account_for(&self, _call: &ResolvedCall<'_>) -> Result<Option<Ticket<'_>>, Rejected> {
         Ok(None)
     }
 
     /// Prepares the token of a call that is forwarded to another datacenter. A local token's secret must not leave its datacenter, so
     /// it is replaced by the anonymous token. It counts as in use here until the result is dropped.
-    #[doc(hidden)]
     fn prepare_for_other_datacenter(&self, _token: &mut Token) -> Option<OpenUse> {
         None
     }
 
     /// Takes the text of a forwarded call's error. A call that its token's limit has refused goes back to `limits.request_limits`.
-    #[doc(hidden)]
     fn note_forwarded_error(&self, _method: &MethodRow, _text: &[u8]) {}
 
     /// Returns the usage and the limits of tokens, if calls are counted or limited.
-    #[doc(hidden)]
     fn callers(&self) -> Option<&Callers> {
         None
     }

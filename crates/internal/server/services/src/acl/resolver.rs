@@ -206,7 +206,6 @@ impl Resolver {
     }
 
     /// Accessor ID of the permissions that `acl.down_policy` gives to a token that cannot be resolved.
-    #[doc(hidden)]
     pub const DOWN_ACCESSOR: &str = "primary-dc-down";
 
     /// Current `acl.tokens`.

@@ -28,7 +28,6 @@ pub trait Forwarding: Send + Sync {
 }
 
 /// A server's cache of the replies of other datacenters. Its own datacenter needs none, because it has the state store.
-#[doc(hidden)]
 pub trait DatacenterCache: Send + Sync {
     /// Serves a call for another datacenter. `None`: the call does not ask for the cache, and is forwarded as it is.
     fn serve(self: Arc<Self>, call: &EncodedCall) -> Option<EncodedReply<'static>>;
@@ -42,7 +41,6 @@ pub struct ServerBackend(Arc<Methods>);
 impl ServerBackend {
     /// Makes `methods` the handlers of their services' own calls, and of every backend that [`of`](Self::of) returns from now on. Only
     /// the first call counts. `forwarding` is used for as long as its owner keeps it; `None`: the server knows no other.
-    #[doc(hidden)]
     pub fn connect(methods: &Arc<Methods>, forwarding: Option<&Arc<dyn Forwarding>>) -> Self {
         methods.services().calls.attach(methods, forwarding);
         Self(Arc::clone(methods))
@@ -50,7 +48,6 @@ impl ServerBackend {
 
     /// Puts a cache in front of the other datacenters, for all backends of this server and for as long as its owner keeps it. Only the
     /// first call counts.
-    #[doc(hidden)]
     pub fn attach_cache(&self, cache: &Arc<dyn DatacenterCache>) {
         self.0.services().calls.attach_cache(cache);
     }

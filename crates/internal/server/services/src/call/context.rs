@@ -41,7 +41,6 @@ pub trait Log: Send + Sync {
 
     /// Like [`append`](Self::append), with [`Failure::NOT_LEADER`] for an entry that was rejected because this server does not lead. The
     /// default takes Consul's text "No cluster leader" for that.
-    #[doc(hidden)]
     fn propose(&self, entry: Entry) -> Attempt<Outcome> {
         match self.append(entry) {
             Appended::Done(outcome) => Attempt::Ready(outcome.map_err(Failure::from_text)),
@@ -119,20 +118,17 @@ pub trait Datacenters: Send + Sync {
     fn maps(&self) -> Vec<DatacenterMap>;
 
     /// True if the responses of all servers of a datacenter are overdue, by their measured round trips.
-    #[doc(hidden)]
     fn is_suspected(&self, _datacenter: &GoStr) -> bool {
         false
     }
 
     /// Their servers that have not left gossip, with the program that each runs.
-    #[doc(hidden)]
     fn server_versions(&self) -> Vec<ServerVersion> {
         Vec::new()
     }
 }
 
 /// The program that a server runs, by its gossip tags.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct ServerVersion {
     /// Node name of the server.
@@ -260,7 +256,6 @@ impl Context {
     }
 
     /// Lets a caller with these permissions see the hops of its call, if it has `operator:read`.
-    #[doc(hidden)]
     pub fn decide_on_hops(&self, hops: &proconsul_trace::Hops, rights: &Rights) {
         if rights.allows(crate::Access::OperatorRead) {
             hops.permit(&format!("{}.{}", self.node, self.datacenter));

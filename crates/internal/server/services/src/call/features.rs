@@ -27,10 +27,8 @@ pub struct Features {
     /// `default_intention_policy`: true for `allow`; `None`: as `acl.default_policy`.
     pub default_intention_allow: Option<bool>,
     /// The audit log, if writes on the server port and the gRPC ports go into it: `audit.rpc_enabled`.
-    #[doc(hidden)]
     pub rpc_audit: Option<AuditLog>,
     /// The audit log of the admin listeners: `audit.enabled`.
-    #[doc(hidden)]
     pub admin_audit: Option<AuditLog>,
 }
 

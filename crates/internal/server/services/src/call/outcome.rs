@@ -107,7 +107,6 @@ impl proconsul_trace::ErrorType for Failure {
 impl std::error::Error for Failure {}
 
 /// Work that has begun on this server. It allocates a future only if it has to wait.
-#[doc(hidden)]
 pub enum Attempt<T> {
     /// The work ended in the caller's turn.
     Ready(Result<T, Failure>),

@@ -88,7 +88,6 @@ impl Services {
     }
 
     /// Returns the auditor of writes on the server port and the gRPC ports; `None`: they are not audited.
-    #[doc(hidden)]
     pub fn rpc_auditor(&self) -> Option<proconsul_backend::audit::Auditor> {
         self.features.rpc_audit.clone().map(|log| self.acl.auditor(log))
     }

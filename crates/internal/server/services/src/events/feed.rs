@@ -111,7 +111,6 @@ impl Feed {
     ///
     /// # Errors
     /// As [`serve`](Self::serve).
-    #[doc(hidden)]
     pub fn serve_resolved(
         &self,
         request: &SubscribeRequest,

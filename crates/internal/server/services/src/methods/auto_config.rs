@@ -50,7 +50,6 @@ pub fn serve(registry: &mut Registry, services: &Arc<Services>, network: impl Ne
 ///
 /// # Errors
 /// As [`AutoConfigSettings::check`].
-#[doc(hidden)]
 pub fn add(methods: &mut Methods, network: impl Network) -> Result<(), InvalidSettings> {
     let authorizer = Authorizer::new(&methods.services().features.auto_config)?;
     let service = Arc::new(AutoConfig { authorizer, network: Box::new(network) });

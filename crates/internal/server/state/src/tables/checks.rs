@@ -180,7 +180,6 @@ impl Tables {
 
     /// Like [`checks_in_state`](Self::checks_in_state) or [`checks_in_state_by_node_meta`](Self::checks_in_state_by_node_meta), without
     /// building the result.
-    #[doc(hidden)]
     pub fn stored_checks_in_state(
         &self,
         peer: Peer<'_>,
@@ -214,19 +213,16 @@ impl Tables {
     }
 
     /// Every check as it is stored, in order of folded nodes and ids. Watches nothing.
-    #[doc(hidden)]
     pub fn stored_checks(&self, peer: Peer<'_>) -> impl Iterator<Item = &Arc<StoredCheck>> + use<'_> {
         self.checks.by_node.below(&of_peer(peer, []))
     }
 
     /// Returns a number for the checks on an instance's node. If it is equal in two states, so are the rows of these checks.
-    #[doc(hidden)]
     pub fn checks_version(&self, instance: &StoredInstance) -> u64 {
         self.checks.by_node.memo(&of_peer(instance.peer(), [instance.node_name()])).map_or(0, |checks| checks.version)
     }
 
     /// One check as it is stored. Watches nothing.
-    #[doc(hidden)]
     pub fn stored_check(&self, peer: Peer<'_>, node: &[u8], id: &[u8]) -> Option<&Arc<StoredCheck>> {
         self.checks.get(peer, node, id)
     }

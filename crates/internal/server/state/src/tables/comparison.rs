@@ -81,7 +81,6 @@ impl<'a> Comparison<'a> {
     }
 
     /// Like [`checks`](Self::checks), with the checks as they are stored, so that nothing stays in memory.
-    #[doc(hidden)]
     pub fn stored_checks(
         &self,
         peer: Peer<'_>,

@@ -40,7 +40,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// The rows that an instance with its checks is built from. It shares them with the state store, so it is cheap to keep.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct StoredHealth {
     instance: Arc<StoredInstance>,
@@ -78,7 +77,6 @@ impl std::fmt::Debug for StoredHealth {
 }
 
 /// Builder of the instances of one list. A check of a node counts for every instance on the node, and is built only once.
-#[doc(hidden)]
 pub struct HealthBuilder<'a> {
     tables: &'a Tables,
     /// By the address of their rows, which the tables keep alive.
@@ -168,7 +166,6 @@ impl Tables {
 
     /// Like [`check_service_tag_nodes`](Self::check_service_tag_nodes) or
     /// [`check_connect_service_nodes`](Self::check_connect_service_nodes), without building the result.
-    #[doc(hidden)]
     pub fn health_instances(
         &self,
         peer: Peer<'_>,
@@ -237,7 +234,6 @@ impl Tables {
     }
 
     /// Like [`service_dump`](Self::service_dump) or [`service_dump_of_kind`](Self::service_dump_of_kind), without building the result.
-    #[doc(hidden)]
     pub fn dump_instances(
         &self,
         peer: Peer<'_>,
@@ -262,20 +258,17 @@ impl Tables {
     }
 
     /// Returns the checks that count for an instance: first the checks of its node, then the checks of the instance.
-    #[doc(hidden)]
     pub fn checks_of<'a>(&'a self, instance: &'a StoredInstance) -> impl Iterator<Item = &'a Arc<StoredCheck>> {
         self.checks.counting_for(instance)
     }
 
     /// Builds instances with their nodes and [their checks](Self::checks_of).
-    #[doc(hidden)]
     pub fn with_checks(&self, instances: &[&Arc<StoredInstance>]) -> Vec<CheckServiceNode> {
         let mut builder = HealthBuilder::new(self);
         instances.iter().map(|instance| builder.build(instance)).collect()
     }
 
     /// Returns the rows of an instance and of its checks.
-    #[doc(hidden)]
     pub fn stored_health(&self, instance: &Arc<StoredInstance>) -> StoredHealth {
         StoredHealth { instance: Arc::clone(instance), checks: self.checks_of(instance).cloned().collect() }
     }

@@ -76,10 +76,8 @@ pub trait Record: Clone + fmt::Debug + PartialEq + Send + Sync + Sized + 'static
     /// Sets create index and modify index, if the type has them.
     fn set_raft_index(&mut self, index: RaftIndex);
 
-    #[doc(hidden)]
     fn of(tables: &RecordTables) -> &Radix<Arc<Self>>;
 
-    #[doc(hidden)]
     fn of_mut(tables: &mut RecordTables) -> &mut Radix<Arc<Self>>;
 }
 
@@ -246,7 +244,6 @@ impl Tables {
     }
 
     /// Returns the record that the key in a [`Change::Record`](crate::Change::Record) refers to.
-    #[doc(hidden)]
     pub fn record_by_key<R: Record>(&self, key: &[u8]) -> Option<&Arc<R>> {
         R::of(&self.records).get(key)
     }

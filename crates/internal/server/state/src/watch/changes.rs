@@ -103,7 +103,6 @@ impl Changes {
     }
 
     /// Returns the node and the ID of each check that this apply has removed. [`absorb`](Self::absorb) adds none.
-    #[doc(hidden)]
     pub fn removed_checks(&self) -> &[(GoStr, GoStr)] {
         &self.removed_checks
     }

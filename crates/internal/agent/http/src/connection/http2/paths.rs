@@ -274,7 +274,6 @@ fn rewrite(frames: &[u8], piece_bytes: usize) -> Result<Vec<u8>, BadBlock> {
 ///
 /// # Panics
 /// The result depends on where the reads end.
-#[doc(hidden)]
 pub fn check_http2_frames(frames: &[u8]) {
     assert_eq!(rewrite(frames, 1), rewrite(frames, usize::MAX));
 }

@@ -15,7 +15,6 @@ use crate::{Authorizers, Failure, acl::OpenUse};
 /// Tokens of one list that may prove not to exist when another server is asked. Each has cost a call.
 const UNKNOWN_TOKENS_MAX: usize = 64;
 
-#[doc(hidden)]
 impl Resolver {
     /// Sets the server's `limits.request_limits`, which get back the calls that a token's limit refuses.
     pub fn attach_request_limits(&self, limits: &Arc<RequestLimits>) {

@@ -19,7 +19,6 @@ impl Resolver {
     }
 
     /// Returns an auditor that names the tokens of its requests by this resolver.
-    #[doc(hidden)]
     pub fn auditor(self: &Arc<Self>, log: AuditLog) -> Auditor {
         self.is_audited.store(true, Relaxed);
         let resolver = Arc::clone(self);

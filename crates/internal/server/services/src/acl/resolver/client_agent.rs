@@ -28,7 +28,6 @@ pub(super) struct ClientAgent {
 impl Resolver {
     /// Creates the resolver of a client agent. `servers` reaches the servers of `datacenter`. The caller checks `settings.enabled`, and
     /// runs [`run_on_client`](Self::run_on_client).
-    #[doc(hidden)]
     pub fn of_client(settings: &AclSettings, node: &GoStr, datacenter: &GoStr, servers: SharedBackend) -> Arc<Self> {
         let process = Process::Client(ClientAgent { servers, disabled_at: Mutex::new(None) });
         Arc::new(Self::without_tokens(settings, process, &Arc::new(Store::new()), node, datacenter))

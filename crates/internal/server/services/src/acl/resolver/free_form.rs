@@ -27,7 +27,6 @@ pub(super) fn configured(tokens: &AclTokens) -> Arc<FreeFormSecrets> {
 
 impl Resolver {
     /// Returns the secrets that are no UUIDs, among the tokens that this node is configured with, stores or has resolved.
-    #[doc(hidden)]
     pub fn free_form_secrets(&self) -> Arc<FreeFormSecrets> {
         Arc::clone(&self.free_form)
     }

@@ -42,7 +42,6 @@ impl Resolver {
     }
 
     /// As [`run`](Self::run), for the resolver [of a client agent](Self::of_client).
-    #[doc(hidden)]
     pub async fn run_on_client(&self) {
         let renew = async {
             loop {

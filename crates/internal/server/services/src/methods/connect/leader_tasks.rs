@@ -41,7 +41,6 @@ pub(crate) fn leader_tasks(services: &Arc<Services>) -> Vec<Task> {
 }
 
 /// True if the provider is Vault, so that [`initialize`] depends on another program.
-#[doc(hidden)]
 pub fn uses_vault(services: &Services) -> bool {
     let is_configured = services.features.connect.ca_provider == VAULT;
     StoredCa::current(services).config().map_or(is_configured, |config| config.provider == VAULT)

@@ -76,7 +76,6 @@ impl ConnectSettings {
     ///
     /// # Errors
     /// The provider is Vault, and there is no root mount.
-    #[doc(hidden)]
     pub fn check_in_primary(&self) -> Result<(), Fault> {
         self.vault().map_or(Ok(()), |vault| vault.check_root_path().map_err(fault))
     }
@@ -85,7 +84,6 @@ impl ConnectSettings {
     ///
     /// # Errors
     /// A file is elsewhere.
-    #[doc(hidden)]
     pub fn check_credential_files(&self) -> Result<(), Fault> {
         self.vault().map_or(Ok(()), |vault| vault.check_credential_files(&self.token_dirs).map_err(fault))
     }
@@ -94,7 +92,6 @@ impl ConnectSettings {
     ///
     /// # Errors
     /// A file is elsewhere.
-    #[doc(hidden)]
     pub fn check_stored_credential_files(&self, stored: &CaConfiguration) -> Result<(), Fault> {
         let vault = Provider::read(stored).ok().and_then(|provider| provider.vault);
         vault.map_or(Ok(()), |vault| vault.check_credential_files(&self.token_dirs).map_err(fault))
@@ -106,7 +103,6 @@ impl ConnectSettings {
     /// # Errors
     /// The configuration or one of its files cannot be used, or Vault is unreachable, is sealed, denies access, or has a root
     /// that has expired or whose key is not supported.
-    #[doc(hidden)]
     pub async fn check_stored_vault(&self, stored: &CaConfiguration, is_primary: bool) -> Result<(), Fault> {
         if stored.provider != VAULT {
             return Ok(());

@@ -19,7 +19,6 @@ const OWN_OUTPUT_BYTES_MAX: usize = 128;
 /// Health check as the state store holds it: the fields that usually differ between checks, and a reference to the rest.
 ///
 /// It is immutable. A change of the check replaces it, so its address identifies its content while it lives.
-#[doc(hidden)]
 pub struct StoredCheck {
     profile: Interned<Profile>,
     /// The strings of [`own_texts`], then the exposed port.

@@ -59,7 +59,6 @@ impl Comparison<'_> {
     }
 
     /// Like [`instances`](Self::instances), without building the result.
-    #[doc(hidden)]
     pub fn stored_instances(&self, peer: Peer<'_>, service: &[u8]) -> Vec<Difference<StoredHealth>> {
         let mut rows = self.changed_instances(peer, service);
         // An instance that is not among these has the same row in both states. The sort is stable, so a changed row stays the first.
@@ -80,7 +79,6 @@ impl Comparison<'_> {
     }
 
     /// Like [`endpoints`](Self::endpoints), without building the result.
-    #[doc(hidden)]
     pub fn stored_endpoints(&self, peer: Peer<'_>, name: &[u8]) -> Vec<Difference<StoredHealth>> {
         let prefix = of_peer(peer, [name]);
         let moved =

@@ -71,7 +71,6 @@ pub fn hash(entry: &ConfigEntry) -> u64 {
 macro_rules! hash_field {
     ($($kind:ident)+) => {
         /// Sets the field `Hash` from the other fields.
-        #[doc(hidden)]
         pub fn set_hash(entry: &mut ConfigEntry) {
             let hash = hash(entry);
             match entry {
@@ -81,7 +80,6 @@ macro_rules! hash_field {
         }
 
         /// The field `Hash`; zero for an unknown kind.
-        #[doc(hidden)]
         pub fn stored_hash(entry: &ConfigEntry) -> u64 {
             match entry {
                 $(ConfigEntry::$kind(entry) => entry.hash,)+

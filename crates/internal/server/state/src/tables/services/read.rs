@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 /// Selects instances for a service name.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum InstanceSelector<'a> {
@@ -132,7 +131,6 @@ impl Tables {
 
     /// Like [`service_tag_nodes`](Self::service_tag_nodes) or [`connect_service_nodes`](Self::connect_service_nodes), without building
     /// the rows.
-    #[doc(hidden)]
     pub fn catalog_instances(
         &self,
         peer: Peer<'_>,
@@ -173,13 +171,11 @@ impl Tables {
     }
 
     /// Every instance as it is stored, in order of folded nodes and ids. Watches nothing.
-    #[doc(hidden)]
     pub fn stored_instances(&self, peer: Peer<'_>) -> impl Iterator<Item = &Arc<StoredInstance>> + use<'_> {
         self.services.by_node.below(&of_peer(peer, []))
     }
 
     /// One instance as it is stored. Watches nothing.
-    #[doc(hidden)]
     pub fn stored_instance(&self, peer: Peer<'_>, node: &[u8], id: &[u8]) -> Option<&Arc<StoredInstance>> {
         self.services.get(peer, node, id)
     }

@@ -30,7 +30,6 @@ const TAGGED_ADDRESSES: usize = 7;
 /// Service instance as the state store holds it: the fields that usually differ between instances, and a reference to the rest.
 ///
 /// It is immutable. A change of the instance or of its node replaces it, so its address identifies its content while it lives.
-#[doc(hidden)]
 pub struct StoredInstance {
     host: Arc<Node>,
     profile: Interned<Profile>,

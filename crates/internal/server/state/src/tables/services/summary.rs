@@ -25,7 +25,6 @@ impl Derived<StoredInstance> for Summary {}
 
 impl Tables {
     /// Returns the [`merged_tags`] of all instances of a peer, in order of folded names. Watches nothing.
-    #[doc(hidden)]
     pub fn service_tags(&self, peer: Peer<'_>) -> impl Iterator<Item = &NameWithTags> {
         self.services.by_service.groups(&of_peer(peer, [])).flat_map(|(instances, summary)| {
             summary.get().unwrap_or_else(|| {
@@ -38,7 +37,6 @@ impl Tables {
 }
 
 /// Merges the tags of instances by the exact names of their services. Names and tags are in the order in which they first appear.
-#[doc(hidden)]
 pub fn merged_tags<'a>(instances: impl IntoIterator<Item = &'a Arc<StoredInstance>>) -> Vec<NameWithTags> {
     let mut merged: Vec<NameWithTags> = Vec::with_capacity(1);
     let (mut positions, mut seen) = (HashMap::<_, _, RandomState>::default(), HashSet::<_, RandomState>::default());
