@@ -4,8 +4,6 @@ mod port; // dialling of gRPC ports, plain or in TLS
 mod watch; // channel to a cluster that follows the servers' own list of servers
 
 pub use port::GrpcPort;
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use proconsul_router::grpc::AnyServer;
 pub use proconsul_router::grpc::{
     ATTEMPT_PAUSES, ATTEMPTS_MAX, AnswerBody, CALLS_MAX, GrpcChannel, GrpcOptions, KEEPALIVE_INTERVAL,
     KEEPALIVE_TIMEOUT, REDIAL, REPLAY_BYTES_MAX, is_answer,

@@ -8,7 +8,6 @@ mod gate; // limit on concurrent calls
 pub mod grpc;
 mod kv; // the key/value store
 mod lease; // facts that expire unless a server confirms them
-mod legacy; // superseded items
 mod lifetime; // default time limit of a call
 mod lock; // locks: keys that one session holds
 mod locked_keys; // number of locks on each key of a session
@@ -30,8 +29,6 @@ pub use client::Client;
 pub use cluster::{CLUSTER_REFRESH, CLUSTER_SERVERS_MAX, Cluster, ClusterOptions};
 pub use error::CallError;
 pub use kv::{KV_VALUE_BYTES_MAX, Kv, KvEntry, KvError};
-#[allow(deprecated, reason = "the names stay for programs that have them")]
-pub use legacy::{Heard, Next, QUICK_TURN, Retries};
 pub use lifetime::lifetime;
 pub use lock::{LOCK_FLAGS, LOCK_RETRY, LOCK_UNCONFIRMED, Lock, LockError};
 pub use operations::persistence_of;

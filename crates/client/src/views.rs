@@ -25,8 +25,5 @@ pub use view::{IDLE_TTL, Output, Topic, VIEW_BACKOFF, VIEW_RESET, View, ViewOpti
 /// Number of things that a view holds. More are a failure of the subscription.
 pub const THINGS_MAX: usize = 1 << 20;
 
-/// View of the instances of a service.
-pub type HealthView = View<ServiceHealth>;
-
 #[cfg(test)]
 mod tests;

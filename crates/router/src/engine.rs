@@ -9,6 +9,7 @@ pub use crate::{
     router::{
         CallObserver, Observe, OpenCall,
         connected::Unconnected,
+        consul::cut_off::until_stream_moves,
         named::{dial_errors, named_server, open_session},
     },
 };

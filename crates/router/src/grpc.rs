@@ -17,8 +17,6 @@ pub use crate::http2::{
     health::{HealthCall, HealthCaller, HealthReports},
     overload::Overload,
 };
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use crate::legacy::any_server::AnyServer;
 pub use crate::{
     http2::{
         answer::{AnswerBody, is_answer, is_unsent},

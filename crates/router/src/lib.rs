@@ -22,8 +22,6 @@ pub mod grpc;
 #[cfg(feature = "grpc")]
 mod http2; // the transport of gRPC
 #[cfg(feature = "driver")]
-mod legacy; // superseded items
-#[cfg(feature = "driver")]
 mod liveness; // signs of life on a connection
 mod no_route; // reasons why no server can be chosen
 mod peer; // servers as targets of calls
@@ -73,7 +71,7 @@ pub use pool::{
 #[doc(hidden)]
 pub use pool::{CallExtras, INSECURE_METHODS, RpcStream};
 #[cfg(feature = "tls")]
-pub use pool::{Gateways, dial_through, dial_through_from};
+pub use pool::{Gateways, dial_through_from};
 pub use proconsul_members::{BuildVersion, ServerMeta};
 #[cfg(feature = "driver")]
 pub use proconsul_msgpack::Value;

@@ -28,7 +28,7 @@ pub use connect::{Call, Connect, Session};
 pub use connect_by_name::ConnectByName;
 use futures_util::{FutureExt, future::join_all};
 #[cfg(feature = "tls")]
-pub use gateways::{Gateways, dial_through, dial_through_from};
+pub use gateways::{Gateways, dial_through_from};
 pub use opened::Opened;
 pub use options::{
     CLIENT_IDLE_MAX, CLIENT_IDLE_STREAMS_MAX, CONNECT_TIMEOUT, DATACENTER_CALLS_MAX, DATACENTER_CONNECTIONS_MAX,
@@ -124,17 +124,9 @@ impl Pool {
         self.send(to, call, Unrouted { patience, follows_writes: false }).await
     }
 
-    /// As [`call`](Self::call), but even a write waits no longer than [`PoolOptions::dial_patience`] for its connection. This is for a
-    /// caller that tries again, and may know a better server by then.
-    ///
-    /// # Errors
-    /// As [`call`](Self::call).
-    pub async fn try_call(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
-        self.send(to, call, Unrouted { patience: self.0.options.dial_patience, follows_writes: false }).await
-    }
-
-    /// As [`try_call`](Self::try_call), for a write that must not overtake earlier writes. It takes their session for as
-    /// long as that is open, even if the server is silent there.
+    /// As [`call`](Self::call), for a write that must not overtake earlier writes. It takes their session for as
+    /// long as that is open, even if the server is silent there. It waits no longer than [`PoolOptions::dial_patience`]
+    /// for a connection, because its caller tries again, and may know a better server by then.
     ///
     /// # Errors
     /// As [`call`](Self::call).

@@ -362,22 +362,7 @@ impl Router {
 
     /// Replaces the servers of the router's own datacenter. Servers that stay keep their health and their connections.
     pub fn set_servers(&self, datacenter: &str, servers: Vec<ServerMeta>) {
-        self.set_weighted_servers(datacenter, servers, |_| 1);
-    }
-
-    /// As [`set_servers`](Self::set_servers), with weights for [`Balance::RoundRobin`](crate::Balance::RoundRobin). Under every policy, a
-    /// server of weight 0 gets calls only if no other server is healthy. `weight_of` must not call the router.
-    pub fn set_weighted_servers(
-        &self,
-        datacenter: &str,
-        servers: Vec<ServerMeta>,
-        weight_of: impl Fn(&ServerMeta) -> u32,
-    ) {
-        let weighted = servers.into_iter().map(|server| {
-            let weight = weight_of(&server);
-            (server, weight)
-        });
-        self.set_splits(datacenter, &[Split::new(1, [Priority::new(weighted)])]);
+        self.set_splits(datacenter, &[Split::new(1, [Priority::new(servers.into_iter().map(|server| (server, 1)))])]);
     }
 
     /// As [`set_servers`](Self::set_servers), with the servers divided into weighted splits and their failover priorities.

@@ -25,8 +25,6 @@
 mod certificates; // TLS from files, from memory, and for tests
 mod client; // the client and its builder
 mod codec; // the compact form, and two forms of MessagePack
-#[doc(hidden)]
-pub mod connections; // the released path of `proconsul-connections`
 mod context; // what a handler knows about its call
 mod error; // errors of calls and builders
 mod error_texts; // errors on net/rpc's wire

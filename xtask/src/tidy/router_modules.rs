@@ -13,7 +13,7 @@ const SOURCES: &str = "crates/router/src/";
 const VOCABULARY: [&str; 7] = ["backoff", "budget", "error_chain", "no_route", "peer", "routes", "status"];
 
 /// Each further module with the modules that it may import. A row names only earlier rows, so there is no cycle.
-const IMPORTS: [(&str, &[&str]); 15] = [
+const IMPORTS: [(&str, &[&str]); 14] = [
     // Where an attempt goes. These two know neither attempts nor transports.
     ("picker", &[]),
     ("directory", &["picker"]),
@@ -29,23 +29,7 @@ const IMPORTS: [(&str, &[&str]); 15] = [
     // What joins them.
     ("router", &["picker", "directory", "cause", "liveness", "dialler", "pool", "http2", "policy", "attempts"]),
     ("client", &["picker", "directory", "cause", "dialler", "pool", "policy", "attempts", "router"]),
-    ("legacy", &["cause", "dialler", "pool", "policy", "attempts", "router"]),
-    (
-        "grpc",
-        &[
-            "picker",
-            "directory",
-            "cause",
-            "liveness",
-            "dialler",
-            "pool",
-            "http2",
-            "policy",
-            "attempts",
-            "router",
-            "legacy",
-        ],
-    ),
+    ("grpc", &["picker", "directory", "cause", "liveness", "dialler", "pool", "http2", "policy", "attempts", "router"]),
     ("plain_http", &["cause", "liveness", "pool", "http2", "attempts", "router"]),
     ("engine", &["cause", "policy", "attempts", "router"]),
 ];

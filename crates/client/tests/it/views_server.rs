@@ -11,7 +11,7 @@ use proconsul_client::{
         methods::{catalog::Register, health::ServiceNodes},
         service::NodeService,
     },
-    views::{HealthView, ServerPorts, ServiceHealth, ViewOptions, Views},
+    views::{ServerPorts, ServiceHealth, View, ViewOptions, Views},
 };
 use proconsul_convert::Mirror;
 use proconsul_mux::{Route, driver::dial::DialError};
@@ -39,7 +39,7 @@ async fn register(client: &Client, node: &str, port: i64) {
 }
 
 /// Compares a view with the answer of `Health.ServiceNodes`, whose index the view reaches.
-async fn compare(view: &HealthView, client: &Client) {
+async fn compare(view: &View<ServiceHealth>, client: &Client) {
     let request = ServiceSpecificRequest { service_name: "web".into(), ..ServiceSpecificRequest::default() };
     let answer = client.call::<ServiceNodes>(&request).await.expect("an answer");
     let index = answer.query_meta.index;

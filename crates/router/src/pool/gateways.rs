@@ -33,24 +33,10 @@ impl<G: Gateways> Gateways for Arc<G> {
 pub(super) const NO_TLS: Cause = Cause::NoWay("way through a mesh gateway without TLS");
 
 /// Connects to a server of another datacenter through a mesh gateway, in TLS by the route's ALPN name. `node`: its node name; `*`: any
-/// server.
+/// server. `source`: the local address, if it matters.
 ///
 /// # Errors
 /// [`DialError`]: no gateway leads there, TLS is off, or the server was not reached.
-pub async fn dial_through(
-    gateways: &dyn Gateways,
-    tls: &Tls,
-    datacenter: &str,
-    node: &str,
-    route: Route,
-) -> Result<Dialled, DialError> {
-    dial_through_from(None, gateways, tls, datacenter, node, route).await
-}
-
-/// As [`dial_through`], from the local address `source` if there is one.
-///
-/// # Errors
-/// As [`dial_through`].
 pub async fn dial_through_from(
     source: Option<IpAddr>,
     gateways: &dyn Gateways,

@@ -17,7 +17,7 @@ use crate::{Io, Peer};
 pub struct Opened {
     /// The server.
     pub server: Arc<Peer>,
-    pub(crate) io: Box<dyn Io>,
+    pub(super) io: Box<dyn Io>,
     pub(super) _place: OwnedSemaphorePermit,
 }
 

@@ -60,15 +60,6 @@ impl Default for RpcSessionOptions {
     }
 }
 
-impl RpcSessionOptions {
-    /// Returns these settings for a connection that took so long to make: where round trips are slow, so are answers to pings.
-    #[must_use]
-    pub fn dialled_in(mut self, time: Duration) -> Self {
-        self.ping_timeout = self.ping_timeout.map(|limit| limit.max(time * 2));
-        self
-    }
-}
-
 /// Session with one server: a yamux connection whose streams carry net/rpc.
 pub struct RpcSession {
     control: Control,

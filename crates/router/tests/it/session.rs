@@ -104,8 +104,8 @@ async fn a_short_stop_is_no_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_connections_have_more_time_for_a_ping() {
-    let options = RpcSessionOptions::default().dialled_in(2 * SEC);
+async fn a_longer_ping_timeout_delays_giving_a_server_up() {
+    let options = RpcSessionOptions { ping_timeout: Some(4 * SEC), ..RpcSessionOptions::default() };
     let (session, peer) = session(&options);
     peer.freeze();
     let began = Instant::now();

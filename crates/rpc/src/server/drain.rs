@@ -1,12 +1,11 @@
 //! Drains one connection, while the server goes on serving the others.
 use std::{sync::Arc, time::Duration};
 
+use proconsul_connections::Stoppable;
 use proconsul_types::Stop;
 use tokio::sync::Notify;
 #[cfg(feature = "tls")]
 use {super::Port, proconsul_mux::driver::Registry};
-
-use crate::connections::Stoppable;
 
 /// Time after which a drained connection of the user's own protocol is closed. The server cannot tell its calls apart, so it waits as
 /// long as Envoy does for a TCP connection of a drained listener.

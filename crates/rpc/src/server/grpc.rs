@@ -12,6 +12,7 @@ mod unread; // whether a request was dropped unread
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
+use proconsul_connections::OpenConnections;
 use proconsul_grpc_server::{
     Application, Connection, GrpcServerSettings, Handler, IsInline, Mark, Peer, Surface, reflection,
     with_http_semantics,
@@ -42,7 +43,6 @@ use super::{
 };
 use crate::{
     BoxError, BuildError, Context, Denied, Next, RateLimited, Response,
-    connections::OpenConnections,
     context::{Caller, RequestHead},
     error::{log_sources, text_for_peer},
     layers::{Calling, FOREIGN_RESPONSE, Reply},

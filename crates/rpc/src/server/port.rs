@@ -14,6 +14,7 @@ use futures_util::{
     future::{BoxFuture, Either},
 };
 use proconsul_budget::standby;
+use proconsul_connections::{OpenConnections, record_end};
 use proconsul_mux::{
     Posture, Reason, Route,
     driver::{
@@ -34,10 +35,7 @@ use super::{
     listener::unix_peer_of,
     netrpc::NetRpc,
 };
-use crate::{
-    connections::{OpenConnections, record_end},
-    context::Caller,
-};
+use crate::context::Caller;
 
 #[cfg(feature = "tls")]
 pub(super) type ServerTls = crate::certificates::ServerTls;
@@ -163,7 +161,7 @@ impl Port {
         if accepted.route != Route::RpcSingle {
             let surface = if accepted.route == Route::ExternalGrpc { &self.grpc.external } else { &self.grpc.internal };
             let info = super::grpc::ConnectInfo::of(&self.grpc, caller, &mut accepted.io);
-            return crate::connections::serve_grpc(
+            return proconsul_connections::serve_grpc(
                 &self.grpc.open,
                 surface,
                 info,

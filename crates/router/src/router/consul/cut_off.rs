@@ -94,6 +94,11 @@ impl Drop for InUse<'_> {
     }
 }
 
+/// Resolves when a gRPC stream would leave this server. It is for simulations whose network has no HTTP/2.
+pub async fn until_stream_moves(router: &crate::Router, server: &Peer) {
+    router.0.until_stream_moves(server, None).await;
+}
+
 impl Inner {
     /// Resolves when a stream that its reader can start again should leave its server: that server is cut off or has left, or gossip has
     /// lost it and the stream's connection is silent. A stream stays while no other server responds. Otherwise an isolated agent would

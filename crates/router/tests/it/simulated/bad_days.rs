@@ -1,7 +1,7 @@
 //! Single incidents on the virtual clock: a datacenter that dies, a server that is cut off, an election.
 use proconsul_gossip::MemberChange;
 use proconsul_mux::Route;
-use proconsul_router::{Area, HOLD, NoRoute, Policy, ServerMeta};
+use proconsul_router::{Area, HOLD, NoRoute, Policy, ServerMeta, engine::until_stream_moves};
 use proconsul_types::{Rejected, WireText};
 use tokio::{io::AsyncReadExt, task::JoinHandle};
 
@@ -63,11 +63,18 @@ impl Run {
     }
 
     /// Opens a stream. Its task finishes when the stream fails.
-    #[allow(deprecated, reason = "this network has no HTTP/2, and the adapter moves by the same rule")]
     async fn stream(&self) -> (Arc<str>, JoinHandle<bool>) {
-        let opened = self.router.open(Destination::Datacenter("dc1"), Route::InternalGrpc).await.unwrap();
-        let mut stream = self.router.until_cut_off(opened);
-        (Arc::clone(&stream.server.name), tokio::spawn(async move { stream.read_u8().await.is_err() }))
+        let mut stream = self.router.open(Destination::Datacenter("dc1"), Route::InternalGrpc).await.unwrap();
+        let (router, server) = (self.router.clone(), Arc::clone(&stream.server));
+        let name = Arc::clone(&server.name);
+        let fails = async move {
+            tokio::select! {
+                biased;
+                () = until_stream_moves(&router, &server) => true,
+                read = stream.read_u8() => read.is_err(),
+            }
+        };
+        (name, tokio::spawn(fails))
     }
 
     fn total(&self, count: fn(&network::Machine) -> u64) -> u64 {
