@@ -1,9 +1,7 @@
 //! Token that may change while a program runs.
-use std::{
-    borrow::Cow,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{borrow::Cow, sync::Arc};
 
+use parking_lot::RwLock;
 use proconsul_msgpack::{Decoder, GoStr, encode_into};
 use proconsul_structs::Token;
 
@@ -11,8 +9,6 @@ use proconsul_structs::Token;
 ///
 /// A client that has one in its [`Options`](crate::Options) sends it with every request that carries no token, including the requests of
 /// watches, sessions and locks, and the gRPC calls and views of a cluster. An open stream keeps the token that it began with.
-// The standard library's lock, because `Options` must stay `UnwindSafe`, which `parking_lot`'s is not. A poisoned lock still holds a
-// whole token, as the only write is one assignment.
 #[derive(Clone, Debug, Default)]
 pub struct SharedToken(Arc<RwLock<Token>>);
 
@@ -24,12 +20,12 @@ impl SharedToken {
 
     /// Replaces the token, from the next request on.
     pub fn set(&self, secret: impl Into<GoStr>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Token::new(secret);
+        *self.0.write() = Token::new(secret);
     }
 
     /// Returns the current token.
     pub fn get(&self) -> Token {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 
     /// Adds the token to an encoded request, if its field for it is empty.

@@ -4,12 +4,7 @@
 //! list, and a call that waits for a server follows a route that is corrected meanwhile.
 mod headers; // the header changes of a split or a route
 
-use std::{
-    fmt::Debug,
-    panic::{RefUnwindSafe, UnwindSafe},
-    sync::Arc,
-    time::Duration,
-};
+use std::{fmt::Debug, sync::Arc, time::Duration};
 
 #[cfg(feature = "driver")]
 pub use proconsul_netrpc::Metadata;
@@ -75,10 +70,6 @@ impl PartialEq for SplitGroup {
 }
 
 impl Eq for SplitGroup {}
-
-// A `Split` was released as unwind safe, and a table is only read.
-impl UnwindSafe for SplitGroup {}
-impl RefUnwindSafe for SplitGroup {}
 
 #[cfg(feature = "grpc")]
 impl RouteAction {

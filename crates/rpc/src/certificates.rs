@@ -2,7 +2,7 @@
 mod loaded; // the rustls configurations of a running server or client
 mod rechecks; // when files and the peers of open connections are checked again
 
-use std::{fmt, net::SocketAddr, panic::AssertUnwindSafe, path::PathBuf, sync::Arc};
+use std::{fmt, net::SocketAddr, path::PathBuf, sync::Arc};
 
 use proconsul_tls::{
     Automatic, Policy, VerifiedPeer,
@@ -55,20 +55,20 @@ pub struct Certificates {
     recheck: Option<Recheck>,
 }
 
-/// What verifies the peer. A configuration is only read, so it is safe to unwind past.
+/// What verifies the peer.
 #[derive(Clone, Debug)]
 enum Source {
     GivenCas,
     NoCas,
     SystemRoots,
-    RustlsServer(Arc<AssertUnwindSafe<ServerConfig>>),
-    RustlsClient(Arc<AssertUnwindSafe<ClientConfig>>),
+    RustlsServer(Arc<ServerConfig>),
+    RustlsClient(Arc<ClientConfig>),
     RustlsClientPerServer(ConfigPerServer),
 }
 
 /// Returns a client's configuration for the server at an address.
 #[derive(Clone)]
-struct ConfigPerServer(Arc<AssertUnwindSafe<Box<ConfigOfAddress>>>);
+struct ConfigPerServer(Arc<ConfigOfAddress>);
 
 type ConfigOfAddress = dyn Fn(SocketAddr, &str) -> ClientConfig + Send + Sync;
 
@@ -80,7 +80,7 @@ impl fmt::Debug for ConfigPerServer {
 
 /// Verifies the peer of an open connection again, for a rustls configuration.
 #[derive(Clone)]
-struct Recheck(Arc<AssertUnwindSafe<Box<CheckOfPeer>>>);
+struct Recheck(Arc<CheckOfPeer>);
 
 type CheckOfPeer = dyn Fn(&VerifiedPeer) -> Result<(), rustls::Error> + Send + Sync;
 
@@ -149,7 +149,7 @@ impl Certificates {
     /// }
     /// ```
     pub fn rustls_server(config: impl Into<Arc<ServerConfig>>) -> Self {
-        Self::new(Source::RustlsServer(Arc::new(AssertUnwindSafe(Arc::unwrap_or_clone(config.into())))))
+        Self::new(Source::RustlsServer(config.into()))
     }
 
     /// Configures a client with your own rustls configuration. The client overrides its ALPN protocols, and resumes no session,
@@ -158,7 +158,7 @@ impl Certificates {
     /// The server name that rustls verifies is the [`domain_name`](Self::domain_name) if you set one, and otherwise the host that the
     /// client connects to.
     pub fn rustls_client(config: impl Into<Arc<ClientConfig>>) -> Self {
-        Self::new(Source::RustlsClient(Arc::new(AssertUnwindSafe(Arc::unwrap_or_clone(config.into())))))
+        Self::new(Source::RustlsClient(config.into()))
     }
 
     /// Like [`rustls_client`](Self::rustls_client), but with a separate configuration for each server. `config_for` is called with the
@@ -179,7 +179,7 @@ impl Certificates {
     pub fn rustls_client_per_name(
         config_for: impl Fn(SocketAddr, &str) -> ClientConfig + Send + Sync + 'static,
     ) -> Self {
-        Self::new(Source::RustlsClientPerServer(ConfigPerServer(Arc::new(AssertUnwindSafe(Box::new(config_for))))))
+        Self::new(Source::RustlsClientPerServer(ConfigPerServer(Arc::new(config_for))))
     }
 
     /// Replaces the check of the leaf's expiry by which a rustls configuration's open connections are drained. `proconsul-mesh` verifies
@@ -190,7 +190,7 @@ impl Certificates {
         self,
         check: impl Fn(&VerifiedPeer) -> Result<(), rustls::Error> + Send + Sync + 'static,
     ) -> Self {
-        Self { recheck: Some(Recheck(Arc::new(AssertUnwindSafe(Box::new(check))))), ..self }
+        Self { recheck: Some(Recheck(Arc::new(check))), ..self }
     }
 
     fn new(source: Source) -> Self {

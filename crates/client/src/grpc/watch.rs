@@ -4,7 +4,6 @@
 use std::{
     fmt,
     net::{IpAddr, SocketAddr},
-    panic::AssertUnwindSafe,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -108,8 +107,7 @@ pub struct ServerWatch {
 pub struct WatchedChannel {
     current: Receiver<Option<Current>>,
     token: Option<HeaderValue>,
-    /// The channel was released as unwind safe. A panic of `GrpcOptions::random` leaves its router valid.
-    calls: Arc<AssertUnwindSafe<GrpcChannel>>,
+    calls: GrpcChannel,
     _task: Arc<Task>,
 }
 
@@ -133,7 +131,7 @@ impl ServerWatch {
         let (tell_list, lists) = channel(Arc::default());
         // A failure of the watch's own calls leads to another server, without a retry on this one.
         let own = GrpcChannel::new("", options.port.clone(), GrpcOptions { retries: false, ..options.channel });
-        let calls = Arc::new(AssertUnwindSafe(own.gated(&options.channel, in_use, NOBODY_WAIT_MAX)));
+        let calls = own.gated(&options.channel, in_use, NOBODY_WAIT_MAX);
         let servers = Servers::default();
         let runner =
             Runner { names, options, token: token.clone(), channel: own, tell, tell_calls, tell_list, servers };

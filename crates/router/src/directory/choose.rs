@@ -399,7 +399,3 @@ impl<T: ?Sized> std::fmt::Debug for UserCode<T> {
         f.write_str("UserCode")
     }
 }
-
-// A `Directory` was released as unwind safe. It calls the user's code before it changes a record, so a panic leaves none half written.
-impl<T: ?Sized> std::panic::UnwindSafe for UserCode<T> {}
-impl<T: ?Sized> std::panic::RefUnwindSafe for UserCode<T> {}

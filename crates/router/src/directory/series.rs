@@ -12,9 +12,6 @@ pub(crate) struct Series {
     failures: Counter,
 }
 
-// A `Directory` holds series, and was released as unwind safe. They are only written, so a panic leaves nothing broken to read.
-impl std::panic::RefUnwindSafe for Series {}
-
 impl Series {
     /// Counts an attempt.
     pub(crate) fn attempted(&self, outcome: Outcome) {

@@ -1,5 +1,5 @@
 //! The rustls configurations of a running server or client.
-use std::{io, net::SocketAddr, panic::AssertUnwindSafe, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc};
 
 use proconsul_mux::{
     H2,
@@ -36,7 +36,7 @@ impl<C> Configs<C> {
     ) -> Result<(), Error> {
         match self {
             Self::Reloadable(tls) => verify(tls, UnixTime::now()),
-            Self::Fixed(_, Some(check)) => (check.0.0)(peer),
+            Self::Fixed(_, Some(check)) => (check.0)(peer),
             Self::Fixed(_, None) => peer.check_expiry(UnixTime::now()),
         }
     }
@@ -58,7 +58,7 @@ impl Certificates {
     /// Loads the certificates of a port that offers the ALPN names `alpn`.
     pub(crate) fn for_server(self, alpn: Vec<&'static str>) -> Result<ServerTls, BuildError> {
         let configs = match &self.source {
-            Source::RustlsServer(config) => self.fixed(&servable(config.0.clone()))?,
+            Source::RustlsServer(config) => self.fixed(&servable((**config).clone()))?,
             Source::NoCas if self.has_optional_clients => {
                 return Err(unusable(
                     "client certificates cannot be verified without a CA: use `from_files` or `from_pem`",
@@ -93,7 +93,7 @@ impl Certificates {
         let configs = match &self.source {
             Source::RustlsClient(config) => {
                 let config = Arc::clone(config);
-                self.fixed(&ConfigPerServer(Arc::new(AssertUnwindSafe(Box::new(move |_, _| config.0.clone())))))?
+                self.fixed(&ConfigPerServer(Arc::new(move |_, _| (*config).clone())))?
             }
             Source::RustlsClientPerServer(configs) => self.fixed(configs)?,
             Source::GivenCas | Source::SystemRoots => {
@@ -189,7 +189,7 @@ impl ClientTls {
                 let dial = tls.outgoing(Outgoing::TypeByte { dc: DEFAULT_DATACENTER }).map_err(io::Error::other)?;
                 Arc::unwrap_or_clone(dial.ok_or_else(|| io::Error::other("there is no CA"))?.config)
             }
-            Configs::Fixed(configs, _) => (configs.0.0)(address, host),
+            Configs::Fixed(configs, _) => (configs.0)(address, host),
         };
         // A resumed session would have the certificate of its first handshake, long after the server has renewed it.
         config.resumption = Resumption::disabled();
