@@ -25,7 +25,7 @@ pub(crate) const MESSAGE_BYTES_CEILING: usize = proconsul_netrpc::server::HELD_B
 pub(crate) const MESSAGE_BYTES: usize = 256;
 
 /// The remedy for a value that only the compact form carries.
-pub(crate) const UPGRADE_THE_PEER: &str = "build the peer with proconsul-rpc 0.1.5 or later";
+const USE_COMPACT_PEER: &str = "connect directly to a peer that is built with proconsul-rpc";
 
 /// [`proconsul_compact::offers_to`] for the type of a handler's argument.
 pub(crate) type OffersTo = fn(&[u8], Budget) -> Offers;
@@ -213,7 +213,7 @@ impl Codec {
             && arriving(self).is_some_and(|count| count < sent.all && Some(count) < arriving(self.agreed(true)))
         {
             let text = "the peer would take a byte string or a UUID for a text, and so read another variant";
-            return Err(EncodeError::Custom(format!("{text}: give the enum a tag, or {UPGRADE_THE_PEER}").into()));
+            return Err(EncodeError::Custom(format!("{text}: give the enum a tag, or {USE_COMPACT_PEER}").into()));
         }
         Ok(())
     }
@@ -226,7 +226,7 @@ impl Codec {
         let is_suspect = self == self.declared() && has_two_forms(value) && !byte_strings(value, false).has_text;
         if is_suspect && self.encode(value).is_ok() && !arrives(self) && arrives(self.agreed(true)) {
             let text = "MessagePack cannot carry a type such as an address under `tag`, `untagged` or `flatten`";
-            return Err(EncodeError::Custom(format!("{text}: {UPGRADE_THE_PEER}").into()));
+            return Err(EncodeError::Custom(format!("{text}: {USE_COMPACT_PEER}").into()));
         }
         Ok(())
     }
@@ -303,7 +303,7 @@ pub(crate) fn settle<T: Serialize + DeserializeOwned>(
 pub(crate) fn with_remedy(error: EncodeError) -> EncodeError {
     match error {
         EncodeError::TooWide => {
-            let remedy = format!("{UPGRADE_THE_PEER}, or declare the service with `standard_msgpack`");
+            let remedy = format!("{USE_COMPACT_PEER}, or declare the service with `standard_msgpack`");
             EncodeError::Custom(format!("{error} in Consul's dialect: {remedy}").into())
         }
         other => other,

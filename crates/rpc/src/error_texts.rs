@@ -19,9 +19,6 @@ const SYSTEM_PREFIX: &str = "rpc: ";
 
 const REFUSED: &str = Fault::REFUSED;
 
-/// Precedes the names of the arguments in a refusal.
-const DECLARED: &str = "; the server's method takes (";
-
 /// Returns the error of a call that has not reached its handler.
 pub(crate) fn refused(why: impl Display) -> Fault {
     Fault::answer(format!("{REFUSED}{why}"))
@@ -36,22 +33,10 @@ pub(crate) fn undecodable(signature: &Signature, why: impl Display) -> Fault {
     let names: Vec<_> = signature.parameters.iter().map(|parameter| parameter.name).collect();
     let query = if signature.returns == Returns::Watched { " as the `Argument` of a watch's query" } else { "" };
     refused(format_args!(
-        "the argument of {} cannot be decoded: {why}{DECLARED}{}){query}",
+        "the argument of {} cannot be decoded: {why}; the server's method takes ({}){query}",
         signature.name,
         names.join(", ")
     ))
-}
-
-/// Returns true for the same refusal by a server of 0.1.3, which does not name its arguments.
-pub(crate) fn is_undecodable_in_0_1_3(method: &str, error: &CallError) -> bool {
-    let CallError::MayHaveRun(cause) = error else { return false };
-    let text = cause.to_string();
-    is_undecodable(method, &text) && !text.contains(DECLARED)
-}
-
-/// Returns true for the text of that refusal, by a server of any version.
-pub(crate) fn is_undecodable(method: &str, text: &str) -> bool {
-    text.starts_with(&format!("{REFUSED}the argument of {method} cannot be decoded"))
 }
 
 /// Returns the error of a call that a layer has ended while or after its handler ran.

@@ -51,7 +51,7 @@ pub struct Schema {
     /// The methods, and then the structs and enums.
     #[doc(hidden)]
     pub definitions: Vec<Definition>,
-    /// False for a text of 0.1.4, which does not say what `Serialize` writes, nor which values are refused.
+    /// False for a text in format 1, which does not say what `Serialize` writes, nor which values are refused.
     is_format_2: bool,
     unchecked: Vec<String>,
     /// Empty for a schema that was read from a text.
@@ -148,12 +148,6 @@ impl Schema {
             return Ok(());
         }
         Err(format!("these changes would break a peer:\n- {}", changes.join("\n- ")).into())
-    }
-
-    /// Returns true if a server that gives this schema reads the compact form. Both came with one version.
-    #[doc(hidden)]
-    pub fn has_compact_server(&self) -> bool {
-        self.is_format_2
     }
 
     /// Returns the method, struct or enum with this name.

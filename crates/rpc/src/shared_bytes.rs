@@ -15,7 +15,7 @@
 //! - The receiver of an argument, a reply or an item gets a slice of the received message. **That slice keeps the whole message in
 //!   memory.** Use [`Bytes::copy_from_slice`] to store a small part of a large message for long.
 //!
-//! The sender still copies the field of a reply, of an item, and of a call by name. It also copies if the server is older than 0.1.5, or
+//! The sender still copies the field of a reply, of an item, and of a call by name. It also copies if the server lacks the compact form, or
 //! if the message has a value with a readable and a binary form, such as an IP address.
 use std::fmt;
 

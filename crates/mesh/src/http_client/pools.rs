@@ -24,7 +24,7 @@ use crate::{
     stream::dial,
 };
 
-/// Time for which an idle connection is used. A request that crosses the server's close fails, and servers of 0.1.5 close after 30 s.
+/// Time for which an idle connection is used. A request that crosses the server's close fails, and some servers close after 30 s.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Most idle HTTP/1 connections to one instance.

@@ -75,7 +75,7 @@ impl Cause {
                 known.map_or(Code::ResourceExhausted, |(_, code)| *code)
             }
             None if text.starts_with(OVERLOADED) => Code::ResourceExhausted,
-            // Without either prefix, it is the client that cannot send this argument to an older server.
+            // Without either prefix, it is the client that cannot send this argument to a server without the compact form.
             None if !text.starts_with(SYSTEM_PREFIX) => Code::InvalidArgument,
             None => Self::code_of_text(text, false),
         }

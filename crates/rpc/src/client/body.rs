@@ -4,10 +4,7 @@
 //! the adapter [`shared_bytes`](crate::shared_bytes).
 use std::{
     cell::Cell,
-    sync::{
-        Arc, LazyLock,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, LazyLock},
 };
 
 use proconsul_compact::{ENVELOPE_BYTES, Gaps, SHARED_BYTES_MIN, counted_bytes, recycled};
@@ -29,19 +26,7 @@ thread_local! {
 }
 
 /// The encoded argument of a call, which its layers and its attempts share.
-pub(super) type Body = Arc<dyn Argument>;
-
-pub(super) trait Argument: Payloads {
-    /// Returns true if an attempt has gone to a server without the compact form.
-    fn has_met_older_server(&self) -> bool;
-}
-
-/// Only a server of 0.1.3 gets a payload that has one form.
-impl Argument for Payload {
-    fn has_met_older_server(&self) -> bool {
-        true
-    }
-}
+pub(super) type Body = Arc<dyn Payloads>;
 
 /// An encoded argument. Each shared field is the tail of a part, so only the compact form has more than one part.
 struct SplitPayload {
@@ -76,7 +61,6 @@ struct Forms<F> {
     compact: SplitPayload,
     /// Encoded when an attempt needs it.
     declared: LazyLock<Result<Payload, String>, F>,
-    is_declared_used: AtomicBool,
 }
 
 impl<F: FnOnce() -> Result<Payload, String> + Send> Payloads for Forms<F> {
@@ -85,7 +69,6 @@ impl<F: FnOnce() -> Result<Payload, String> + Send> Payloads for Forms<F> {
             return Ok(&self.compact.first);
         }
         tracing::trace!("the server has not agreed on the compact form, so the argument is MessagePack");
-        self.is_declared_used.store(true, Relaxed);
         self.declared.as_ref().map_err(String::clone)
     }
 
@@ -94,18 +77,12 @@ impl<F: FnOnce() -> Result<Payload, String> + Send> Payloads for Forms<F> {
     }
 }
 
-impl<F: FnOnce() -> Result<Payload, String> + Send> Argument for Forms<F> {
-    fn has_met_older_server(&self) -> bool {
-        self.is_declared_used.load(Relaxed)
-    }
-}
-
 type Encoded = Result<SplitPayload, EncodeError>;
 
 fn forms(compact: Encoded, declared: impl FnOnce() -> Encoded + Send + 'static, max: usize) -> Result<Body, CallError> {
     let compact = checked(compact, max).map_err(|why| CallError::NotRun(why.into()))?;
     let declared = LazyLock::new(move || checked(declared(), max).map(|whole| whole.first));
-    Ok(Arc::new(Forms { compact, declared, is_declared_used: AtomicBool::new(false) }))
+    Ok(Arc::new(Forms { compact, declared }))
 }
 
 #[inline]
@@ -120,7 +97,7 @@ fn checked(encoded: Encoded, max: usize) -> Result<SplitPayload, String> {
     }
 }
 
-/// Returns the body of a generated client's call. It keeps the argument, in case an attempt goes to an older server.
+/// Returns the body of a generated client's call. It keeps the argument, in case an attempt goes to a server without the compact form.
 pub(super) fn of_method(signature: &'static Signature, argument: impl Message, max: usize) -> Result<Body, CallError> {
     let compact = encode(signature, true, &argument, max);
     forms(compact, move || encode(signature, false, &argument, max), max)
@@ -178,7 +155,7 @@ pub(super) fn form_of(signature: &Signature, body: &[u8]) -> Form {
 
 /// Returns the payload of an encoded argument. The connection writes a large one from where it is.
 #[inline]
-pub(super) fn payload_of(encoded: Vec<u8>) -> Payload {
+fn payload_of(encoded: Vec<u8>) -> Payload {
     if encoded.len() < SHARED_BYTES_MIN {
         Payload { start: encoded, ..Payload::default() }
     } else {

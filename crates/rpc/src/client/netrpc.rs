@@ -1,26 +1,25 @@
 //! A net/rpc call, from its encoded argument to the router.
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use proconsul_compact::lending;
-use proconsul_netrpc::{Encode, Payload};
+use proconsul_netrpc::Encode;
 use proconsul_router::{CallExtras, Destination, INSECURE_METHODS, SendOptions, TimeLimits};
 use serde::de::DeserializeOwned;
 
 use super::{
     CallOptions, Client, Outgoing, Servers,
-    body::{self, Body, payload_of},
+    body::{self, Body},
     call_error,
     streams::Opened,
     time_limits::CallLimits,
 };
 use crate::{
     BoxError, CallError, Message,
-    codec::{Codec, Limit, UPGRADE_THE_PEER},
+    codec::{Codec, Limit},
     error::{Failure, FromFailure},
-    error_texts,
     layers::FOREIGN_RESPONSE,
-    method::{Signature, arguments},
+    method::Signature,
     watched::JITTER_PART,
 };
 
@@ -71,18 +70,6 @@ impl Head {
     #[cold]
     pub(super) fn undecodable(&self, error: &BoxError) -> Failure {
         Failure::unknown(format!("the reply of {} cannot be decoded: {error}", self.method))
-    }
-
-    /// Returns the body without its last argument, if that is optional and not the only one.
-    fn shortened(&self, payload: &Payload) -> Option<Payload> {
-        let mut form = payload.form;
-        let arity = form.arguments.as_mut().filter(|arity| arity.all > arity.required.max(1))?;
-        let body = body::joined(payload);
-        let [before, argument, after] =
-            if self.query.is_some() { arguments::split_query(&body)? } else { [&[], &body[..], &[]] };
-        let argument = arguments::join(&arguments::split(argument, arity.all)?, arity.all - 1);
-        arity.all -= 1;
-        Some(Payload { form, ..payload_of([before, &argument, after].concat()) })
     }
 }
 
@@ -147,14 +134,13 @@ impl Client {
 }
 
 impl Servers {
-    /// Makes a call that has passed the layers. A server of 0.1.3 refuses arguments that it does not know, so a repeatable method is called
-    /// again without the optional ones. Only a text shows that refusal, and a text is no reason to repeat a write.
+    /// Makes a call that has passed the layers.
     ///
     /// `limits` take the place of the limits in `options`, which many calls may share.
     pub(super) async fn call(
         &self,
         head: &Head,
-        mut body: Body,
+        body: Body,
         options: &CallOptions,
         limits: &mut CallLimits,
     ) -> Result<Returned, Failure> {
@@ -168,51 +154,28 @@ impl Servers {
         let limit = if waits { Some(query_timeout()) } else { self.timeout.of(limits) };
         let timeout = limits.time_left(limit).map_err(|passed| CallError::NotRun(passed.into()))?;
         let token = self.token(options);
-        loop {
-            let extras = CallExtras::new(&*body, token.as_ref(), &options.metadata);
-            // These methods have no session, which would take the payloads.
-            let plain = INSECURE_METHODS.contains(&method).then(|| body.payload(false).ok().map(body::joined));
-            let plain = plain.flatten().unwrap_or_default();
-            let call = proconsul_router::Outgoing { method, body: &plain, repeatable, waits, timeout, caller: None };
-            let mut sending = SendOptions::default();
-            sending.key = options.key;
-            // A blocking query stays with one server.
-            sending.is_sticky = waits;
-            sending.seen_index = head.seen_index;
-            sending.extras = Some(&extras);
-            sending.retry = self.methods.of(method).and_then(|config| config.retry.as_ref()).filter(|_| !waits);
-            let to = Destination::Datacenter(&self.datacenter);
-            let result = if head.has_streams {
-                let begin = |stream, _| Opened::begin(stream, method, &extras, limits.own_deadline());
-                let opened = Box::pin(self.router.open_stream(to, method, call, sending, begin)).await;
-                opened.map(|(opened, call)| Returned::Stream(opened.reporting_to(call)))
-            } else {
-                self.router.send(to, call, sending).await.map(Returned::Reply)
-            };
-            let failure = match result {
-                Ok(returned) => return Ok(returned),
-                Err(error) => Failure { value: extras.body_of(&error.cause), error: call_error(method, error) },
-            };
-            let is_too_long = repeatable && error_texts::is_undecodable_in_0_1_3(method, &failure.error);
-            let shortened = is_too_long.then(|| head.shortened(body.payload(false).ok()?));
-            body = match shortened.flatten() {
-                Some(shortened) => Arc::new(shortened),
-                None if body.has_met_older_server() => return Err(advising_upgrade(method, failure)),
-                None => return Err(failure),
-            };
-        }
+        let extras = CallExtras::new(&*body, token.as_ref(), &options.metadata);
+        // These methods have no session, which would take the payloads.
+        let plain = INSECURE_METHODS.contains(&method).then(|| body.payload(false).ok().map(body::joined));
+        let plain = plain.flatten().unwrap_or_default();
+        let call = proconsul_router::Outgoing { method, body: &plain, repeatable, waits, timeout, caller: None };
+        let mut sending = SendOptions::default();
+        sending.key = options.key;
+        // A blocking query stays with one server.
+        sending.is_sticky = waits;
+        sending.seen_index = head.seen_index;
+        sending.extras = Some(&extras);
+        sending.retry = self.methods.of(method).and_then(|config| config.retry.as_ref()).filter(|_| !waits);
+        let to = Destination::Datacenter(&self.datacenter);
+        let result = if head.has_streams {
+            let begin = |stream, _| Opened::begin(stream, method, &extras, limits.own_deadline());
+            let opened = Box::pin(self.router.open_stream(to, method, call, sending, begin)).await;
+            opened.map(|(opened, call)| Returned::Stream(opened.reporting_to(call)))
+        } else {
+            self.router.send(to, call, sending).await.map(Returned::Reply)
+        };
+        result.map_err(|error| Failure { value: extras.body_of(&error.cause), error: call_error(method, error) })
     }
-}
-
-/// Adds the remedy to an older server's refusal of an argument, which may be one that only the compact form carries.
-fn advising_upgrade(method: &str, mut failure: Failure) -> Failure {
-    if let CallError::NotRun(cause) | CallError::MayHaveRun(cause) = &mut failure.error
-        && error_texts::is_undecodable(method, &cause.to_string())
-    {
-        let needs = "for an address or a UUID under `tag`, `untagged` or `flatten`";
-        *cause = format!("{cause}; {needs}, {UPGRADE_THE_PEER}").into();
-    }
-    failure
 }
 
 /// Returns the time limit of a watch's query: the server's wait with its jitter, and the time for a failover.

@@ -1,7 +1,7 @@
 //! Rewrites the body of a caller whose version of a method has fewer or more optional arguments.
 //!
 //! No argument travels as an empty map, one as it is, and several as a list. So `[1, 2]` may be one argument or two. A generated client
-//! says which in the header's key `Arguments`. Go's clients and those of 0.1.3 do not, and then the first reading that decodes is taken.
+//! says which in the header's key `Arguments`. Clients in other languages do not, and then the first reading that decodes is taken.
 //! The body is rewritten before the layers, so that a layer never authorizes another argument than the handler gets.
 //!
 //! The compact form writes nil, lists and the empty map as MessagePack does. It differs in its envelope, and in where a value ends.
@@ -134,11 +134,7 @@ fn guess<'b>(body: &'b [u8], declared: Arity, fits: Fits<'_>, first: SplitFirst<
     readings.first().map(|parts| pieces(parts, declared.all))
 }
 
-/// Returns the encoded arguments of a body in MessagePack that has `count` of them.
-pub(crate) fn split(body: &[u8], count: u8) -> Option<Vec<&[u8]>> {
-    split_by(body, count, &value)
-}
-
+/// Returns the encoded arguments of a body that has `count` of them.
 fn split_by<'b>(body: &'b [u8], count: u8, first: SplitFirst<'_>) -> Option<Vec<&'b [u8]>> {
     match count {
         0 => Some(Vec::new()),
@@ -150,10 +146,6 @@ fn split_by<'b>(body: &'b [u8], count: u8, first: SplitFirst<'_>) -> Option<Vec<
 }
 
 /// Returns the body of the first `count` arguments. Missing ones are nil.
-pub(crate) fn join(arguments: &[&[u8]], count: u8) -> Vec<u8> {
-    pieces(arguments, count).concat()
-}
-
 fn pieces<'b>(arguments: &[&'b [u8]], count: u8) -> Pieces<'b> {
     let byte = |byte: u8| std::slice::from_ref(&BYTES[usize::from(byte)]);
     let mut pieces = match count {

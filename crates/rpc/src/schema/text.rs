@@ -11,7 +11,7 @@
 //!
 //! A line is a word that says what it declares, a name, a type, and flags. In a name, `%` and two hex digits stand for a byte that has a
 //! meaning in this text or in a terminal. Unknown flags are kept, so that a later version can add some. A flag may have a value after
-//! `=`. Format 1, of version 0.1.4, has no first line and only the first five flags below; its readers can read format 2.
+//! `=`. Format 1 has no first line, and only the first five flags below.
 #![expect(missing_docs, reason = "the names are the words of the text")]
 use std::fmt::{self, Display, Write};
 

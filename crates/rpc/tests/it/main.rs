@@ -20,12 +20,12 @@ mod http_proxy; // tunnels by CONNECT
 mod jobs; // the example
 mod kept_tokens; // tokens that are not sent with every request
 mod large_values; // large messages beside small and dropped calls
+mod last_release; // recorded calls of its clients and servers
 mod layers; // tower on both sides
 #[cfg(target_os = "linux")]
 mod names; // a name whose first address is silent
 mod netrpc_memory; // the bound on request bytes, on net/rpc
 mod odd_responses; // gRPC responses without a status, or with headers that tonic cannot parse
-mod older_peers; // peers without the compact form
 mod options; // options of one call, and inherited deadlines
 mod plain_replies; // methods that return no `Result`
 mod schema; // schemas, and breaking changes
@@ -45,4 +45,5 @@ mod typed_services; // `typed_error` for a whole service
 mod values; // a value arrives as it was sent
 mod versions; // old and new programs together
 mod wake_ups; // the threads that a call after a pause wakes
-mod watches; // blocking queries
+mod watches;
+mod without_compact_form; // connections that use MessagePack // blocking queries

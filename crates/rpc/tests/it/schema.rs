@@ -66,7 +66,7 @@ trait Forest {
     async fn clear(&self) -> Done;
 }
 
-/// As version 0.1.4 has written it.
+/// A schema file in format 1.
 const FOREST: &str = "\
 method Forest.Find repeatable
   argument from u32
@@ -110,7 +110,7 @@ fn a_schema_has_the_types_that_serde_reads() {
 }
 
 #[test]
-fn a_file_of_0_1_4_passes_for_the_types_that_it_was_written_from() {
+fn a_file_in_format_1_passes_for_the_types_that_it_was_written_from() {
     let schema = Schema::of::<ForestClient>().allow_unchecked("Tree.flat").allow_unchecked("Tree.nested");
     assert_eq!(schema.breaking_changes(&FOREST.parse().unwrap()), [""; 0]);
 }

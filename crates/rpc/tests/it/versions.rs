@@ -1,19 +1,8 @@
-//! Clients and servers with different versions of a trait, or of this crate.
-use std::collections::VecDeque;
-
-use bytes::Bytes;
-use proconsul_netrpc::read_request_header;
-use proconsul_rpc::{CallError, Client, Incoming, Result, Server, TypedError, Watched};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream},
-};
+//! Clients and servers with different versions of a trait.
+use proconsul_rpc::{Client, Incoming, Result, Server, Watched};
 use tower::filter::FilterLayer;
 
-use crate::{
-    fixture::*,
-    jobs::{self, JobsClient, JobsServer, Queue},
-};
+use crate::{fixture::*, jobs};
 
 /// A list of two of these can be read as one argument, or as two.
 type Lists = Vec<Vec<u8>>;
@@ -119,74 +108,4 @@ async fn a_server_without_arguments_ignores_any_value() {
 #[test]
 fn the_example_runs() {
     jobs::main().unwrap();
-}
-
-/// Returns the requests and responses of one section of `jobs-0.1.3.txt`.
-fn recorded(section: &str) -> VecDeque<[Bytes; 2]> {
-    let bytes =
-        |hex: &str| (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect();
-    let lines =
-        include_str!("jobs-0.1.3.txt").lines().filter_map(|line| line.strip_prefix(section)?.trim().split_once(' '));
-    let calls: VecDeque<_> = lines.map(|(request, response)| [request, response].map(bytes)).collect();
-    assert!(!calls.is_empty());
-    calls
-}
-
-#[tokio::test]
-async fn a_client_of_0_1_3_gets_the_responses_that_it_has_accepted() {
-    let server = Server::builder().service(JobsServer::new(Queue::default())).bind(ANY_PORT).await.unwrap();
-    let mut socket = TcpStream::connect(server.address()).await.unwrap();
-    socket.write_all(&[0]).await.unwrap();
-    for [request, expected] in recorded("client") {
-        socket.write_all(&request).await.unwrap();
-        let mut response = vec![0; expected.len()];
-        tokio::time::timeout(MINUTE, socket.read_exact(&mut response)).await.unwrap().unwrap();
-        assert_eq!(Bytes::from(response), expected);
-    }
-}
-
-#[proconsul_rpc::service(name = "Jobs")]
-trait RepeatableJobs {
-    #[rpc(repeatable)]
-    async fn submit(&self, _name: String, _owner: Option<String>) -> Result<u64> {
-        Ok(0)
-    }
-}
-
-#[tokio::test]
-async fn a_server_of_0_1_3_is_called_without_the_argument_that_it_lacks_only_if_the_method_is_repeatable() {
-    let listener = TcpListener::bind(ANY_PORT).await.unwrap();
-    let client = Client::connect(listener.local_addr().unwrap()).await.unwrap();
-    let jobs = RepeatableJobsClient::new(&client);
-    let replay = async {
-        let (mut socket, _) = listener.accept().await.unwrap();
-        assert_eq!(socket.read_u8().await.unwrap(), 4);
-        let (_control, mut streams, driver) =
-            proconsul_yamux::Connection::new(socket, proconsul_yamux::Side::Server, proconsul_yamux::Config::default());
-        tokio::spawn(driver);
-        let mut stream = None;
-        for [expected, response] in recorded("server").into_iter().cycle().take(5) {
-            let (header, length) = read_request_header(&expected).unwrap().unwrap();
-            if header.seq.0 == 1 {
-                stream = streams.accept().await;
-            }
-            let stream = stream.as_mut().unwrap();
-            let mut request = Vec::new();
-            while !request.ends_with(&expected[length..]) {
-                request.push(stream.read_u8().await.unwrap());
-            }
-            assert_eq!(read_request_header(&request).unwrap().unwrap().1, request.len() - (expected.len() - length));
-            stream.write_all(&response).await.unwrap();
-        }
-    };
-    let calls = async {
-        assert_eq!(jobs.submit("backup".into(), None).await.unwrap(), 1);
-        let again = jobs.submit("backup".into(), Some("ann".into())).await;
-        assert!(matches!(again, Err(CallError::Failed(text)) if text == "backup is queued already"));
-        let write = JobsClient::new(&client).submit("backup".into(), None).await;
-        assert!(
-            matches!(write, Err(TypedError::Call(CallError::MayHaveRun(why))) if why.to_string().contains("cannot be decoded"))
-        );
-    };
-    tokio::join!(replay, calls);
 }

@@ -30,9 +30,9 @@ pub(super) struct Types<'s> {
 }
 
 impl<'s> Types<'s> {
-    /// Uses the compact form if the server has it, and `--wire-json` does not ask for MessagePack.
+    /// Uses the compact form, unless `--wire-json` asks for MessagePack.
     pub(super) fn of(schema: &'s Schema, is_wire_json: bool) -> Self {
-        Self { schema, is_compact: schema.has_compact_server() && !is_wire_json, is_wire_json }
+        Self { schema, is_compact: !is_wire_json, is_wire_json }
     }
 
     pub(super) fn type_of(self, member: &Member) -> Type {

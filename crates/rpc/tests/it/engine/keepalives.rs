@@ -180,7 +180,7 @@ async fn transfers_and_new_calls_outlast_an_outage_that_is_shorter_than_the_keep
     }
 }
 
-/// The peer has the times of release 0.1.8. Its ping waits for minutes behind its own data.
+/// The peer has the times of Consul's keepalive. Its ping waits for minutes behind its own data.
 #[tokio::test(start_paused = true)]
 async fn a_peer_with_40_seconds_keeps_its_connection_on_a_narrow_link() {
     let (interval, limit) = (SECOND * 30, SECOND * 10);

@@ -1,4 +1,4 @@
-//! The service and the calls that `shop-0.1.4.txt` and `shop-0.1.5.txt` were recorded from. This file compiles with both as it is.
+//! The service and the calls that `shop.txt` was recorded from. This file compiles with the last release as it is.
 use std::{collections::BTreeMap, net::IpAddr};
 
 use bytes::Bytes;

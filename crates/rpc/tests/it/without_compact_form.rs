@@ -1,0 +1,196 @@
+//! Connections without the compact form use MessagePack, and what that cannot carry fails at the sender.
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    },
+};
+
+use bytes::Bytes;
+use proconsul_rpc::{CallError, Client, Method, Result, Server, Watched};
+use proconsul_testkit::ReservedPort;
+use serde::{Deserialize, Serialize};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+use crate::fixture::*;
+
+/// A link to a server, which counts the client's bytes.
+#[derive(Default)]
+struct Link {
+    /// The client's offer of the compact form is removed from its pings, as a proxy that terminates yamux removes it.
+    drops_offer: AtomicBool,
+    sent_bytes: AtomicUsize,
+}
+
+impl Link {
+    async fn client(self: &Arc<Self>, server: &Server) -> Client {
+        let link = Arc::clone(self);
+        let open = move |address: SocketAddr, _| {
+            let link = Arc::clone(&link);
+            async move {
+                let (near, far) = tokio::io::duplex(65_536);
+                let (mut from_client, mut to_client) = tokio::io::split(far);
+                let (mut from_server, mut to_server) = TcpStream::connect(address).await?.into_split();
+                to_server.write_u8(4).await?;
+                tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+                tokio::spawn(async move {
+                    let mut header = [0; 12];
+                    while from_client.read_exact(&mut header).await.is_ok() {
+                        header[2] &= u8::from(!link.drops_offer.load(SeqCst));
+                        let data = if header[1] == 0 { u32::from_be_bytes(*header.last_chunk().unwrap()) } else { 0 };
+                        link.sent_bytes.fetch_add(data as usize, SeqCst);
+                        let mut frame = AsyncReadExt::chain(&header[..], (&mut from_client).take(data.into()));
+                        let _closed = tokio::io::copy(&mut frame, &mut to_server).await;
+                    }
+                });
+                Ok(near)
+            }
+        };
+        Client::builder().servers([server.address()]).connect_with(open).build().await.unwrap()
+    }
+}
+
+async fn msgpack_client(server: &Server) -> Client {
+    Arc::new(Link { drops_offer: true.into(), ..Link::default() }).client(server).await
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Content {
+    Text(String),
+    Data(Bytes),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Command {
+    Ban { address: IpAddr },
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Line {
+    item_number: u8,
+    quantity: u8,
+}
+
+#[proconsul_rpc::service]
+trait Edges {
+    async fn shift(&self, number: u128) -> u128 {
+        number << 64
+    }
+    async fn store(&self, _content: Content) {}
+    async fn load(&self) -> Content {
+        Content::Data("abc".into())
+    }
+    async fn run(&self, _command: Command) {}
+    async fn count(&self, lines: Vec<Line>) -> usize {
+        lines.len()
+    }
+    async fn addresses(&self, addresses: Vec<IpAddr>) -> usize {
+        addresses.len()
+    }
+    #[rpc(watch)]
+    async fn levels(&self) -> Result<Watched<BTreeMap<u8, IpAddr>>>;
+}
+
+impl Edges for Watched<BTreeMap<u8, IpAddr>> {
+    async fn levels(&self) -> Result<Self> {
+        Ok(self.clone())
+    }
+}
+
+async fn edges() -> Server {
+    Server::builder().service(EdgesServer::new(Watched::default())).bind(ANY_PORT).await.unwrap()
+}
+
+#[tokio::test]
+async fn what_messagepack_cannot_carry_fails_at_the_sender_with_the_remedy() {
+    const REMEDY: &str = "connect directly to a peer that is built with proconsul-rpc";
+    let server = edges().await;
+    let client = msgpack_client(&server).await;
+    let msgpack = EdgesClient::new(&client);
+    let ban = Command::Ban { address: [10, 0, 0, 1].into() };
+    assert_not_run(msgpack.shift(1 << 64).await, REMEDY);
+    assert_not_run(msgpack.store(Content::Data("abc".into())).await, REMEDY);
+    assert_not_run(msgpack.run(ban.clone()).await, REMEDY);
+    assert_not_run(client.call::<()>("Edges.Run", &ban).await, "the argument of Edges.Run cannot be decoded");
+    for error in [msgpack.shift(1).await.unwrap_err(), msgpack.load().await.unwrap_err()] {
+        assert!(matches!(&error, CallError::MayHaveRun(cause) if cause.to_string().contains(REMEDY)), "{error}");
+    }
+    msgpack.store(Content::Data(Bytes::from_static(b"\xff"))).await.unwrap();
+    assert_eq!(msgpack.shift(0).await.unwrap(), 0);
+
+    let compact = EdgesClient::new(&Client::connect(server.address()).await.unwrap());
+    assert_eq!(compact.shift(1).await.unwrap(), 1 << 64);
+    assert_eq!(compact.load().await.unwrap(), Content::Data("abc".into()));
+    compact.run(ban).await.unwrap();
+}
+
+#[tokio::test]
+async fn each_connection_agrees_anew_and_only_the_compact_form_omits_repeated_names() {
+    let link = Arc::new(Link::default());
+    let port = ReservedPort::new();
+    let start =
+        async || Server::builder().service(EdgesServer::new(Watched::default())).bind(port.address).await.unwrap();
+    let mut server = start().await;
+    let client = link.client(&server).await;
+    let lines = vec![Line { item_number: 1, quantity: 2 }; 1000];
+    for (drops_offer, bytes_per_line) in [(false, 4), (true, 24), (false, 4)] {
+        link.drops_offer.store(drops_offer, SeqCst);
+        // This call may be the one that finds the earlier connection closed.
+        client.call_repeatable::<()>("Status.Ping", &()).await.unwrap();
+        link.sent_bytes.store(0, SeqCst);
+        assert_eq!(EdgesClient::new(&client).count(lines.clone()).await.unwrap(), 1000);
+        assert_eq!(link.sent_bytes.load(SeqCst) / 1000, bytes_per_line);
+        server.stop(MINUTE).await;
+        server = start().await;
+    }
+}
+
+#[tokio::test]
+async fn clients_of_both_forms_follow_one_watched_value() {
+    let levels = Watched::default();
+    let server = Server::builder().service(EdgesServer::new(levels.clone())).bind(ANY_PORT).await.unwrap();
+    let clients = [msgpack_client(&server).await, Client::connect(server.address()).await.unwrap()];
+    let mut watches = clients.map(|client| EdgesClient::new(&client).levels());
+    for level in 0..3 {
+        levels.set([(level, [10, 0, 0, level].into())].into());
+        for watch in &mut watches {
+            assert_eq!(watch.changed().await.unwrap(), levels.get());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_fits_only_as_messagepack_is_still_sent() {
+    let builder = Server::builder().netrpc_message_bytes_max(30_000).service(EdgesServer::new(Watched::default()));
+    let server = builder.in_memory().await.unwrap();
+    let client = Client::builder().in_memory(&server).netrpc_message_bytes_max(30_000).build().await.unwrap();
+    let addresses = |count| vec![IpAddr::from([0x11_u8; 16]); count];
+    assert_eq!(EdgesClient::new(&client).addresses(addresses(1000)).await.unwrap(), 1000);
+    assert_eq!(client.call::<usize>("Edges.Addresses", &addresses(1000)).await.unwrap(), 1000);
+    assert_not_run(EdgesClient::new(&client).addresses(addresses(2000)).await, "netrpc_message_bytes_max");
+}
+
+#[tokio::test]
+async fn both_forms_have_the_stated_limits_and_an_error_names_the_setting() {
+    type Row = Option<[String; 6]>;
+    type Huge = Option<[[u128; 32]; 16]>;
+    let builder = Server::builder()
+        .service(Method::once("Rows.Get", async |_, count: usize| Ok(vec![Row::None; count])))
+        .service(Method::once("Rows.Insert", async |_, rows: Vec<BTreeMap<u8, u8>>| Ok(rows.len())))
+        .service(Method::once("Rows.Huge", async |_, rows: Vec<Huge>| Ok(rows.len())));
+    let server = builder.bind(ANY_PORT).await.unwrap();
+    for client in [msgpack_client(&server).await, Client::connect(server.address()).await.unwrap()] {
+        assert_eq!(client.call::<Vec<Row>>("Rows.Get", &150_000).await.unwrap().len(), 150_000);
+        let objects = vec![BTreeMap::from([(1, 1)]); 100_000];
+        assert_eq!(client.call::<usize>("Rows.Insert", &objects).await.unwrap(), 100_000);
+        let huge = client.call::<usize>("Rows.Huge", &vec![(); 9000]).await;
+        assert_not_run(huge, "64 MiB of memory: send it in parts, or raise the server's netrpc_message_bytes_max");
+    }
+}
