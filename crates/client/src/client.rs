@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use proconsul_router::{Destination, Outgoing, Persistence, SendError, waits_for_news};
+use proconsul_router::{Destination, Outgoing, Persistence, SendError, internal::waits_for_news};
 use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method, is_repeatable};
 use proconsul_types::MethodRow;
 use serde::{Serialize, de::DeserializeOwned};
@@ -17,7 +17,8 @@ use crate::{
     CallError, CallOptions, Cause, ConnectError, Dialler, Options, Transport, Watch, WatchOptions,
     cluster::{Found, HERE},
     gate::Gates,
-    lifetime, persistence_of,
+    lifetime::lifetime,
+    operations::persistence_of,
     servers::Servers,
 };
 

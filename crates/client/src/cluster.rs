@@ -4,7 +4,7 @@ mod follow; // the list of servers, kept up to date
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 use proconsul_router::{
-    ConnectByName, Directory, Order, PoolOptions, Router, RouterOptions, ServerView, pool::CONNECT_TIMEOUT,
+    CONNECT_TIMEOUT, ConnectByName, Directory, Order, PoolOptions, Router, RouterOptions, ServerView,
 };
 
 use self::follow::{Follower, Source};
@@ -13,7 +13,7 @@ use crate::{Client, ConnectError, Dialler, Options, task::Task};
 /// Time between two looks for new servers.
 pub const CLUSTER_REFRESH: Duration = Duration::from_secs(30);
 /// Number of servers that are kept of a list; the others are ignored.
-pub const CLUSTER_SERVERS_MAX: usize = 256;
+const CLUSTER_SERVERS_MAX: usize = 256;
 
 /// Name under which the router has the servers: a client knows one datacenter, and servers forward requests for other datacenters.
 pub(crate) const HERE: &str = "cluster";

@@ -1,7 +1,7 @@
 //! Errors of calls, with advice on a retry.
 use std::{fmt, sync::Arc};
 
-use proconsul_router::ErrorChain;
+use proconsul_router::{ErrorChain, internal::original_text};
 use proconsul_types::{Advice, Operation, WireText};
 
 use crate::Cause;
@@ -44,14 +44,14 @@ impl CallError {
     /// Returns true if a server has denied the call's token, so that the call has not run and a retry is of no use.
     pub(crate) fn is_denial(&self) -> bool {
         let denials = [WireText::PERMISSION_DENIED, WireText::ACL_NOT_FOUND];
-        self.cause.original_text().is_some_and(|text| denials.iter().any(|denial| text.starts_with(denial.as_str())))
+        original_text(&self.cause).is_some_and(|text| denials.iter().any(|denial| text.starts_with(denial.as_str())))
     }
 
     /// Returns true if a server's error shows that the call was not applied, although it has passed the dispatch.
     fn is_rejection(&self) -> bool {
         let without_route = [WireText::NO_PATH_TO_DATACENTER, WireText::DATACENTER_NOT_AVAILABLE];
         self.is_denial()
-            || self.cause.original_text().is_some_and(|text| {
+            || original_text(&self.cause).is_some_and(|text| {
                 WireText::is_token_limit(text.as_bytes()) || without_route.iter().any(|known| text == known.as_str())
             })
     }

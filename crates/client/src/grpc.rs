@@ -4,14 +4,10 @@ mod port; // dialling of gRPC ports, plain or in TLS
 mod watch; // channel to a cluster that follows the servers' own list of servers
 
 pub use port::GrpcPort;
-pub use proconsul_router::grpc::{
-    ATTEMPT_PAUSES, ATTEMPTS_MAX, AnswerBody, CALLS_MAX, GrpcChannel, GrpcOptions, KEEPALIVE_INTERVAL,
-    KEEPALIVE_TIMEOUT, REDIAL, REPLAY_BYTES_MAX, is_answer,
-};
+pub use proconsul_router::grpc::{ATTEMPTS_MAX, AnswerBody, CALLS_MAX, GrpcChannel, GrpcOptions, REDIAL, is_answer};
 pub(crate) use watch::with_port;
 pub use watch::{
-    CHECK_EVERY, Current, NOBODY_WAIT_MAX, SERVERS_MAX, ServerWatch, ServerWatchOptions, WATCH_BACKOFF, WATCH_RESET,
-    WatchedChannel,
+    CHECK_EVERY, Current, NOBODY_WAIT_MAX, ServerWatch, ServerWatchOptions, WATCH_BACKOFF, WATCH_RESET, WatchedChannel,
 };
 
 /// Largest message that Consul's agents send and take on the server port: for `max_encoding_message_size` and

@@ -26,30 +26,37 @@ mod watching; // state of a watch between its questions
 pub use ask::{Ask, AskQuery};
 pub use bytes::Bytes;
 pub use client::Client;
-pub use cluster::{CLUSTER_REFRESH, CLUSTER_SERVERS_MAX, Cluster, ClusterOptions};
+pub use cluster::{CLUSTER_REFRESH, Cluster, ClusterOptions};
 pub use error::CallError;
 pub use kv::{KV_VALUE_BYTES_MAX, Kv, KvEntry, KvError};
-pub use lifetime::lifetime;
-pub use lock::{LOCK_FLAGS, LOCK_RETRY, LOCK_UNCONFIRMED, Lock, LockError};
-pub use operations::persistence_of;
+pub use lock::{LOCK_FLAGS, LOCK_UNCONFIRMED, Lock, LockError};
 pub use options::{
     CALL_TIMEOUT, CALLS_MAX, CallOptions, DEFAULT_QUERY_TIME, DIAL_TIMEOUT, HOLD, IDLE_STREAMS_MAX, MAX_QUERY_TIME,
     Options, WAITING_MAX,
 };
 pub use proconsul_msgpack::GoStr;
 pub use proconsul_router::{
-    Advice, Backoff, Cause, ConnectError, DialCause, DialError, DialStep, Dialler, Io, Operation, Order, Route, Secret,
-    ServerView, Transport, WireText,
+    Advice, Backoff, Cause, ConnectError, DialCause, DialError, DialStep, Dialler, Fact, Io, Operation, Order, Route,
+    Secret, ServerView, Transport, WireText,
 };
 pub use session::{LOCK_DELAY, SESSION_TTL, Session, SessionOptions};
 pub use shared_token::SharedToken;
 pub use watch::{Watch, WatchOptions};
-pub use watching::{AnswerKind, IMMEDIATE_ANSWER_MAX, Watching};
 
 /// Markers of the methods and all that they carry.
 pub use proconsul_structs as structs;
 /// Certificates and TLS settings, for [`Transport`].
 pub use proconsul_tls as tls;
+
+/// What only this workspace's crates need. It may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::{
+        lifetime::lifetime,
+        operations::persistence_of,
+        watching::{AnswerKind, Watching},
+    };
+}
 
 // Its examples use every feature.
 #[cfg(any(all(doc, not(doctest)), all(doctest, feature = "views")))]

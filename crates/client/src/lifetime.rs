@@ -1,7 +1,7 @@
 //! Default time limit of a call.
 use std::time::Duration;
 
-use proconsul_router::TimeLimits;
+use proconsul_router::internal::TimeLimits;
 use proconsul_types::MethodRow;
 
 use crate::Options;

@@ -29,7 +29,7 @@ use crate::{
 /// Flags that mark a key as a lock. Consul's own Go client and its `consul lock` set and look for the same ones.
 pub const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 /// Pause before another attempt at a key that is free but cannot be locked yet, since the lock delay of its last holder is not over.
-pub const LOCK_RETRY: Duration = Duration::from_secs(5);
+const LOCK_RETRY: Duration = Duration::from_secs(5);
 /// Time without a server's confirmation after which a lock is lost; two thirds of the session's lock delay where that is longer.
 ///
 /// It is two thirds of the default lock delay, too: the former holder has the last third to stop before others can take the lock.

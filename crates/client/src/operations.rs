@@ -7,7 +7,6 @@ use proconsul_types::{MethodRow, Operation};
 /// Two methods write to the log although their requests count as reads, so Consul sends them again after a lost connection. They are
 /// not hedged: a second ACL bootstrap would be refused while the first one still has the token to deliver. Events and changes of the
 /// keyring count as reads too. They wait for a server as long as with Consul, but are sent only once.
-#[doc(hidden)]
 pub fn persistence_of(row: &MethodRow) -> Persistence {
     match row.forwarded_as {
         Some(Operation::Read) if row.raft.is_empty() => Persistence::HoldAsRead,

@@ -1,8 +1,8 @@
 //! Settings of a client and of one call.
 use std::time::Duration;
 
-use proconsul_router::CALL_BACKOFF;
-pub use proconsul_router::{DIAL_TIMEOUT, HOLD, pool::IDLE_STREAMS_MAX};
+use proconsul_router::internal::CALL_BACKOFF;
+pub use proconsul_router::{DIAL_TIMEOUT, HOLD, IDLE_STREAMS_MAX};
 
 use crate::{Backoff, SharedToken, random::random};
 
@@ -68,8 +68,8 @@ impl Default for Options {
 /// Settings of one call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CallOptions {
-    /// Time limit, all attempts together; a proconsul server is told it and stops, too. `None`: the limit of
-    /// [`lifetime`](crate::lifetime). Zero: none.
+    /// Time limit, all attempts together; a proconsul server is told it and stops, too. `None`: [`Options::call_timeout`],
+    /// or for a blocking query its wait, the server's jitter and [`Options::hold`]. Zero: none.
     pub timeout: Option<Duration>,
     /// Makes one attempt only.
     pub once: bool,

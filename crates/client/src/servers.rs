@@ -6,9 +6,8 @@ use std::{
 };
 
 use proconsul_router::{
-    Directory, Order, Policy, Router, ServerMeta,
-    engine::{dial_errors, named_server, open_session},
-    pool::PING_TIMEOUT,
+    Directory, Order, PING_TIMEOUT, Policy, Router, ServerMeta,
+    internal::{dial_errors, named_server, open_session},
 };
 
 use crate::{

@@ -23,7 +23,7 @@ pub use update::{Update, UpdateError, Updates, decode};
 pub use view::{IDLE_TTL, Output, Topic, VIEW_BACKOFF, VIEW_RESET, View, ViewOptions};
 
 /// Number of things that a view holds. More are a failure of the subscription.
-pub const THINGS_MAX: usize = 1 << 20;
+const THINGS_MAX: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests;

@@ -17,7 +17,10 @@ use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, sleep};
 
-use crate::{AnswerKind, Backoff, CallError, CallOptions, Cause, Client, Watching};
+use crate::{
+    Backoff, CallError, CallOptions, Cause, Client,
+    watching::{AnswerKind, Watching},
+};
 
 /// Answers to a query as they change: a [`Stream`] that never ends by itself. Dropping it ends the watch and cancels the question
 /// that is in progress.

@@ -7,7 +7,7 @@ use crate::Backoff;
 
 /// Time below which an answer without a change counts as immediate. The watch pauses before it asks such a server again, since the server
 /// may be unable to block.
-pub const IMMEDIATE_ANSWER_MAX: Duration = Duration::from_millis(200);
+const IMMEDIATE_ANSWER_MAX: Duration = Duration::from_millis(200);
 
 /// Kind of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,8 +4,7 @@ mod routes; // the routes of a router, and the requests that they match
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use proconsul_router::routes::{RouteAction, SplitGroup};
-use proconsul_rpc::SplitHeaders;
+use proconsul_router::internal::{RouteAction, SplitGroup, SplitHeaders};
 use proconsul_types::intention::is_inbound_callout;
 use serde::Deserialize;
 use serde_json::Value;

@@ -16,7 +16,7 @@ use http::{
     header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING},
 };
 use http_body::Body;
-use proconsul_router::{Cause, ErrorChain, SendError, plain_http::HttpBody};
+use proconsul_router::{Cause, ErrorChain, SendError, internal::HttpBody};
 use proconsul_rpc::BoxError;
 use tokio::time::Instant;
 use tonic::{Code, body::Body as AnyBody};

@@ -17,8 +17,6 @@ mod registration; // the settings with which a server is registered
 mod stream; // mTLS streams for any protocol
 mod upstreams; // the services that streams and the HTTP client call
 
-#[doc(hidden)]
-pub use intentions::policy::Policy;
 /// The version of `proconsul-rpc` whose servers and clients this crate takes and returns.
 pub use proconsul_rpc as rpc;
 pub use {
@@ -31,6 +29,12 @@ pub use {
     registration::Registration,
     stream::MeshStream,
 };
+
+/// What only this workspace's fuzz targets need. It may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::intentions::policy::Policy;
+}
 
 #[cfg(any(doc, doctest))]
 #[doc = include_str!("../guide.md")]

@@ -1,7 +1,7 @@
 //! The settings with which a server is registered.
 use std::{collections::BTreeMap, fmt::Display, net::SocketAddrV4, sync::Arc, time::Duration};
 
-use proconsul_rpc::{BuildError, Listener, Server, ServerBuilder};
+use proconsul_rpc::{BuildError, Listener, Server, ServerBuilder, internal::ServerBuilderExt};
 use serde_json::json;
 use tokio::task::JoinSet;
 

@@ -16,6 +16,7 @@ use hyper_util::{
     client::legacy::connect::{Connected, Connection},
     rt::TokioIo,
 };
+use proconsul_router::internal::SplitExt;
 use proconsul_tls::io_in_words;
 use rustls::pki_types::ServerName;
 use tokio::{
@@ -121,7 +122,7 @@ impl tower_service::Service<Uri> for Mesh {
             let service = service_of(&url)?;
             let upstream = mesh.upstream(service).await?;
             let mut routing = upstream.routing.subscribe();
-            if routing.borrow().splits.iter().any(|split| split.headers.is_some() || split.group.is_some()) {
+            if routing.borrow().splits.iter().any(SplitExt::has_routing) {
                 let warn = || {
                     tracing::warn!(
                         service,

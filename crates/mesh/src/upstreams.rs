@@ -9,7 +9,9 @@ use futures_util::{Stream, StreamExt};
 use http::Uri;
 use parking_lot::Mutex;
 use proconsul_router::{
-    Balance, Directory, Order, Policy, Router, RouterOptions, ServerMeta, grpc::Http2Settings, plain_http::HttpChannel,
+    Balance, Directory, Order, Policy, Router, RouterOptions, ServerMeta,
+    grpc::Http2Settings,
+    internal::{DirectoryExt, HttpChannel},
 };
 use tokio::{
     sync::{OnceCell, watch},

@@ -37,7 +37,6 @@ pub struct FailedAttempt {
 
 /// The best server that remains for a call after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub enum Remaining {
     /// An untried server has the leader that the failed server lacks.
     WithLeader,

@@ -16,7 +16,6 @@ use crate::{ErrorChain, NoRoute};
 
 /// What became of a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Fact {
     /// No byte of the request has left, or the peer's protocol proves that the request was not read.
     Unsent,
@@ -113,12 +112,10 @@ pub enum Cause {
     #[error("the server is no longer listed")]
     Unlisted,
     /// The attempt has left for a better server. Nothing was sent.
-    #[doc(hidden)]
     #[error("the server is avoided")]
     Avoided,
     /// A gRPC attempt has failed with this status.
     #[cfg(feature = "grpc")]
-    #[doc(hidden)]
     #[error("{}", .1.message())]
     Grpc(Fact, tonic::Status),
 }
@@ -201,14 +198,14 @@ impl Cause {
 
     /// Returns true if the server, or a server to which it forwarded the call, found no leader. The call was not applied, so even a write
     /// may be made again. The whole text must match, because other errors quote names that a user chose.
-    pub fn is_no_leader(&self) -> bool {
-        self.original_text() == Some(WireText::NO_LEADER.as_str())
+    pub(crate) fn is_no_leader(&self) -> bool {
+        original_text(self) == Some(WireText::NO_LEADER.as_str())
     }
 
     /// Returns true if the server knows that the datacenter of the request is down. It probes that datacenter itself, so a retry within
     /// the hold time would only delay the caller's failover.
-    pub fn is_datacenter_down(&self) -> bool {
-        self.original_text() == Some(WireText::DATACENTER_NOT_AVAILABLE.as_str())
+    pub(crate) fn is_datacenter_down(&self) -> bool {
+        original_text(self) == Some(WireText::DATACENTER_NOT_AVAILABLE.as_str())
     }
 
     /// Returns true if the server refused the connection or its certificate, rather than letting the dial time out.
@@ -256,7 +253,7 @@ impl Cause {
     }
 
     /// Returns true if the server that was called could not forward the call. Another server may have a route that it lacks.
-    pub fn is_not_forwarded(&self) -> bool {
+    pub(crate) fn is_not_forwarded(&self) -> bool {
         let Self::Answered(text) = self else { return false };
         [WireText::NO_LEADER, WireText::LEADER_NOT_TRACKED, WireText::DATACENTER_NOT_AVAILABLE].contains(text)
             || self.is_not_connected()
@@ -273,14 +270,6 @@ impl Cause {
         self.is_refused() || self.is_closed()
     }
 
-    /// Returns a server's error without the words of the servers that forwarded the call.
-    #[doc(hidden)]
-    pub fn original_text(&self) -> Option<&str> {
-        let Self::Answered(text) = self else { return None };
-        iter::successors(Some(text.as_str()), |text| FORWARDED.iter().find_map(|prefix| text.strip_prefix(prefix)))
-            .last()
-    }
-
     /// Returns whether the session must not be used for further calls.
     pub fn ends_the_session(&self) -> bool {
         match self {
@@ -290,6 +279,12 @@ impl Cause {
             _ => false,
         }
     }
+}
+
+/// Returns a server's error without the words of the servers that forwarded the call.
+pub fn original_text(cause: &Cause) -> Option<&str> {
+    let Cause::Answered(text) = cause else { return None };
+    iter::successors(Some(text.as_str()), |text| FORWARDED.iter().find_map(|prefix| text.strip_prefix(prefix))).last()
 }
 
 impl From<client::CallError> for Cause {

@@ -26,8 +26,9 @@ pub use self::{
     message::{Reply, Request},
 };
 use crate::{
-    CallExtras, Cause, Destination, Opened, Outgoing, Route, RouteError, Router, SendError, SendOptions, ServerMeta,
-    ServerView, TimeLimits, router::named::named_server, waits_for_news,
+    Cause, Destination, Opened, Outgoing, Route, RouteError, Router, SendError, SendOptions, ServerMeta, ServerView,
+    pool::{CallExtras, TimeLimits, waits_for_news},
+    router::named::named_server,
 };
 
 /// Most attempts of a read that may have run. A request that crashes its server would do the same to each further server.

@@ -31,21 +31,28 @@ use proconsul_members::{ServerMeta, wan_name};
 
 pub use self::{
     area::Area,
-    distance::DatacenterMap,
-    health::{BreakerChange, FAILURES_MAX, Outcome, SILENT_AFTER, TRIAL_PAUSE_MAX, TRIAL_PAUSE_MIN, TRIAL_TIME},
-    leader_status::{LEADER_CHECK_INTERVAL, LEADER_RECHECK_INTERVAL, LeaderStatus},
-    members::{MISFITS_MAX, Misfit},
-    rebalance::{Rebalance, rebalance_delay},
+    distance::{DatacenterMap, datacenter_maps},
+    health::{BreakerChange, Outcome, TRIAL_PAUSE_MAX},
+    leader_status::LEADER_RECHECK_INTERVAL,
+    members::Misfit,
+    rebalance::Rebalance,
     view::ServerView,
+    write_order::DELIVERY_FEATURE,
 };
 pub(crate) use self::{
     choose::Choice,
     faults::Finished,
+    leader_status::LeaderStatus,
     server_list::{Listed, ServerList},
 };
 use self::{choose::UserCode, faults::FaultChange, splits::Splits};
 #[cfg(feature = "driver")]
-pub(crate) use self::{faults::Origin, members::removes_server, series::Series};
+pub(crate) use self::{
+    faults::Origin,
+    health::{TRIAL_PAUSE_MIN, TRIAL_TIME},
+    members::removes_server,
+    series::Series,
+};
 use crate::{
     budget::RetryBudget,
     no_route::NoRoute,
@@ -147,13 +154,6 @@ impl Directory {
         }
     }
 
-    /// Leaves no server out. The simulation has to notice it.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn without_breaker(self) -> Self {
-        Self { has_breaker: false, ..self }
-    }
-
     /// Sends every call to the first server of the list that works, whatever the [`Order`]. A client agent then needs one connection,
     /// and its successive stale reads see one server's state.
     #[must_use]
@@ -200,21 +200,6 @@ impl Directory {
     #[must_use]
     pub fn with_server_faults(self, is_fault: impl Fn(&FinalStatus<'_>) -> bool + Send + Sync + 'static) -> Self {
         Self { fault_test: Some(UserCode(Arc::new(is_fault))), ..self }
-    }
-
-    /// Sets the retry budget of the directory's own datacenter, as `ClientBuilder::retry_budget` of `proconsul-rpc` does.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_retry_budget(mut self, ratio: f64, reserve: u32) -> Self {
-        self.list(Area::Lan, &Arc::clone(&self.datacenter)).budget = RetryBudget::new(ratio, reserve);
-        self
-    }
-
-    /// Names the service in the error of a call that finds no server.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_service_name(self, service_name: Option<Arc<str>>) -> Self {
-        Self { service_name, ..self }
     }
 
     /// Adds a server, or replaces the server with the same name. Returns why it is not called, if so.
@@ -267,7 +252,10 @@ impl Directory {
     /// Chooses a server for a call. `any_server`: the call need not go to the first of the list. `avoid`: servers that failed this call.
     ///
     /// # Errors
-    /// The datacenter is unknown, has no server, or [is down](Self::is_down). In the last case trials of its servers become due.
+    /// The datacenter is unknown, has no server, or is down. In the last case trials of its servers become due.
+    ///
+    /// A datacenter is down if each of its servers refuses connections, has lost every attempt for 2.5 s, or is silent and has failed in
+    /// gossip. The node's own datacenter is never down, because its callers have no other datacenter to turn to.
     pub fn pick(
         &mut self,
         datacenter: &str,
@@ -281,25 +269,6 @@ impl Directory {
     /// Returns whether there is a server that this call has not tried and that may work.
     pub fn has_other(&mut self, datacenter: &str, avoid: &[ServerId], now: Instant) -> bool {
         self.best_fitness(datacenter, Choice { avoid, ..Choice::default() }, now).is_some_and(Fitness::is_untried)
-    }
-
-    /// Returns true if a call that has tried the servers in `avoid` should fail now: each server of the datacenter refuses connections,
-    /// has lost every attempt for [`SILENT_AFTER`], or is silent and has failed in gossip.
-    ///
-    /// The node's own datacenter is never down, because its callers have no other datacenter to turn to.
-    pub fn is_down(&mut self, datacenter: &str, avoid: &[ServerId], now: Instant) -> bool {
-        self.best_fitness(datacenter, Choice { avoid, ..Choice::default() }, now) == Some(Fitness::Down)
-    }
-
-    /// Returns true if the server of a call in flight is silent, and new calls no longer wait for it: they go to another server, or fail
-    /// because the datacenter is down.
-    pub fn is_lost(&mut self, pick: &Pick, now: Instant) -> bool {
-        let listed = self.listed(pick);
-        listed.is_some_and(|listed| listed.health.is_silent(listed.has_failed))
-            && matches!(
-                self.best_fitness(&pick.server.datacenter, Choice { avoid: &[pick.id], ..Choice::default() }, now),
-                Some(Fitness::Fresh | Fitness::Down)
-            )
     }
 
     /// Takes a blocking query out of the server's load. Its time tells nothing about the server.
@@ -363,12 +332,12 @@ impl Directory {
     }
 
     /// Name of the node's own datacenter.
-    pub fn own_datacenter(&self) -> &Arc<str> {
+    pub(crate) fn own_datacenter(&self) -> &Arc<str> {
         &self.datacenter
     }
 
     /// Returns whether this server is the node itself.
-    pub fn is_own(&self, server: &Peer) -> bool {
+    pub(crate) fn is_own(&self, server: &Peer) -> bool {
         (&server.datacenter, &server.name) == (&self.datacenter, &self.own_name)
     }
 
@@ -421,6 +390,36 @@ impl Directory {
     fn new_id(&mut self) -> ServerId {
         self.next_id += 1;
         ServerId(self.next_id - 1)
+    }
+}
+
+/// The settings of a [`Directory`] that only this workspace's crates choose.
+pub trait DirectoryExt {
+    /// Leaves no server out. The simulation has to notice it.
+    #[must_use]
+    fn without_breaker(self) -> Self;
+
+    /// Sets the retry budget of the directory's own datacenter, as `ClientBuilder::retry_budget` of `proconsul-rpc` does.
+    #[must_use]
+    fn with_retry_budget(self, ratio: f64, reserve: u32) -> Self;
+
+    /// Names the service in the error of a call that finds no server.
+    #[must_use]
+    fn with_service_name(self, service_name: Option<Arc<str>>) -> Self;
+}
+
+impl DirectoryExt for Directory {
+    fn without_breaker(self) -> Self {
+        Self { has_breaker: false, ..self }
+    }
+
+    fn with_retry_budget(mut self, ratio: f64, reserve: u32) -> Self {
+        self.list(Area::Lan, &Arc::clone(&self.datacenter)).budget = RetryBudget::new(ratio, reserve);
+        self
+    }
+
+    fn with_service_name(self, service_name: Option<Arc<str>>) -> Self {
+        Self { service_name, ..self }
     }
 }
 

@@ -13,14 +13,13 @@ mod client; // typed calls to one list of servers
 mod dialler; // connections to servers
 #[cfg_attr(not(feature = "driver"), allow(dead_code, unreachable_pub, reason = "only the router steers calls"))]
 mod directory; // a record for each server of each datacenter
-#[cfg(feature = "driver")]
-#[doc(hidden)]
-pub mod engine;
 mod error_chain; // errors with their sources in one line
 #[cfg(feature = "grpc")]
 pub mod grpc;
 #[cfg(feature = "grpc")]
 mod http2; // the transport of gRPC
+#[doc(hidden)]
+pub mod internal;
 #[cfg(feature = "driver")]
 mod liveness; // signs of life on a connection
 mod no_route; // reasons why no server can be chosen
@@ -28,23 +27,21 @@ mod peer; // servers as targets of calls
 #[cfg_attr(not(feature = "driver"), allow(dead_code, reason = "only the router has splits"))]
 mod picker; // the choice of a server for an attempt
 #[cfg(feature = "grpc")]
-#[doc(hidden)]
-pub mod plain_http;
+mod plain_http; // plain HTTP and bare connections
 #[cfg(feature = "driver")]
 mod policy; // what differs between callers, and Consul's rules
 #[cfg(feature = "driver")]
-pub mod pool;
+mod pool; // sessions with servers
 #[cfg(feature = "driver")]
 mod router; // joins the directory, the attempts and the transports
-#[doc(hidden)]
-pub mod routes;
+mod routes; // routes, which choose the splits of a call
 mod status; // final statuses, and which of them are a server's fault
 
 #[cfg(feature = "driver")]
 pub use attempts::{RouteError, SendError};
 pub use backoff::Backoff;
 #[cfg(feature = "driver")]
-pub use cause::{Cause, ConnectError};
+pub use cause::{Cause, ConnectError, Fact};
 #[cfg(feature = "driver")]
 pub use client::{BuildError, CallError, Client, ClientBuilder, Reply, Request};
 #[cfg(feature = "tls")]
@@ -52,11 +49,11 @@ pub use dialler::Transport;
 #[cfg(feature = "driver")]
 pub use dialler::{DIAL_TIMEOUT, Dialler, Io};
 pub use directory::{
-    Area, BreakerChange, DATACENTERS_MAX, DatacenterMap, Directory, FAILURES_MAX, LEADER_CHECK_INTERVAL,
-    LEADER_RECHECK_INTERVAL, LeaderStatus, MISFITS_MAX, Misfit, Outcome, Pick, Rebalance, SERVERS_MAX, SILENT_AFTER,
-    ServerView, TRIAL_PAUSE_MAX, TRIAL_PAUSE_MIN, TRIAL_TIME, rebalance_delay,
+    Area, BreakerChange, DATACENTERS_MAX, Directory, Misfit, Outcome, Pick, Rebalance, SERVERS_MAX, ServerView,
 };
 pub use error_chain::ErrorChain;
+#[cfg(feature = "driver")]
+pub use liveness::PING_TIMEOUT;
 pub use no_route::NoRoute;
 pub use peer::{Peer, ServerId};
 pub use picker::{Balance, Balancer, Candidate, Order, Priority, Split, key_of};
@@ -64,14 +61,10 @@ pub use picker::{Balance, Balancer, Candidate, Order, Priority, Split, key_of};
 pub use policy::{Persistence, Policy, RetryPolicy};
 #[cfg(feature = "driver")]
 pub use pool::{
-    Call, Connect, ConnectByName, Opened, Pool, PoolOptions, Retransmissions, RpcSession, RpcSessionOptions, Session,
-    SessionView, TcpConnect, TimeLimits, call_alone, waits_for_news,
+    CLIENT_IDLE_MAX, CONNECT_TIMEOUT, Call, Connect, ConnectByName, DATACENTER_CALLS_MAX, DATACENTER_CONNECTIONS_MAX,
+    DATACENTER_OPENED_MAX, DIAL_PATIENCE, IDLE_STREAMS_MAX, Opened, Pool, PoolOptions, RpcSession, RpcSessionOptions,
+    SERVER_IDLE_MAX, Session, SessionView, TcpConnect,
 };
-#[cfg(feature = "driver")]
-#[doc(hidden)]
-pub use pool::{CallExtras, INSECURE_METHODS, RpcStream};
-#[cfg(feature = "tls")]
-pub use pool::{Gateways, dial_through_from};
 pub use proconsul_members::{BuildVersion, ServerMeta};
 #[cfg(feature = "driver")]
 pub use proconsul_msgpack::Value;
@@ -80,19 +73,11 @@ pub use proconsul_mux::rustls;
 #[cfg(feature = "driver")]
 pub use proconsul_mux::{
     Route,
-    driver::dial::{Cause as DialCause, DialError, SERVICE_DIAL_TIMEOUT, Step as DialStep},
+    driver::dial::{Cause as DialCause, DialError, Step as DialStep},
 };
 #[cfg(feature = "tls")]
 pub use proconsul_tls as tls;
 pub use proconsul_types::{Advice, Operation, RpcMethod, Secret, WireText};
 #[cfg(feature = "driver")]
-pub use router::{
-    CALL_BACKOFF, Destination, HOLD, LABELLED_SERVERS_MAX, Outgoing, Router, RouterOptions, SendOptions,
-    consul::cut_off::{LEADER_CHECK, has_leader},
-};
-#[cfg(feature = "grpc")]
-#[doc(hidden)]
-pub use routes::HeaderChanges;
-#[doc(hidden)]
-pub use routes::SplitHeaders;
+pub use router::{Destination, HOLD, Outgoing, Router, RouterOptions, SendOptions};
 pub use status::{Code, FinalStatus, is_server_fault};

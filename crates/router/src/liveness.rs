@@ -22,8 +22,10 @@ use futures_util::{
 use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified};
 
+#[cfg(feature = "grpc")]
+pub(crate) use self::silence::PING_INTERVAL_MAX;
 use self::silence::{NextCheck, Silence};
-pub use self::silence::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE, SILENCE_TIMEOUT};
+pub use self::silence::{PING_TIMEOUT, SILENCE};
 pub(crate) use self::silence::{Standing, Timing};
 
 /// The calls of a connection, and what its silence says about the server.

@@ -15,7 +15,6 @@ use tonic::{Status, body::Body};
 
 pub use self::body::HttpBody;
 use self::body::Source;
-pub use crate::http2::trace_headers::{InheritedBaggage, propagate_trace};
 use crate::{
     Cause, Destination, Outgoing, Peer, Router, SendError, SendOptions,
     http2::{

@@ -28,7 +28,7 @@ pub use self::{
 use crate::backoff::Backoff;
 
 /// Error with which a service's `Status.Ping` reports that its server wants no calls.
-pub const NOT_SERVING: &str = "rpc: not serving";
+pub(crate) const NOT_SERVING: &str = "rpc: not serving";
 
 /// Key in the reply of that ping, with the list of the net/rpc services for which the server wants no calls.
 pub const NOT_SERVING_KEY: &str = "NotServing";
@@ -103,18 +103,9 @@ impl Policy {
     pub const SERVICE: Self = Self::of(Caller::Service);
     /// For a client of Consul's servers. Errors such as `No cluster leader` are retried, and lists are rebalanced every few minutes.
     pub const CONSUL: Self = Self::of(Caller::Program);
-    /// For a server that forwards to other datacenters.
-    #[doc(hidden)]
-    pub const CONSUL_SERVER: Self = Self::of(Caller::Server);
-    /// For a client agent.
-    #[doc(hidden)]
-    pub const CONSUL_AGENT: Self = Self::of(Caller::Agent);
     /// For a program that calls Consul's or Nomad's servers, and the default of a `Client`. It retries through an election
     /// and a rate limit, and does not shuffle its list of servers.
     pub const CONSUL_NAMED: Self = Self::of(Caller::NamedProgram);
-    /// For a server that forwards to its leader.
-    #[doc(hidden)]
-    pub const CONSUL_LEADER: Self = Self::of(Caller::Follower);
 
     const fn of(caller: Caller) -> Self {
         Self { caller, redial: Backoff { first: Duration::from_millis(50), most: Duration::from_secs(1) } }
@@ -138,3 +129,15 @@ impl Policy {
         }
     }
 }
+
+/// The policies of Consul's own agents and servers.
+pub trait PolicyExt {
+    /// For a client agent.
+    const CONSUL_AGENT: Policy = Policy::of(Caller::Agent);
+    /// For a server that forwards to other datacenters.
+    const CONSUL_SERVER: Policy = Policy::of(Caller::Server);
+    /// For a server that forwards to its leader.
+    const CONSUL_LEADER: Policy = Policy::of(Caller::Follower);
+}
+
+impl PolicyExt for Policy {}

@@ -32,7 +32,7 @@ pub use gateways::{Gateways, dial_through_from};
 pub use opened::Opened;
 pub use options::{
     CLIENT_IDLE_MAX, CLIENT_IDLE_STREAMS_MAX, CONNECT_TIMEOUT, DATACENTER_CALLS_MAX, DATACENTER_CONNECTIONS_MAX,
-    DATACENTER_OPENED_MAX, DIAL_PATIENCE, PoolOptions, REAP_INTERVAL, SERVER_IDLE_MAX,
+    DATACENTER_OPENED_MAX, DIAL_PATIENCE, PoolOptions, SERVER_IDLE_MAX,
 };
 use parking_lot::Mutex;
 use proconsul_mux::{
@@ -45,17 +45,18 @@ pub use retransmissions::Retransmissions;
 pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions, call_alone};
 pub(crate) use table::Pooled;
 use table::{Dial, Dialled, Table};
-pub use tcp::TcpConnect;
+pub use tcp::{TcpConnect, TcpConnectExt};
 pub use time_limits::{TimeLimits, waits_for_news};
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     time::{Instant, sleep, timeout},
 };
 
-pub(crate) use self::progress::{Progress, Unrouted};
-#[doc(hidden)]
 pub use self::{connect::CallExtras, rpc_stream::RpcStream};
-pub use crate::liveness::{PING_INTERVAL_MAX, PING_TIMEOUT, SILENCE, SILENCE_TIMEOUT};
+pub(crate) use self::{
+    options::REAP_INTERVAL,
+    progress::{Progress, Unrouted},
+};
 use crate::{Cause, ErrorChain, Peer, liveness::now};
 
 /// Methods for callers that have no certificate yet. Each call has a separate connection, after type byte 7.
@@ -109,29 +110,6 @@ impl Pool {
 
     pub(crate) fn greeting(connect: impl Connect, options: PoolOptions, greets: bool) -> Self {
         Self(Arc::new(Inner { connect: Box::new(connect), options, greets, table: Mutex::default() }))
-    }
-
-    /// Calls a method of a server within [`Call::timeout`], the time for a connection included. Must be used within a tokio
-    /// runtime. Dropping the future cancels the call.
-    ///
-    /// The call is made once. If a session turns out to be over or full before anything was sent, another one is tried.
-    ///
-    /// # Errors
-    /// [`Cause`]; [`Cause::is_unsent`] tells if the server cannot have received the call.
-    pub async fn call(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
-        let PoolOptions { dial_patience, connect_timeout, .. } = self.0.options;
-        let patience = if call.repeatable { dial_patience } else { connect_timeout };
-        self.send(to, call, Unrouted { patience, follows_writes: false }).await
-    }
-
-    /// As [`call`](Self::call), for a write that must not overtake earlier writes. It takes their session for as
-    /// long as that is open, even if the server is silent there. It waits no longer than [`PoolOptions::dial_patience`]
-    /// for a connection, because its caller tries again, and may know a better server by then.
-    ///
-    /// # Errors
-    /// As [`call`](Self::call).
-    pub async fn call_in_order(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
-        self.send(to, call, Unrouted { patience: self.0.options.dial_patience, follows_writes: true }).await
     }
 
     async fn send(&self, to: &Arc<Peer>, call: Call<'_>, progress: Unrouted) -> Result<Bytes, Cause> {
@@ -220,11 +198,6 @@ impl Pool {
         Ok(Opened { server: Arc::clone(to), io, _place: place })
     }
 
-    /// See [`Connect::retransmissions`].
-    pub fn retransmissions(&self) -> Option<&Retransmissions> {
-        self.0.connect.retransmissions()
-    }
-
     /// Forgets a server, which has left. Its session closes after the last call on it.
     pub fn remove(&self, server: &Peer) {
         let removed = self.0.table.lock().remove(server);
@@ -269,6 +242,45 @@ impl Pool {
     pub async fn close(&self) {
         let closed = self.0.table.lock().close();
         join_all(closed.iter().map(|pooled| pooled.session.close())).await;
+    }
+}
+
+/// Calls through a [`Pool`] without a router, for a server's forwarding.
+pub trait PoolExt {
+    /// Calls a method of a server within [`Call::timeout`], the time for a connection included. Must be used within a tokio
+    /// runtime. Dropping the future cancels the call.
+    ///
+    /// The call is made once. If a session turns out to be over or full before anything was sent, another one is tried.
+    ///
+    /// # Errors
+    /// [`Cause`]; [`Cause::is_unsent`] tells if the server cannot have received the call.
+    fn call(&self, to: &Arc<Peer>, call: Call<'_>) -> impl Future<Output = Result<Bytes, Cause>> + Send;
+
+    /// As [`call`](Self::call), for a write that must not overtake earlier writes. It takes their session for as
+    /// long as that is open, even if the server is silent there. It waits no longer than [`PoolOptions::dial_patience`]
+    /// for a connection, because its caller tries again, and may know a better server by then.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    fn call_in_order(&self, to: &Arc<Peer>, call: Call<'_>) -> impl Future<Output = Result<Bytes, Cause>> + Send;
+
+    /// See [`Connect::retransmissions`].
+    fn retransmissions(&self) -> Option<&Retransmissions>;
+}
+
+impl PoolExt for Pool {
+    async fn call(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
+        let PoolOptions { dial_patience, connect_timeout, .. } = self.0.options;
+        let patience = if call.repeatable { dial_patience } else { connect_timeout };
+        self.send(to, call, Unrouted { patience, follows_writes: false }).await
+    }
+
+    async fn call_in_order(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
+        self.send(to, call, Unrouted { patience: self.0.options.dial_patience, follows_writes: true }).await
+    }
+
+    fn retransmissions(&self) -> Option<&Retransmissions> {
+        self.0.connect.retransmissions()
     }
 }
 
@@ -374,7 +386,6 @@ pub(crate) fn late(to: &Peer, limit: Duration) -> Cause {
 
 /// The prefix of rustls's error message for a peer's alert. Under TLS 1.3, a server rejects a client certificate with an alert in place
 /// of its first frame. The transports report that alert only as a message, which already includes the remedy.
-#[doc(hidden)]
 pub const TLS_ALERT: &str = "received fatal alert";
 
 /// Error of a connection that failed before the server's first frame, and so before any call. `None`: the server stayed silent.

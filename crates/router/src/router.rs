@@ -11,6 +11,7 @@ mod call; // one call, which takes the server of each attempt from the directory
 pub(crate) mod connected; // the wait for a first connection
 pub(crate) mod consul; // leader checks and stale reads
 mod exchange; // joins an attempt to a transport
+pub(crate) mod ext; // what only this workspace's crates do with a router
 mod finished; // the report of each finished attempt and call
 #[cfg(feature = "grpc")]
 mod grpc_pool; // the gRPC connections, by server
@@ -27,12 +28,11 @@ mod write_order; // keeps a write from overtaking an earlier one
 use std::{
     collections::BTreeMap,
     fmt,
-    net::SocketAddr,
     sync::{
         Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use bytes::Bytes;
@@ -56,23 +56,22 @@ pub(crate) use self::{
 };
 use self::{
     consul::{cut_off::CutOffs, stale_reads::SeenIndexes},
-    exchange::{OpenRoute, OpenStream},
+    ext::RouterExt,
     maintenance::Activity,
     metrics::Metrics,
 };
 pub use self::{
     finished::{CallObserver, Observe},
-    metrics::LABELLED_SERVERS_MAX,
     open_call::OpenCall,
-    options::{CALL_BACKOFF, Destination, HOLD, Outgoing, RouterOptions, SendOptions},
+    options::{CALL_BACKOFF, Destination, HOLD, Outgoing, RouterOptions, SendOptions, options_with_extras},
 };
 use crate::{
-    Area, Cause, Connect, DatacenterMap, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RouteError, RpcStream,
-    SendError, ServerId, ServerView,
+    Area, Cause, Connect, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RouteError, SendError, ServerId,
+    ServerView,
     attempts::DialPause,
-    directory::{Choice, Finished, removes_server},
+    directory::{Finished, removes_server},
     liveness::now,
-    picker::{Fitness, Priority, Split},
+    picker::{Priority, Split},
     policy::Persistence,
 };
 
@@ -90,7 +89,7 @@ pub(crate) struct Inner {
     pub(crate) options: RouterOptions,
     pub(crate) policy: Policy,
     pub(crate) metrics: Metrics,
-    /// See [`Router::observe_calls`].
+    /// See [`RouterExt::observe_calls`].
     observe: OnceLock<Observe>,
     pub(crate) dial_pauses: Mutex<BTreeMap<ServerId, DialPause>>,
     /// A server is suspected, and gossip has not lost it. Dials read this without the directory's lock, and it may be a tick old.
@@ -103,12 +102,12 @@ pub(crate) struct Inner {
     pub(crate) seen_indexes: Mutex<SeenIndexes>,
     /// Wakes held calls when [`Router::set_servers`] adds a server.
     pub(crate) listed: Notify,
-    /// See [`Router::until_unreachable`].
+    /// See [`RouterExt::until_unreachable`].
     pub(crate) unreachable: Notify,
     activity: Activity,
-    /// See [`Router::stalls`].
+    /// See [`RouterExt::stalls`].
     stalls: watch::Sender<bool>,
-    /// See [`Router::bind_to_runtime`].
+    /// See [`RouterExt::bind_to_runtime`].
     runtime: OnceLock<(Handle, Weak<()>)>,
     random: Mutex<Rng>,
     /// The user's source of random numbers, which takes the place of `random`.
@@ -253,24 +252,6 @@ impl Router {
         RoutedCall::new(&self.0, &self.0.policy, to, &exchange.call, &options).run(&exchange).await
     }
 
-    /// Begins a call that keeps its own stream. Each run of `begin` is an attempt that counts as sent, and gets the time that is left.
-    /// `method` is the name in `call`, for the reports that outlive it. The caller reports the stream's end to the [`OpenCall`].
-    ///
-    /// # Errors
-    /// [`SendError`].
-    #[doc(hidden)]
-    pub async fn open_stream<T: Send, F: Future<Output = Result<T, Cause>> + Send>(
-        &self,
-        to: Destination<'_>,
-        method: &'static str,
-        call: Outgoing<'_>,
-        options: SendOptions<'_>,
-        begin: impl Fn(RpcStream, Option<Duration>) -> F + Sync,
-    ) -> Result<(T, Option<OpenCall>), SendError> {
-        let exchange = OpenStream { router: &self.0, method, begin };
-        RoutedCall::new(&self.0, &self.0.policy, to, &call, &options).run(&exchange).await
-    }
-
     /// Opens a connection on a route of the port to a server of a datacenter, for example for snapshots and gRPC.
     ///
     /// # Errors
@@ -279,60 +260,9 @@ impl Router {
         self.open_with(to, route, Persistence::Hold).await
     }
 
-    /// As [`open`](Self::open), with a choice of the attempts.
-    ///
-    /// # Errors
-    /// As [`open`](Self::open).
-    pub async fn open_with(
-        &self,
-        to: Destination<'_>,
-        route: Route,
-        persistence: Persistence,
-    ) -> Result<Opened, RouteError> {
-        // A caller on the insecure route has no certificate for the session of a ping.
-        let pings = route != Route::RpcInsecure
-            && matches!(to, Destination::Datacenter(_))
-            && self.0.directory.lock().checks_leaders();
-        // Connections last, so that they are no load of calls. Only the connecting is repeated.
-        let timeout = Some(NetRpcCall::PROBE_TIMEOUT);
-        let call = Outgoing { repeatable: true, waits: true, timeout, ..Outgoing::default() };
-        Ok(RoutedCall::new(&self.0, &self.0.policy, to, &call, &persistence.into())
-            .run(&OpenRoute { route, pings })
-            .await?)
-    }
-
     /// Rebalances, pings servers that are left out, checks leaders, and closes idle sessions until dropped.
     pub async fn run(&self) {
         maintenance::run(&self.0).await;
-    }
-
-    /// Puts the connections and timers of all calls on the current runtime, so that any thread or executor can make calls. That lasts until
-    /// the returned value is dropped. A task of the runtime should own it, so that calls use their own runtime once this one has shut down.
-    #[doc(hidden)]
-    pub fn bind_to_runtime(&self) -> impl Send + use<> {
-        let bound = Arc::new(());
-        self.0.runtime.get_or_init(|| (Handle::current(), Arc::downgrade(&bound)));
-        bound
-    }
-
-    /// Runs `work` in the context of the runtime that the router [is bound to](Self::bind_to_runtime).
-    #[doc(hidden)]
-    pub fn in_runtime<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _entered = self.0.runtime_to_enter().map(Handle::enter);
-        work()
-    }
-
-    /// Resolves if a server could not be reached, or a call has found none, since this last resolved. The list may then be out of date.
-    #[doc(hidden)]
-    pub async fn until_unreachable(&self) {
-        self.0.unreachable.notified().await;
-    }
-
-    /// Returns a value that is true while subscriptions have been waiting at a suspected server or connection for seconds. They stay
-    /// there, but their readers may also query another server.
-    #[doc(hidden)]
-    pub fn stalls(&self) -> watch::Receiver<bool> {
-        self.0.stalls.subscribe()
     }
 
     /// Takes a member event of an area's pool. A server that has left, or that has failed in the LAN pool, is [removed](Self::remove).
@@ -399,14 +329,6 @@ impl Router {
         servers.into_iter().for_each(|id| _ = self.0.cut_offs.signal(id));
     }
 
-    /// Gives further calls to a server new connections. The open ones close after their last call.
-    #[doc(hidden)]
-    pub fn retire_connections(&self, server: &Peer) {
-        self.0.pool.remove(server);
-        #[cfg(feature = "grpc")]
-        self.0.grpc.retire(server);
-    }
-
     fn drain(&self, server: &Peer) {
         self.0.pool.remove(server);
         #[cfg(feature = "grpc")]
@@ -433,25 +355,9 @@ impl Router {
         self.0.directory.lock().has_datacenter(datacenter)
     }
 
-    /// Returns true if each server of a datacenter is suspected or keeps failing.
-    #[doc(hidden)]
-    pub fn is_suspected(&self, datacenter: &str) -> bool {
-        self.0.directory.lock().alternative(datacenter, Choice::default(), now()) >= Fitness::Suspected
-    }
-
-    /// Returns the server of a datacenter at this address.
-    pub fn server_at(&self, datacenter: &str, address: SocketAddr) -> Option<ServerMeta> {
-        self.0.directory.lock().server_at(datacenter, address).cloned()
-    }
-
     /// See [`Directory::by_distance`]. `coordinate` must not call the router.
     pub fn by_distance(&self, coordinate: impl Fn(Area, &str) -> Option<Coordinate>) -> Vec<Arc<str>> {
         self.0.directory.lock().by_distance(coordinate)
-    }
-
-    /// See [`Directory::datacenter_maps`]. `coordinate` must not call the router.
-    pub fn datacenter_maps(&self, coordinate: impl Fn(Area, &str) -> Option<Coordinate>) -> Vec<DatacenterMap> {
-        self.0.directory.lock().datacenter_maps(coordinate)
     }
 
     /// See [`Directory::view`].

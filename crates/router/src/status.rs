@@ -71,7 +71,8 @@ codes! {
 
 impl Code {
     /// Returns the code for the status of a plain HTTP response. As in Envoy's outlier detection, only a 5xx becomes a server fault.
-    pub const fn of_http(status: u16) -> Self {
+    #[cfg(any(feature = "grpc", test))]
+    pub(crate) const fn of_http(status: u16) -> Self {
         match status {
             0..=399 => Self::Ok,
             401 => Self::Unauthenticated,

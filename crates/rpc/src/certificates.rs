@@ -174,25 +174,6 @@ impl Certificates {
         Self::rustls_client_per_name(move |address, _| config_for(address))
     }
 
-    /// As [`rustls_client_per_server`](Self::rustls_client_per_server). `config_for` also gets the server's DNS name, or else its IP address.
-    #[doc(hidden)]
-    pub fn rustls_client_per_name(
-        config_for: impl Fn(SocketAddr, &str) -> ClientConfig + Send + Sync + 'static,
-    ) -> Self {
-        Self::new(Source::RustlsClientPerServer(ConfigPerServer(Arc::new(config_for))))
-    }
-
-    /// Replaces the check of the leaf's expiry by which a rustls configuration's open connections are drained. `proconsul-mesh` verifies
-    /// its peers against the current roots in this way.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn recheck_with(
-        self,
-        check: impl Fn(&VerifiedPeer) -> Result<(), rustls::Error> + Send + Sync + 'static,
-    ) -> Self {
-        Self { recheck: Some(Recheck(Arc::new(check))), ..self }
-    }
-
     fn new(source: Source) -> Self {
         Self {
             source,
@@ -275,6 +256,27 @@ impl Certificates {
     #[must_use]
     pub fn anonymous_external_clients(self) -> Self {
         Self { has_anonymous_external_clients: true, ..self }
+    }
+}
+
+/// The TLS settings of `proconsul-mesh`.
+pub trait CertificatesExt {
+    /// As [`rustls_client_per_server`](Certificates::rustls_client_per_server). `config_for` also gets the server's DNS name, or else its IP address.
+    fn rustls_client_per_name(config_for: impl Fn(SocketAddr, &str) -> ClientConfig + Send + Sync + 'static) -> Self;
+
+    /// Replaces the check of the leaf's expiry by which a rustls configuration's open connections are drained. `proconsul-mesh` verifies
+    /// its peers against the current roots in this way.
+    #[must_use]
+    fn recheck_with(self, check: impl Fn(&VerifiedPeer) -> Result<(), rustls::Error> + Send + Sync + 'static) -> Self;
+}
+
+impl CertificatesExt for Certificates {
+    fn rustls_client_per_name(config_for: impl Fn(SocketAddr, &str) -> ClientConfig + Send + Sync + 'static) -> Self {
+        Self::new(Source::RustlsClientPerServer(ConfigPerServer(Arc::new(config_for))))
+    }
+
+    fn recheck_with(self, check: impl Fn(&VerifiedPeer) -> Result<(), rustls::Error> + Send + Sync + 'static) -> Self {
+        Self { recheck: Some(Recheck(Arc::new(check))), ..self }
     }
 }
 

@@ -1,6 +1,6 @@
 //! A client of a group of equivalent servers.
 mod body; // large arguments and replies, without copies
-mod builder; // collects servers and settings, and checks them
+pub(crate) mod builder; // collects servers and settings, and checks them
 mod changes; // blocking queries as a stream
 #[cfg(feature = "grpc")]
 mod channel; // the channel for tonic's clients
@@ -180,17 +180,6 @@ impl Client {
         let client = server.client().await?;
         client.0.mock.get_or_init(|| server);
         Ok(client)
-    }
-}
-
-impl crate::Server {
-    /// Opens a connection in memory, for a simulated network between [`ClientBuilder::connect_with`] and this server.
-    ///
-    /// # Errors
-    /// The server stops, or does not serve the route.
-    #[doc(hidden)]
-    pub fn connect_in_memory(&self, route: crate::Route) -> std::io::Result<tokio::io::DuplexStream> {
-        self.port.join(route)
     }
 }
 

@@ -88,7 +88,12 @@ impl Limit {
 
 impl Codec {
     /// Returns the form for a peer that has, or has not, agreed on the compact one.
-    #[doc(hidden)]
+    ///
+    /// ```
+    /// use proconsul_rpc::internal::Codec;
+    ///
+    /// assert_eq!(Codec::Consul.agreed(true), Codec::Compact);
+    /// ```
     #[inline]
     #[must_use]
     pub fn agreed(self, is_compact: bool) -> Self {

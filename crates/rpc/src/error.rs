@@ -9,14 +9,10 @@ use proconsul_router::{Cause, ErrorChain};
 
 #[cfg(feature = "grpc")]
 pub(crate) use self::sources::log_sources;
-pub(crate) use self::{
-    outcome::ErrorText,
-    sources::text_for_peer,
-    typed::{Failure, FromFailure},
-};
+pub(crate) use self::sources::text_for_peer;
 pub use self::{
-    outcome::{Outcome, TypedOutcome, boxed_error},
-    typed::TypedError,
+    outcome::{ErrorText, HandlerError, Outcome, TypedOutcome, boxed_error},
+    typed::{Failure, FromFailure, TypedError},
 };
 use crate::{OwnProtocol, stream::frames::FrameError};
 

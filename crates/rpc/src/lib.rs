@@ -69,8 +69,6 @@ pub use proconsul_msgpack::EncodeError;
 pub use proconsul_mux::driver::Registry;
 pub use proconsul_mux::{Route, driver::OwnProtocol};
 pub use proconsul_netrpc::{Encode, server::Limits};
-#[doc(hidden)]
-pub use proconsul_router::SplitHeaders;
 pub use proconsul_router::{
     Balance, Balancer, Candidate, Code, FinalStatus, Priority, RetryPolicy, ServerView, Split, is_server_fault,
 };
@@ -135,38 +133,42 @@ pub use {
     tonic_health::{ServingStatus, server::HealthReporter},
 };
 
-/// For the code that [`service`] writes; not part of the interface.
+/// For the code that [`service`] writes, and the helper traits of public bounds; not part of the interface.
 #[doc(hidden)]
 pub mod __private {
     pub use crate::{
         client::{Upload, call, open, upload, watch},
         codec::Codec,
-        error::{Outcome, TypedOutcome, boxed_error},
+        error::{ErrorText, Failure, FromFailure, HandlerError, Outcome, TypedOutcome, boxed_error},
         method::{
-            Is, NamedContext, NoArgument, NotContext, NotOption, NotResult, Parameter, Returns, Signature,
+            Is, NamedContext, NoArgument, NotContext, NotOption, NotResult, OwnContext, Parameter, Returns, Signature,
             check_context, replying, streaming, typed_error, watching,
         },
         schema::Traced,
         server::Requests,
-        stream::boxed_errors,
+        stream::{Producer, boxed_errors},
     };
 }
 
-/// For the command `proconsul rpc` and the fuzz targets; not part of the interface.
+/// What only this workspace's crates need: the command `proconsul rpc`, the mesh, and tests. It may change in any release.
 #[doc(hidden)]
-pub mod wire {
+pub mod internal {
     pub use proconsul_compact::is_compact;
 
+    #[cfg(feature = "tls")]
+    pub use crate::certificates::CertificatesExt;
     pub use crate::{
+        client::builder::ext::ClientBuilderExt,
         codec::Codec,
         method::{
             ErrorBody,
             arguments::{adapt, split_query},
         },
         schema::{
-            SCHEMA_METHOD,
+            SCHEMA_METHOD, SchemaExt,
             text::{Definition, Member, Role, STANDARD_MSGPACK, Type},
         },
+        server::{ServerBuilderExt, ServerExt},
         stream::frames::{Frame, FrameError, Frames, OPENED},
     };
 }

@@ -16,7 +16,7 @@ use serde::{
 };
 
 pub use self::{
-    by_value::{NamedContext, NotContext, check as check_context},
+    by_value::{NamedContext, NotContext, OwnContext, check as check_context},
     handler::{ErrorBody, replying, streaming, typed_error, watching},
     signature::{Is, NotOption, NotResult, Parameter, Returns, Signature},
 };

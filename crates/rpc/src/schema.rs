@@ -49,8 +49,7 @@ const UPDATE: &str = "UPDATE_SCHEMA";
 #[non_exhaustive]
 pub struct Schema {
     /// The methods, and then the structs and enums.
-    #[doc(hidden)]
-    pub definitions: Vec<Definition>,
+    definitions: Vec<Definition>,
     /// False for a text in format 1, which does not say what `Serialize` writes, nor which values are refused.
     is_format_2: bool,
     unchecked: Vec<String>,
@@ -149,10 +148,23 @@ impl Schema {
         }
         Err(format!("these changes would break a peer:\n- {}", changes.join("\n- ")).into())
     }
+}
+
+/// The model of a [`Schema`], for the command `proconsul rpc`.
+pub trait SchemaExt {
+    /// Returns the methods, and then the structs and enums.
+    fn definitions(&self) -> &[Definition];
 
     /// Returns the method, struct or enum with this name.
-    #[doc(hidden)]
-    pub fn find(&self, name: &str) -> Option<&Definition> {
+    fn find(&self, name: &str) -> Option<&Definition>;
+}
+
+impl SchemaExt for Schema {
+    fn definitions(&self) -> &[Definition] {
+        &self.definitions
+    }
+
+    fn find(&self, name: &str) -> Option<&Definition> {
         self.definitions.iter().find(|definition| definition.name == name)
     }
 }

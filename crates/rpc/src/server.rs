@@ -5,7 +5,6 @@ mod drain; // drains one connection
 mod given; // a connection that the program already has
 #[cfg(feature = "grpc")]
 mod grpc; // tonic's services, with health and reflection
-#[doc(hidden)]
 pub mod guard; // a permission check in front of every way in
 mod incoming; // a call as layers see it
 mod inline; // the calls that stay in their connection's task
@@ -26,7 +25,12 @@ pub use self::grpc::GrpcRoutes;
 #[cfg(feature = "grpc")]
 pub(crate) use self::grpc::{TOKEN_KEY, status_of};
 pub use self::netrpc::Requests;
-pub use self::{builder::ServerBuilder, incoming::Incoming, listener::Listener, own_connection::OwnConnection};
+pub use self::{
+    builder::{ServerBuilder, ServerBuilderExt},
+    incoming::Incoming,
+    listener::Listener,
+    own_connection::OwnConnection,
+};
 pub(crate) use self::{
     caller::Caller,
     given::{NEVER, set_tcp_options, without_timers},
@@ -113,6 +117,21 @@ impl Server {
             self.port.grpc.tasks.closed().await;
         };
         let _still_blocked = tokio::time::timeout(CANCELLATION_TIME_MAX, handlers_dropped).await;
+    }
+}
+
+/// What this workspace's tests do with a [`Server`].
+pub trait ServerExt {
+    /// Opens a connection in memory, for a simulated network between [`connect_with`](crate::ClientBuilder::connect_with) and this server.
+    ///
+    /// # Errors
+    /// The server stops, or does not serve the route.
+    fn connect_in_memory(&self, route: crate::Route) -> std::io::Result<tokio::io::DuplexStream>;
+}
+
+impl ServerExt for Server {
+    fn connect_in_memory(&self, route: crate::Route) -> std::io::Result<tokio::io::DuplexStream> {
+        self.port.join(route)
     }
 }
 

@@ -18,8 +18,8 @@ use futures_util::{
 };
 use parking_lot::Mutex;
 
-pub use self::sender::{ItemSender, SenderDropped};
-use self::sender::{Pace, Producer};
+use self::sender::Pace;
+pub use self::sender::{ItemSender, Producer, SenderDropped};
 use crate::BoxError;
 
 /// A stream of requests or replies of a service trait. An error is always its last item, so a stream that ends without an error is

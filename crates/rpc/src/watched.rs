@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proconsul_netrpc::Fault;
-use proconsul_router::TimeLimits;
+use proconsul_router::internal::TimeLimits;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 

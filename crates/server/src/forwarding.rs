@@ -28,11 +28,14 @@ use futures_util::{
     future::{BoxFuture, Either},
 };
 use proconsul_backend::audit::Auditor;
-use proconsul_client::{Options, lifetime};
+use proconsul_client::{Options, internal::lifetime};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply};
 use proconsul_raft::Raft;
-use proconsul_router::{Destination, Retransmissions, engine::RetryBudget, waits_for_news};
+use proconsul_router::{
+    Destination,
+    internal::{Retransmissions, RetryBudget, waits_for_news},
+};
 use proconsul_services::{
     Failure, ForwardTarget, Leadership,
     acl::{OpenUse, Resolver},

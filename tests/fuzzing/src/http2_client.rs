@@ -5,7 +5,7 @@ use proconsul_http2::{
     client::{Config, Piece, Session},
     frame::{self, PREFACE},
 };
-use proconsul_router::grpc::HealthReports;
+use proconsul_router::internal::HealthReports;
 
 use super::pieces::pieces;
 

@@ -1,7 +1,7 @@
 //! Intentions from an agent, and the paths and headers of the calls that they decide on.
 use std::borrow::Cow;
 
-use proconsul_mesh::Policy;
+use proconsul_mesh::internal::Policy;
 use proconsul_rpc::guard::CallHead;
 
 /// A `GET` whose every header has these comma-separated values.

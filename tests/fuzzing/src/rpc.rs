@@ -10,7 +10,7 @@ use proconsul_compact::{Budget, Parts, decode, decode_verified};
 use proconsul_netrpc::Arity;
 use proconsul_rpc::{
     Schema,
-    wire::{Codec, Frames, adapt, split_query},
+    internal::{Codec, Frames, adapt, split_query},
 };
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 

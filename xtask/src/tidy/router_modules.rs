@@ -31,7 +31,22 @@ const IMPORTS: [(&str, &[&str]); 14] = [
     ("client", &["picker", "directory", "cause", "dialler", "pool", "policy", "attempts", "router"]),
     ("grpc", &["picker", "directory", "cause", "liveness", "dialler", "pool", "http2", "policy", "attempts", "router"]),
     ("plain_http", &["cause", "liveness", "pool", "http2", "attempts", "router"]),
-    ("engine", &["cause", "policy", "attempts", "router"]),
+    (
+        "internal",
+        &[
+            "picker",
+            "directory",
+            "cause",
+            "liveness",
+            "pool",
+            "http2",
+            "policy",
+            "attempts",
+            "router",
+            "grpc",
+            "plain_http",
+        ],
+    ),
 ];
 
 /// Ways to ask who is calling. Only `policy` may: it gives the other modules a call's plan, whose properties say what they do.

@@ -17,7 +17,7 @@ use proconsul_proto_public::{
     },
     pbserverdiscovery::{WatchServersRequest, server_discovery_service_client::ServerDiscoveryServiceClient},
 };
-use proconsul_router::grpc::Overload;
+use proconsul_router::internal::{GrpcChannelExt, Overload};
 use proconsul_structs::Token;
 use tokio::{
     net::lookup_host,
@@ -37,7 +37,7 @@ pub const WATCH_RESET: Duration = Duration::from_secs(120);
 /// Interval of the health check of a server that does not send the list of servers.
 pub const CHECK_EVERY: Duration = Duration::from_secs(60);
 /// Number of servers that are kept of a list; the others are ignored.
-pub const SERVERS_MAX: usize = 256;
+const SERVERS_MAX: usize = 256;
 /// Longest wait of a call while no server is connected to, unless its deadline is sooner.
 pub const NOBODY_WAIT_MAX: Duration = Duration::from_secs(10);
 

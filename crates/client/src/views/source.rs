@@ -7,6 +7,7 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream::BoxStream};
 use proconsul_proto::pbsubscribe::{SubscribeRequest, state_change_subscription_client::StateChangeSubscriptionClient};
+use proconsul_router::internal::named_grpc;
 use proconsul_stream::Message;
 use proconsul_types::{Advice, WireText};
 use tonic::{Code, Status};
@@ -130,7 +131,7 @@ impl Source for ServerPorts {
             other => other,
         };
         Box::pin(async move {
-            let channel = ports.channel.get_or_init(|| ports.servers.router().named_grpc(HERE, ports.options.clone()));
+            let channel = ports.channel.get_or_init(|| named_grpc(ports.servers.router(), HERE, ports.options.clone()));
             let first_tried = ports.servers.preferred();
             let subscribed =
                 channel.subscribe(request).await.inspect_err(|status| ports.ended(&first_tried, status))?;

@@ -1,6 +1,6 @@
 //! Reads the `RequestHeaders` and the `ResponseHeaders` of a split, or of a route's destination.
 use http::{HeaderName, HeaderValue, header::HOST};
-use proconsul_rpc::SplitHeaders;
+use proconsul_router::internal::SplitHeaders;
 use serde_json::Value;
 
 /// Returns the changes in a definition, and whether they are complete. A change is left out if it has one of Envoy's variables,

@@ -4,7 +4,7 @@
 //! to decide where an intention can deny: paths and queries are matched as sent, and repeated headers are joined.
 use std::{borrow::Cow, fmt, sync::Arc};
 
-use proconsul_router::routes::{RequestHead, RouteAction, RouteTable};
+use proconsul_router::internal::{RequestHead, RouteAction, RouteTable};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -224,8 +224,11 @@ mod tests {
         let timeouts = |it: Arc<RouteAction>| (it.group, it.request_timeout.map(|it| it.as_millis()), it.idle_timeout);
         assert_eq!(timeouts(select(&table, "GET /")), (1, Some(60_500), None));
         assert_eq!(timeouts(select(&table, "POST /grpc.health.v1.Health/Watch")), (1, None, None));
-        let call =
-            RequestHead::NetRpc { method: "Shop.Buy", metadata: proconsul_router::routes::Metadata::NONE, token: None };
+        let call = RequestHead::NetRpc {
+            method: "Shop.Buy",
+            metadata: proconsul_router::internal::Metadata::NONE,
+            token: None,
+        };
         assert_eq!(timeouts(table.select(call)), (1, None, None));
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
-use proconsul_router::{ErrorChain, plain_http::HttpBody};
+use proconsul_router::{ErrorChain, internal::HttpBody};
 use proconsul_rpc::BoxError;
 use tonic::{Code, Status};
 

@@ -21,7 +21,7 @@ use hyper::{
     client::conn::http1::{SendRequest, handshake},
     rt::{Read, ReadBufCursor, Write},
 };
-use proconsul_router::{Cause, ErrorChain, engine::Fact, plain_http::Http1Body};
+use proconsul_router::{Cause, ErrorChain, Fact, internal::Http1Body};
 use tonic::{Code, Status, body::Body};
 
 /// Sends requests on a connection, which closes when this is dropped and the last response has ended.

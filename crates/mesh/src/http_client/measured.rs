@@ -1,7 +1,7 @@
 //! Records requests by OpenTelemetry's conventions, in a metric and in a span. Neither has the URL, which may hold secrets.
 use http::{Request, StatusCode};
 use metrics::Label;
-use proconsul_router::plain_http::propagate_trace;
+use proconsul_router::internal::propagate_trace;
 use proconsul_rpc::trace::Span;
 use proconsul_types::{
     metric,

@@ -11,7 +11,7 @@ use http::{Request, Response};
 use parking_lot::Mutex;
 use proconsul_router::{
     Cause, Connect, DialError, DialStep, Io, Peer, Route, Session,
-    plain_http::{Http1Body, Http1Connection, Http1Transport},
+    internal::{Http1Body, Http1Connection, Http1Transport},
 };
 use tokio::{runtime::Handle, sync::Notify, time::Instant};
 use tonic::body::Body;

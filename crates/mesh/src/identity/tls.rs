@@ -3,7 +3,7 @@
 //! Sessions are never resumed: a resumed session would skip the check against the current roots.
 use std::{fmt, sync::Arc, time::UNIX_EPOCH};
 
-use proconsul_rpc::{BuildError, Certificates};
+use proconsul_rpc::{BuildError, Certificates, internal::CertificatesExt};
 use proconsul_tls::{Usage, VerifiedPeer, proves_tls12, proves_tls13, provider};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError, ServerConfig,

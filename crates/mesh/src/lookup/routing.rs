@@ -1,7 +1,7 @@
 //! The servers of a service by splits and failover targets, in the form that the picker takes. It is pure.
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
-use proconsul_router::routes::RequestHead;
+use proconsul_router::internal::{RequestHead, SplitExt};
 use proconsul_rpc::{Priority, Split};
 
 use super::instances::Instances;
@@ -67,7 +67,7 @@ impl Routing {
     /// Returns the splits of the first route that matches everything.
     fn splits_of_connections(&self) -> impl Iterator<Item = &Split<Endpoint>> {
         self.splits.iter().filter(|split| {
-            split.group.as_ref().is_none_or(|group| group.table.select(RequestHead::Connection).group == group.number)
+            split.group().is_none_or(|group| group.table.select(RequestHead::Connection).group == group.number)
         })
     }
 
@@ -131,9 +131,7 @@ fn servers_of<'i>(
     if priorities.is_empty() {
         priorities.extend(departed);
     }
-    let mut servers = Split::new(split.weight, priorities);
-    servers.headers.clone_from(&split.headers);
-    servers.group.clone_from(&split.group);
+    let servers = Split::new(split.weight, priorities).with_routing(split.headers.clone(), split.group.clone());
     // The calls of an only split are better held, as in any outage. But no wait helps with a peer.
     let obstacle = obstacle.filter(|_| has_siblings || split.peer.is_some());
     Some(obstacle.into_iter().fold(servers, Split::keeping_share))

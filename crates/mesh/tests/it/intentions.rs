@@ -9,7 +9,7 @@ use proconsul_mesh::Instance;
 use proconsul_rpc::{
     CallError, CallOptions, Certificates, Client, Denied, TestCa,
     guard::{CallHead, Guard},
-    wire::SCHEMA_METHOD,
+    internal::SCHEMA_METHOD,
 };
 use serde_json::{Value, json};
 use tokio::{

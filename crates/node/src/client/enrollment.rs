@@ -21,7 +21,7 @@ use proconsul_mux::{
     },
 };
 use proconsul_proto::{pbautoconf, pbconfig};
-use proconsul_router::{Call, DIAL_TIMEOUT, ErrorChain, Router, call_alone};
+use proconsul_router::{Call, DIAL_TIMEOUT, ErrorChain, Router, internal::call_alone};
 use proconsul_server::client::discover;
 use proconsul_structs::{
     Method, Secret, Token,

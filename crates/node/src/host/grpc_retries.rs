@@ -1,7 +1,7 @@
 //! Retries of the unary gRPC calls that an agent makes for its HTTP API and its proxies, on client agents and on servers.
 use futures_util::TryFutureExt;
 use proconsul_agent::host::GrpcStatus;
-use proconsul_router::engine::with_agent_retries;
+use proconsul_router::internal::with_agent_retries;
 use tonic::Status;
 
 /// Makes attempts at the method with this path, and returns the result of the last one. `attempt` is told whether it is a retry.

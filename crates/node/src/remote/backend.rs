@@ -3,7 +3,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
-use proconsul_client::{persistence_of, views::Source};
+use proconsul_client::{internal::persistence_of, views::Source};
 use proconsul_msgpack::from_slice;
 use proconsul_structs::{GoDuration, query::QueryOptions};
 use proconsul_trace::Span;

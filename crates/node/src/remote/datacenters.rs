@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply, Origin, SharedBackend};
-use proconsul_router::{CALL_BACKOFF, TimeLimits};
+use proconsul_router::internal::{CALL_BACKOFF, TimeLimits};
 use proconsul_services::{acl::Resolver, call::DatacenterCache};
 use proconsul_structs::methods;
 use tokio::time::Instant;

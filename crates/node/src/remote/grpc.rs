@@ -8,7 +8,7 @@ use proconsul_client::{
     grpc::{GrpcChannel, GrpcOptions, MESSAGE_BYTES_MAX},
     views::Source,
 };
-use proconsul_router::{grpc::Repeatable, pool::DATACENTER_CALLS_MAX};
+use proconsul_router::{DATACENTER_CALLS_MAX, grpc::Repeatable};
 use tonic::{
     Status,
     body::Body,

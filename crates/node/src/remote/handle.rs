@@ -3,7 +3,10 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus, SnapshotStream};
 use proconsul_backend::{CallError, SharedBackend};
-use proconsul_router::{Area, Connect, Router, RpcSessionOptions, TcpConnect, pool::CLIENT_IDLE_STREAMS_MAX};
+use proconsul_router::{
+    Area, Connect, Router, RpcSessionOptions, TcpConnect,
+    internal::{CLIENT_IDLE_STREAMS_MAX, TcpConnectExt},
+};
 use proconsul_services::{Rights, acl::Resolver};
 use proconsul_structs::{Token, query::QueryMeta, snapshot::SnapshotRequest};
 use proconsul_tls::Tls;

@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 use proconsul_backend::CallError;
 use proconsul_mux::Route;
 use proconsul_router::{
-    Backoff, CALL_BACKOFF, Cause, Connect, Destination, Directory, ErrorChain, Opened, Order, Outgoing, Persistence,
-    Policy, PoolOptions, RouteError, Router, RouterOptions, TRIAL_PAUSE_MAX, TimeLimits,
-    pool::{CLIENT_IDLE_MAX, CONNECT_TIMEOUT, SILENCE},
+    Backoff, CLIENT_IDLE_MAX, CONNECT_TIMEOUT, Cause, Connect, Destination, Directory, ErrorChain, Opened, Order,
+    Outgoing, Persistence, Policy, PoolOptions, RouteError, Router, RouterOptions,
+    internal::{CALL_BACKOFF, PolicyExt, RouterExt, SILENCE, TRIAL_PAUSE_MAX, TimeLimits},
 };
 use proconsul_structs::is_repeatable;
 use proconsul_types::{MethodRow, Operation, TokenBucket, WireText, metric};

@@ -1,6 +1,6 @@
 //! Settings of a client agent's calls.
 use proconsul_msgpack::GoStr;
-use proconsul_router::TimeLimits;
+use proconsul_router::internal::TimeLimits;
 use proconsul_services::acl::AclSettings;
 
 /// Settings of a [`Remote`](crate::remote::Remote).

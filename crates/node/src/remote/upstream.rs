@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proconsul_router::TimeLimits;
+use proconsul_router::internal::TimeLimits;
 use tokio::{sync::watch, time::Instant};
 
 use crate::remote::{

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use proconsul_netrpc::{Extras, client::CallError};
 use proconsul_rpc::{
     Schema,
-    wire::{Definition, Member, Role, SCHEMA_METHOD},
+    internal::{Definition, Member, Role, SCHEMA_METHOD, SchemaExt},
 };
 use proconsul_structs::Token;
 use proconsul_types::{Secret, nearest::nearest};
@@ -96,7 +96,7 @@ async fn fetch(server: &str, source: &SchemaSource) -> Result<Option<Schema>> {
 }
 
 fn methods(schema: &Schema) -> impl Iterator<Item = &Definition> + Clone {
-    schema.definitions.iter().filter(|definition| definition.role == Role::Method)
+    schema.definitions().iter().filter(|definition| definition.role == Role::Method)
 }
 
 fn find<'s>(schema: &'s Schema, name: &str, server: &str) -> Result<&'s Definition> {

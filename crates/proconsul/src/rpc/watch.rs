@@ -6,7 +6,10 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use proconsul_client::{AnswerKind, WatchOptions, Watching};
+use proconsul_client::{
+    WatchOptions,
+    internal::{AnswerKind, Watching},
+};
 use proconsul_structs::query::QueryMeta;
 use serde_json::Value;
 use tokio::{

@@ -10,8 +10,9 @@ use proconsul_yamux::OpenError;
 
 use super::*;
 use crate::{
-    CALL_BACKOFF, HOLD, Persistence, Policy,
-    policy::{CallRules, PlanOptions},
+    HOLD, Persistence, Policy,
+    policy::{CallRules, PlanOptions, PolicyExt},
+    router::CALL_BACKOFF,
 };
 
 const SEC: Duration = Duration::from_secs(1);

@@ -32,7 +32,6 @@ const REFUSALS: [(&str, Code); 10] = [
 const TONIC_TIMEOUT: &str = "Timeout expired";
 
 /// Returns the code that a client makes of a net/rpc server's error, so that the server's metrics can have the same one.
-#[doc(hidden)]
 pub fn code_of_error(text: &str, is_refusal: bool, is_declared: bool) -> Code {
     if is_refusal { Cause::code_of_refusal(text) } else { Cause::code_of_text(text, is_declared) }
 }

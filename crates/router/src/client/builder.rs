@@ -8,7 +8,10 @@ use tokio::runtime::Handle;
 #[cfg(feature = "tls")]
 use super::dial::TlsStart;
 use super::{BuildError, Client, Inner, dial::PortDialler};
-use crate::{Balance, ConnectByName, Dialler, Directory, Order, Policy, Router, RouterOptions, TimeLimits};
+use crate::{
+    Balance, ConnectByName, Dialler, Directory, Order, Policy, Router, RouterOptions, pool::TimeLimits,
+    router::ext::RouterExt,
+};
 
 /// Settings of a [`Client`], from [`Client::builder`].
 #[must_use]

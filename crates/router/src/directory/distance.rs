@@ -43,20 +43,23 @@ impl Directory {
         distances.cold_sort();
         distances.into_iter().map(|(_, datacenter)| Arc::clone(datacenter)).collect()
     }
+}
 
-    /// Returns the coordinates of all servers, by area and datacenter. For `coordinate` see [`by_distance`](Self::by_distance).
-    pub fn datacenter_maps(&self, coordinate: impl Fn(Area, &str) -> Option<Coordinate>) -> Vec<DatacenterMap> {
-        let lists =
-            self.datacenters.iter().flat_map(|(datacenter, lists)| lists.iter().map(move |it| (datacenter, it)));
-        let maps = lists.map(|(datacenter, list)| {
-            let names = list.servers.iter().map(|listed| &listed.server.name);
-            let known = names.filter_map(|name| Some((name.clone(), coordinate(list.area, name)?)));
-            let mut coordinates: Vec<_> = known.collect();
-            coordinates.cold_sort_by(|(one, _), (other, _)| one.cmp(other));
-            DatacenterMap { datacenter: Arc::clone(datacenter), area: list.area, coordinates }
-        });
-        let mut maps: Vec<_> = maps.filter(|map| !map.coordinates.is_empty()).collect();
-        maps.cold_sort_by_key(|map| map.area);
-        maps
-    }
+/// Returns the coordinates of all servers, by area and datacenter. For `coordinate` see [`Directory::by_distance`].
+pub fn datacenter_maps(
+    directory: &Directory,
+    coordinate: impl Fn(Area, &str) -> Option<Coordinate>,
+) -> Vec<DatacenterMap> {
+    let lists =
+        directory.datacenters.iter().flat_map(|(datacenter, lists)| lists.iter().map(move |it| (datacenter, it)));
+    let maps = lists.map(|(datacenter, list)| {
+        let names = list.servers.iter().map(|listed| &listed.server.name);
+        let known = names.filter_map(|name| Some((name.clone(), coordinate(list.area, name)?)));
+        let mut coordinates: Vec<_> = known.collect();
+        coordinates.cold_sort_by(|(one, _), (other, _)| one.cmp(other));
+        DatacenterMap { datacenter: Arc::clone(datacenter), area: list.area, coordinates }
+    });
+    let mut maps: Vec<_> = maps.filter(|map| !map.coordinates.is_empty()).collect();
+    maps.cold_sort_by_key(|map| map.area);
+    maps
 }

@@ -2,15 +2,15 @@
 use std::time::{Duration, Instant};
 
 /// Failures in a row after which a server is left out.
-pub const FAILURES_MAX: u32 = 3;
+const FAILURES_MAX: u32 = 3;
 /// Pause before the first trial of a server that is left out. Each failed trial doubles it.
-pub const TRIAL_PAUSE_MIN: Duration = Duration::from_secs(1);
+pub(crate) const TRIAL_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Longest pause between two trials.
 pub const TRIAL_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Time that a trial may take. After it, another one may begin.
-pub const TRIAL_TIME: Duration = Duration::from_secs(5);
+pub(crate) const TRIAL_TIME: Duration = Duration::from_secs(5);
 /// Time for which every attempt must have failed before a server counts as silent. A shorter pause or loss of packets is waited out.
-pub const SILENT_AFTER: Duration = Duration::from_millis(2500);
+const SILENT_AFTER: Duration = Duration::from_millis(2500);
 
 /// End of a call, as far as it tells something about the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@
 use std::time::{Duration, Instant};
 
 /// Time between two leader checks of a server that is in use.
-pub const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(4);
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Time between two leader checks while there is a reason for doubt. A driver looks for due checks at this interval.
 pub const LEADER_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ const URGENT_FOR: Duration = Duration::from_secs(30);
 
 /// What a caller knows about one server's leader. It does no I/O: the caller passes the time, and makes the checks.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct LeaderStatus {
+pub(crate) struct LeaderStatus {
     finding: Finding,
     /// Start of the latest check.
     checked_at: Option<Instant>,
@@ -52,7 +52,7 @@ enum Finding {
 impl LeaderStatus {
     /// Returns true if a check is due, and then counts it as in flight until [`checked`](Self::checked) is called. `is_urgent` selects
     /// [`LEADER_RECHECK_INTERVAL`]. The first routine check is due one interval after the first call of this function.
-    pub fn begin_check(&mut self, is_urgent: bool, now: Instant) -> bool {
+    pub(crate) fn begin_check(&mut self, is_urgent: bool, now: Instant) -> bool {
         let interval = if is_urgent { LEADER_RECHECK_INTERVAL } else { LEADER_CHECK_INTERVAL };
         let is_due = !self.is_checking && self.checked_at.map_or(is_urgent, |at| at + interval <= now + TICK_TOLERANCE);
         if is_due || self.checked_at.is_none() {
@@ -64,7 +64,7 @@ impl LeaderStatus {
 
     /// Records the result of a check. A server that did not respond counts as one without a leader, because it serves nobody either.
     /// `None`: the check has shown nothing, for example because the server does not know the method.
-    pub fn checked(&mut self, has_leader: Option<bool>, now: Instant) {
+    pub(crate) fn checked(&mut self, has_leader: Option<bool>, now: Instant) {
         self.is_checking = false;
         match has_leader {
             Some(true) => self.finding = Finding::Leader { at: now },
@@ -74,13 +74,13 @@ impl LeaderStatus {
     }
 
     /// Records that the server has failed a call with `No cluster leader`.
-    pub fn reported_no_leader(&mut self, now: Instant) {
+    pub(crate) fn reported_no_leader(&mut self, now: Instant) {
         let since = if let Finding::NoLeader { since, .. } = self.finding { since } else { now };
         self.finding = Finding::NoLeader { since, until: now };
     }
 
     /// Returns true if the server had no leader at its latest report.
-    pub fn lacks_leader(&self) -> bool {
+    pub(crate) fn lacks_leader(&self) -> bool {
         matches!(self.finding, Finding::NoLeader { .. })
     }
 
@@ -90,23 +90,23 @@ impl LeaderStatus {
     }
 
     /// Returns true if the server has lost its leader so recently that checks are urgent.
-    pub fn is_urgent(&self, now: Instant) -> bool {
+    pub(crate) fn is_urgent(&self, now: Instant) -> bool {
         matches!(self.finding, Finding::NoLeader { since, .. } if now < since + URGENT_FOR)
     }
 
     /// Returns true if the server has lacked a leader for two checks, so that the other servers should be checked too. One check is not
     /// enough, or every short election would make all agents connect to all servers.
-    pub fn needs_alternative(&self) -> bool {
+    pub(crate) fn needs_alternative(&self) -> bool {
         matches!(self.finding, Finding::NoLeader { since, until } if since + TICK_TOLERANCE <= until)
     }
 
     /// Returns true if new calls should prefer `other`: it has had a leader since this server lost its leader.
-    pub fn is_behind(&self, other: &Self) -> bool {
+    pub(crate) fn is_behind(&self, other: &Self) -> bool {
         matches!((self.finding, other.finding), (Finding::NoLeader { since, .. }, Finding::Leader { at }) if since <= at)
     }
 
     /// Returns true if blocking queries and streams should move to `other`: this server had no leader both before and after `other` had one.
-    pub fn is_cut_off(&self, other: &Self) -> bool {
+    pub(crate) fn is_cut_off(&self, other: &Self) -> bool {
         match (self.finding, other.finding) {
             (Finding::NoLeader { since, until }, Finding::Leader { at }) => since <= at && at < until,
             _ => false,

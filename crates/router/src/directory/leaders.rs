@@ -1,4 +1,4 @@
-//! Leader checks of the listed servers. [`LeaderStatus`](crate::LeaderStatus) has the rules for one server.
+//! Leader checks of the listed servers. [`LeaderStatus`](super::LeaderStatus) has the rules for one server.
 use std::time::{Duration, Instant};
 
 use super::{Directory, Pick};
@@ -19,13 +19,13 @@ impl Directory {
     }
 
     /// Returns true if the directory was made [with leader checks](Self::with_leader_checks).
-    pub fn checks_leaders(&self) -> bool {
+    pub(crate) fn checks_leaders(&self) -> bool {
         self.checks_leaders
     }
 
     /// Chooses every server whose leader check is due. Report each result to [`ended`](Self::ended), and then to
     /// [`leader_checked`](Self::leader_checked). The only server of a datacenter is never checked.
-    pub fn leader_checks(&mut self, now: Instant) -> Vec<Pick> {
+    pub(crate) fn leader_checks(&mut self, now: Instant) -> Vec<Pick> {
         let mut due = Vec::new();
         for list in self.datacenters.values_mut().flatten().filter(|list| list.servers.len() > 1) {
             list.leader_checks(self.checks_leaders, now, &mut due);
@@ -33,9 +33,9 @@ impl Directory {
         due
     }
 
-    /// Learns the result of a check, as [`LeaderStatus::checked`](crate::LeaderStatus::checked) takes it. Returns true if the server is
+    /// Learns the result of a check, as [`LeaderStatus::checked`](super::LeaderStatus::checked) takes it. Returns true if the server is
     /// cut off, so that the reads and streams that wait there should move.
-    pub fn leader_checked(&mut self, pick: &Pick, has_leader: Option<bool>, now: Instant) -> bool {
+    pub(crate) fn leader_checked(&mut self, pick: &Pick, has_leader: Option<bool>, now: Instant) -> bool {
         let Some(list) = self.list_of(pick) else { return false };
         let Some(listed) = list.by_id(pick.id) else { return false };
         listed.leader.checked(has_leader, now);
@@ -44,15 +44,8 @@ impl Directory {
         list.alternatives().any(|other| own.is_cut_off(other))
     }
 
-    /// Learns that a server has failed a call because it has no leader.
-    pub fn reported_no_leader(&mut self, pick: &Pick, now: Instant) {
-        if let Some(list) = self.list_of(pick) {
-            list.reported_no_leader(pick.id, now);
-        }
-    }
-
     /// Returns true if this server has no leader while another server of its datacenter has one.
-    pub fn is_behind(&self, datacenter: &str, id: ServerId) -> bool {
+    pub(crate) fn is_behind(&self, datacenter: &str, id: ServerId) -> bool {
         let lists = self.datacenters.get(datacenter).into_iter().flatten();
         lists.flat_map(|list| &list.servers).any(|listed| listed.id == id && listed.is_behind)
     }

@@ -7,7 +7,7 @@ use super::{DATACENTERS_MAX, Directory, SERVERS_MAX};
 use crate::Area;
 
 /// Most members that are remembered with the reason why they are not called.
-pub const MISFITS_MAX: usize = 256;
+const MISFITS_MAX: usize = 256;
 
 /// Reason why a member is not called.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

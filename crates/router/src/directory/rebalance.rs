@@ -33,7 +33,7 @@ pub struct Rebalance {
 }
 
 /// Time until the next rebalance of a list with so many servers, in an area with so many members: 2 to 3 minutes, longer in large areas.
-pub fn rebalance_delay(servers: usize, members: usize, random: &mut Rng) -> Duration {
+fn rebalance_delay(servers: usize, members: usize, random: &mut Rng) -> Duration {
     let floor = DELAY_MIN + Duration::from_nanos(random.u64(..JITTER.as_nanos() as u64));
     let scaled = (members as u128 * DELAY_PER_MEMBER.as_nanos()).checked_div(servers as u128);
     floor.max(Duration::from_nanos(scaled.unwrap_or_default().try_into().unwrap_or(u64::MAX)))
@@ -82,7 +82,7 @@ impl Directory {
     ///
     /// # Errors
     /// The datacenter is unknown, or has no such server.
-    pub fn pick_at(&mut self, datacenter: &str, address: SocketAddr, now: Instant) -> Result<Pick, NoRoute> {
+    pub(crate) fn pick_at(&mut self, datacenter: &str, address: SocketAddr, now: Instant) -> Result<Pick, NoRoute> {
         let lists = self.datacenters.get_mut(datacenter).ok_or(NoRoute::NoPath)?;
         let found = listed(lists).find(|(_, listed)| listed.peer.address == address);
         found.map(|(area, listed)| Pick::new(area, listed, now)).ok_or(NoRoute::NoServer)

@@ -17,7 +17,7 @@
 //!
 //! The agent cancels a write that is given up, so a server that is cut off no longer holds it. But a write that the
 //! server had already forwarded waits in the connection to the leader. It is gone after the time that the server
-//! announces as [`Directory::DELIVERY_FEATURE`], and otherwise after [`PIN_TIME`], when the keepalive has closed that
+//! announces as [`DELIVERY_FEATURE`], and otherwise after [`PIN_TIME`], when the keepalive has closed that
 //! connection. The announced time does not cover a write that is forwarded to another datacenter, nor one that has yet
 //! to reach the server, so [`PIN_TIME`] applies after those too.
 use std::{
@@ -26,6 +26,9 @@ use std::{
 };
 
 use super::{Directory, Listed, Pick, ServerId, ServerList};
+
+/// Name of the feature whose value is the seconds for which a server's TCP repeats a write to its leader.
+pub const DELIVERY_FEATURE: &str = "delivery_s";
 
 /// Time within which a connection either delivers a write or is closed by its keepalive.
 const PIN_TIME: Duration = Duration::from_secs(40);
@@ -47,10 +50,6 @@ pub(crate) struct GivenUpWrite {
 }
 
 impl Directory {
-    /// Name of the feature whose value is the seconds for which a server's TCP repeats a write to its leader.
-    #[doc(hidden)]
-    pub const DELIVERY_FEATURE: &str = "delivery_s";
-
     /// Applies the rules of this module to all lists.
     pub(crate) fn keep_write_order(&mut self) {
         self.keeps_write_order = true;
@@ -99,7 +98,7 @@ impl Directory {
 impl Listed {
     /// Returns the time without a leader after which no given-up write can come from this server.
     fn delivery_time(&self, now: Instant) -> Duration {
-        let seconds = self.server.features.get(Directory::DELIVERY_FEATURE).and_then(|&it| u32::try_from(it).ok());
+        let seconds = self.server.features.get(DELIVERY_FEATURE).and_then(|&it| u32::try_from(it).ok());
         let covers_writes = self.unlimited_write_at.is_none_or(|at| at + PIN_TIME <= now);
         let limit = seconds.filter(|_| covers_writes).map(|it| Duration::from_secs(it.into()) + DELIVERY_MARGIN);
         limit.unwrap_or(PIN_TIME).clamp(LEADERLESS_HOLD, PIN_TIME)
@@ -155,7 +154,7 @@ mod tests {
         directory.keep_write_order();
         let [own, other] = [1, 2].map(|port| {
             let mut server = ServerMeta::at("dc1", &format!("s{port}"), ([127, 0, 0, 1], port).into());
-            server.features.extend(announced.map(|seconds| (Directory::DELIVERY_FEATURE.to_owned(), seconds)));
+            server.features.extend(announced.map(|seconds| (DELIVERY_FEATURE.to_owned(), seconds)));
             assert_eq!(directory.upsert(Area::Lan, server.clone(), start), None);
             directory.pick_at("dc1", server.address, start).unwrap()
         });

@@ -31,15 +31,15 @@ use crate::{
     },
     policy::service_config::ServiceConfig,
     pool::DATACENTER_CALLS_MAX,
-    router::named::named_server,
+    router::{connected::Unconnected, ext::RouterExt, named::named_server},
 };
 
 /// Name of the list in the router of a channel to one server.
 const ONE_SERVER: &str = "channel";
 /// Silence of a server with calls in progress after which it is pinged; as in Consul's agents.
-pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Wait for the answer to a ping; as in Consul's agents.
-pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Wait for a server's first frame; as in Consul's agents.
 const CONSUL_CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of calls of a channel that are in progress at once; others wait. A stream counts for as long as it lasts.
@@ -117,19 +117,6 @@ impl Router {
         GrpcChannel::of(datacenter.into(), self.routed(datacenter, settings), options.calls_max)
     }
 
-    /// As [`consul_grpc`](Self::consul_grpc), for servers that are dialled by name. A call tries each server once, and is not held.
-    #[doc(hidden)]
-    pub fn named_grpc(&self, datacenter: &str, options: GrpcOptions) -> GrpcChannel {
-        let settings = Http2Settings {
-            origin: Some(Arc::new(|server| origin_of(&server.name))),
-            connect_timeout: options.dial_timeout,
-            ..Http2Settings::for_consul()
-        };
-        let policy = self.0.policy.with_redial(options.redial);
-        let routed = Routed { policy, persistence: Persistence::EachServerOnce, ..self.routed(datacenter, settings) };
-        GrpcChannel::of(datacenter.into(), routed, options.calls_max)
-    }
-
     fn routed(&self, datacenter: &str, settings: Http2Settings) -> Routed {
         Routed {
             router: self.clone(),
@@ -140,6 +127,18 @@ impl Router {
             gate: None,
         }
     }
+}
+
+/// As [`consul_grpc`](Router::consul_grpc), for servers that are dialled by name. A call tries each server once, and is not held.
+pub fn named_grpc(router: &Router, datacenter: &str, options: GrpcOptions) -> GrpcChannel {
+    let settings = Http2Settings {
+        origin: Some(Arc::new(|server| origin_of(&server.name))),
+        connect_timeout: options.dial_timeout,
+        ..Http2Settings::for_consul()
+    };
+    let policy = router.0.policy.with_redial(options.redial);
+    let routed = Routed { policy, persistence: Persistence::EachServerOnce, ..router.routed(datacenter, settings) };
+    GrpcChannel::of(datacenter.into(), routed, options.calls_max)
 }
 
 impl GrpcChannel {
@@ -172,25 +171,6 @@ impl GrpcChannel {
     fn of(server: Arc<str>, routed: Routed, calls_max: usize) -> Self {
         let permits = Arc::new(Semaphore::new(calls_max.clamp(1, Semaphore::MAX_PERMITS)));
         Self(Arc::new(Inner { server, routed, permits }), None)
-    }
-
-    /// Replaces the server of a channel from [`new`](Self::new). Even if the server is the same, the next call dials
-    /// it at once, and the previous connection closes after its last call.
-    #[doc(hidden)]
-    pub fn set_server(&self, server: &str) {
-        let router = &self.0.routed.router;
-        router.set_servers(ONE_SERVER, vec![named_server(ONE_SERVER, server)]);
-        router.0.grpc.reap(Duration::MAX, |_| false);
-        router.0.dial_pauses.lock().clear();
-    }
-
-    /// Returns a channel that shares the server and the connection of a channel from [`new`](Self::new). Each of its
-    /// attempts waits, for up to `wait_max`, until `in_use` has the signal of a server that does not shed load.
-    #[doc(hidden)]
-    pub fn gated(&self, options: &GrpcOptions, in_use: Receiver<Option<Overload>>, wait_max: Duration) -> Self {
-        let policy = ServiceConfig::of_channel(options.retries).with_redial(options.redial);
-        let routed = Routed { policy, gate: Some(Gate { in_use, wait_max }), ..self.0.routed.clone() };
-        Self::of(Arc::clone(&self.0.server), routed, options.calls_max)
     }
 
     /// Sends Consul's ACL token, as `x-consul-token`, with each call that has none. `token` is asked at each call, so its result
@@ -234,12 +214,54 @@ impl GrpcChannel {
         Box::pin(self.0.routed.connect()).await
     }
 
-    /// Waits until one of the servers has a connection. Unlike [`connect`](Self::connect), it dials until `limit`.
+    /// Waits for a place among the channel's calls. The semaphore is never closed.
+    async fn permit(&self) -> Option<OwnedSemaphorePermit> {
+        Box::pin(Arc::clone(&self.0.permits).acquire_owned()).await.ok()
+    }
+}
+
+/// The methods of a [`GrpcChannel`] that only this workspace's crates call.
+pub trait GrpcChannelExt {
+    /// Replaces the server of a channel from [`new`](GrpcChannel::new). Even if the server is the same, the next call dials
+    /// it at once, and the previous connection closes after its last call.
+    fn set_server(&self, server: &str);
+
+    /// Returns a channel that shares the server and the connection of a channel from [`new`](GrpcChannel::new). Each of its
+    /// attempts waits, for up to `wait_max`, until `in_use` has the signal of a server that does not shed load.
+    fn gated(&self, options: &GrpcOptions, in_use: Receiver<Option<Overload>>, wait_max: Duration) -> Self;
+
+    /// Waits until one of the servers has a connection. Unlike [`connect`](GrpcChannel::connect), it dials until `limit`.
     ///
     /// # Errors
     /// `limit` has passed.
-    #[doc(hidden)]
-    pub async fn wait_for_connection(&self, limit: Duration) -> Result<(), crate::router::connected::Unconnected> {
+    fn wait_for_connection(&self, limit: Duration) -> impl Future<Output = Result<(), Unconnected>> + Send;
+
+    /// Makes a call. `timeout` limits the wait for the head of the response.
+    ///
+    /// # Errors
+    /// No server has responded.
+    fn send(
+        &self,
+        request: Request<Body>,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<Response<AnswerBody>, Status>> + Send;
+}
+
+impl GrpcChannelExt for GrpcChannel {
+    fn set_server(&self, server: &str) {
+        let router = &self.0.routed.router;
+        router.set_servers(ONE_SERVER, vec![named_server(ONE_SERVER, server)]);
+        router.0.grpc.reap(Duration::MAX, |_| false);
+        router.0.dial_pauses.lock().clear();
+    }
+
+    fn gated(&self, options: &GrpcOptions, in_use: Receiver<Option<Overload>>, wait_max: Duration) -> Self {
+        let policy = ServiceConfig::of_channel(options.retries).with_redial(options.redial);
+        let routed = Routed { policy, gate: Some(Gate { in_use, wait_max }), ..self.0.routed.clone() };
+        Self::of(Arc::clone(&self.0.server), routed, options.calls_max)
+    }
+
+    async fn wait_for_connection(&self, limit: Duration) -> Result<(), Unconnected> {
         let Routed { router, settings, .. } = &self.0.routed;
         let connect = move |server, permit| async move {
             router.0.grpc.connections(&server, &router.0, settings).get(&permit).await.map(drop)
@@ -247,17 +269,7 @@ impl GrpcChannel {
         router.wait_for_connection(limit, connect).await
     }
 
-    /// Waits for a place among the channel's calls. The semaphore is never closed.
-    async fn permit(&self) -> Option<OwnedSemaphorePermit> {
-        Box::pin(Arc::clone(&self.0.permits).acquire_owned()).await.ok()
-    }
-
-    /// Makes a call. `timeout` limits the wait for the head of the response.
-    ///
-    /// # Errors
-    /// No server has responded.
-    #[doc(hidden)]
-    pub async fn send(
+    async fn send(
         &self,
         mut request: Request<Body>,
         timeout: Option<Duration>,

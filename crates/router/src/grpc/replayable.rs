@@ -1,11 +1,10 @@
-//! A request for the attempts of another crate's [`Picker`](crate::engine::Picker).
+//! A request for the attempts of another crate's [`Picker`](crate::attempts::Picker).
 use http::{Request, request::Parts};
 use tonic::body::Body;
 
 use crate::http2::replay::Replay;
 
 /// A request that can be sent several times. Its body is read only as an attempt sends it, and up to 16 MiB are kept.
-#[doc(hidden)]
 pub struct ReplayableRequest {
     head: Parts,
     body: Replay,

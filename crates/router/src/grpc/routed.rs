@@ -46,7 +46,7 @@ pub(super) struct Routed {
     pub(super) gate: Option<Gate>,
 }
 
-/// See [`GrpcChannel::gated`](super::GrpcChannel::gated).
+/// See [`GrpcChannelExt::gated`](super::channel::GrpcChannelExt::gated).
 #[derive(Clone)]
 pub(super) struct Gate {
     pub(super) in_use: Receiver<Option<Overload>>,

@@ -29,7 +29,6 @@ pub(crate) fn read(headers: &HeaderMap) -> Option<Duration> {
 }
 
 /// Gives a request this time limit, unless it has a shorter one.
-#[doc(hidden)]
 pub fn limit_time(headers: &mut HeaderMap, limit: Duration) {
     if read(headers).is_none_or(|own| own > limit) {
         headers.insert(TIMEOUT_KEY, to_header(limit));

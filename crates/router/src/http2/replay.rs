@@ -19,7 +19,7 @@ use crate::liveness::now;
 
 /// Bytes of a stream of requests that are kept for another attempt once the server has begun to read it, as in Go's library. Until then,
 /// and for a request that is declared repeatable, up to 16 MiB are kept.
-pub const REPLAY_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const REPLAY_BYTES_MAX: usize = 256 * 1024;
 
 /// Size of the largest message that is sent again. It is the limit of a net/rpc request.
 pub(crate) const REPEATABLE_BYTES_MAX: usize = 16 << 20;

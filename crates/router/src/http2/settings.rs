@@ -63,8 +63,7 @@ pub struct Http2Settings {
     /// With `watches_health`, every other gRPC server is watched too, and a server whose watch fails is avoided (gRFC A17).
     pub watches_health_of_all_servers: bool,
     /// Makes the calls of health watches.
-    #[doc(hidden)]
-    pub health_caller: Option<HealthCaller>,
+    pub(crate) health_caller: Option<HealthCaller>,
     /// Dropping a response cancels the rest of its request. By default a stream of requests goes on until it ends.
     pub cancels_upload_with_response: bool,
     /// A request whose URI has an authority is sent with it, in place of the authority of [`origin`](Self::origin).
@@ -113,12 +112,6 @@ impl Default for Http2Settings {
 }
 
 impl Http2Settings {
-    /// Returns the defaults with another keepalive timeout, which like the default one applies only to the servers of `proconsul-rpc`.
-    #[doc(hidden)]
-    pub fn with_default_keepalive_timeout(timeout: Duration) -> Self {
-        Self { keepalive_timeout: timeout, default_keepalive_timeout: timeout, ..Self::default() }
-    }
-
     /// Returns the settings for Consul's servers: one connection, on which each forwarded stream has its own back pressure. Their
     /// `keepalive_timeout` includes the silence before the ping.
     pub(crate) fn for_consul() -> Self {
@@ -167,6 +160,25 @@ impl Http2Settings {
             counts_whole_silence: self.is_consul_port,
             ..Timing::DEFAULT
         }
+    }
+}
+
+/// The settings that only `proconsul-rpc` chooses.
+pub trait Http2SettingsExt {
+    /// Returns the defaults with another keepalive timeout, which like the default one applies only to the servers of `proconsul-rpc`.
+    fn with_default_keepalive_timeout(timeout: Duration) -> Self;
+
+    /// Sets the function that makes the calls of health watches.
+    fn set_health_caller(&mut self, caller: HealthCaller);
+}
+
+impl Http2SettingsExt for Http2Settings {
+    fn with_default_keepalive_timeout(timeout: Duration) -> Self {
+        Self { keepalive_timeout: timeout, default_keepalive_timeout: timeout, ..Self::default() }
+    }
+
+    fn set_health_caller(&mut self, caller: HealthCaller) {
+        self.health_caller = Some(caller);
     }
 }
 

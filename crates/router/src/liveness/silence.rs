@@ -13,10 +13,10 @@ pub const PING_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Least time after a ping from which a silent connection gets no more calls. It outlasts a sudden round trip of 5 s, and grows with the
 /// measured round trip.
-pub const SILENCE_TIMEOUT: Duration = Duration::from_millis(5250);
+pub(crate) const SILENCE_TIMEOUT: Duration = Duration::from_millis(5250);
 
 /// Longest time between two pings. A query may wait for minutes, so the pings become rarer until another call begins.
-pub const PING_INTERVAL_MAX: Duration = Duration::from_secs(8);
+pub(crate) const PING_INTERVAL_MAX: Duration = Duration::from_secs(8);
 
 /// What the silence of a connection says about its server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

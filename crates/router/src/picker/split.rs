@@ -29,11 +29,9 @@ pub struct Split<S = SocketAddr> {
     /// See [`keeping_share`](Self::keeping_share).
     pub error_when_empty: Option<Arc<str>>,
     /// The changes to the headers of the split's gRPC calls, for `proconsul-mesh`.
-    #[doc(hidden)]
-    pub headers: Option<Arc<SplitHeaders>>,
+    pub(crate) headers: Option<Arc<SplitHeaders>>,
     /// The destination that the split belongs to, if the list has routes.
-    #[doc(hidden)]
-    pub group: Option<SplitGroup>,
+    pub(crate) group: Option<SplitGroup>,
 }
 
 impl<S> Split<S> {
@@ -56,7 +54,6 @@ impl<S> Split<S> {
     }
 
     /// Returns the same split with each server converted.
-    #[doc(hidden)]
     pub fn map<T>(&self, mut convert: impl FnMut(&S) -> T) -> Split<T> {
         let priorities = self.priorities.iter().map(|Priority { servers, unhealthy }| Priority {
             servers: servers.iter().map(|(server, weight)| (convert(server), *weight)).collect(),
@@ -69,6 +66,33 @@ impl<S> Split<S> {
             headers: self.headers.clone(),
             group: self.group.clone(),
         }
+    }
+}
+
+/// The routes and header changes of a [`Split`], for `proconsul-mesh`.
+pub trait SplitExt {
+    /// Sets the changes to the headers of the split's calls, and the destination that it belongs to.
+    #[must_use]
+    fn with_routing(self, headers: Option<Arc<SplitHeaders>>, group: Option<SplitGroup>) -> Self;
+
+    /// Returns true if the split changes headers, or its list has routes.
+    fn has_routing(&self) -> bool;
+
+    /// Returns the destination that the split belongs to, if the list has routes.
+    fn group(&self) -> Option<&SplitGroup>;
+}
+
+impl<S> SplitExt for Split<S> {
+    fn with_routing(self, headers: Option<Arc<SplitHeaders>>, group: Option<SplitGroup>) -> Self {
+        Self { headers, group, ..self }
+    }
+
+    fn has_routing(&self) -> bool {
+        self.headers.is_some() || self.group.is_some()
+    }
+
+    fn group(&self) -> Option<&SplitGroup> {
+        self.group.as_ref()
     }
 }
 

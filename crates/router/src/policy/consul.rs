@@ -3,7 +3,10 @@ use std::time::Duration;
 
 use proconsul_types::{Advice, WireText};
 
-use crate::{cause::Cause, status::Code};
+use crate::{
+    cause::{Cause, original_text},
+    status::Code,
+};
 
 /// Time for which Consul waits on a silent connection. A follower keeps a write from a silent leader as long.
 pub const SILENCE_WAIT: Duration = Duration::from_secs(40);
@@ -45,12 +48,12 @@ impl Cause {
 
     /// Returns true if the error begins with such a denial, so that its status is `PERMISSION_DENIED`.
     pub(super) fn is_whole_denial(&self) -> bool {
-        self.original_text().is_some_and(|text| DENIALS.iter().any(|denial| text.starts_with(denial.as_str())))
+        original_text(self).is_some_and(|text| DENIALS.iter().any(|denial| text.starts_with(denial.as_str())))
     }
 
     /// Returns true if this is the whole error of the server, or of a server to which it forwarded the call.
     pub(super) fn has_text(&self, text: &WireText) -> bool {
-        self.original_text() == Some(text.as_str())
+        original_text(self) == Some(text.as_str())
     }
 
     /// Returns true if the server's gossip has lost its leader. Consul's agent never retries this error.
@@ -66,13 +69,13 @@ impl Cause {
 
     /// Returns true if a follower's leader says that it has appended nothing, because it no longer leads.
     pub(super) fn is_of_former_leader(&self) -> bool {
-        self.original_text().is_some_and(|text| NOT_LEADING.iter().any(|end| text.ends_with(end)))
+        original_text(self).is_some_and(|text| NOT_LEADING.iter().any(|end| text.ends_with(end)))
     }
 
     /// Returns true if a planned change of leader has rejected the write. A program is told that its write has not run, so the whole
     /// text must match: other errors end with names that a user chose.
     pub(super) fn is_of_leadership_transfer(&self) -> bool {
-        let Some(text) = self.original_text() else { return false };
+        let Some(text) = original_text(self) else { return false };
         APPLY_FAILED.iter().any(|start| text.strip_prefix(start) == Some(TRANSFERRING))
     }
 

@@ -13,7 +13,7 @@ const WATCH_REFUSALS_MAX: u32 = 3;
 #[non_exhaustive]
 pub enum Persistence {
     /// Attempts go on, with pauses, for the [hold time](crate::RouterOptions::hold), or until the datacenter
-    /// [is down](crate::Directory::is_down).
+    /// [is down](crate::Directory::pick).
     #[default]
     Hold,
     /// Each server is tried once, without a pause.
@@ -24,16 +24,13 @@ pub enum Persistence {
     UntilFailure,
     /// As [`Hold`](Self::Hold), and even a call that is not repeatable is made again after its connection has closed. Such a call may
     /// run twice, but it is never hedged. Consul's agent treats a few of its writes like this.
-    #[doc(hidden)]
     HoldAndResend,
     /// As [`Hold`](Self::Hold), and a call that is not repeatable waits for a server as long as a read does. It is still sent only once.
-    #[doc(hidden)]
     HoldAsRead,
 }
 
 /// Rules for the attempts of a call.
 #[derive(Clone, Copy, Debug)]
-#[doc(hidden)]
 pub struct CallRules<'p> {
     /// What the caller makes of failures.
     pub policy: &'p Policy,

@@ -15,7 +15,7 @@ use crate::{
 pub const ATTEMPTS_MAX: u32 = 5;
 
 /// Longest pauses between attempts: one second, then two, and so on to five; each pause is random up to that. As in Consul's agents.
-pub const ATTEMPT_PAUSES: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(5) };
+pub(crate) const ATTEMPT_PAUSES: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(5) };
 
 /// Paths of methods that may be called twice without harm. Consul's agents have the same list.
 const REPEATABLE: [&str; 13] = [

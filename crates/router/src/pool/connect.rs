@@ -11,7 +11,7 @@ use proconsul_netrpc::{
 };
 use proconsul_types::{Secret, WireText};
 
-use crate::{Cause, Io, Peer, Retransmissions, RpcSession};
+use crate::{Cause, Io, Peer, RpcSession, pool::Retransmissions};
 
 /// Makes connections to servers. [`TcpConnect`](crate::TcpConnect) is the usual one; simulations have their own.
 pub trait Connect: Send + Sync + 'static {
@@ -22,6 +22,7 @@ pub trait Connect: Send + Sync + 'static {
     fn open<'a>(&'a self, to: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>>;
 
     /// Returns the limits on the retransmissions of these connections, if they keep writes in order.
+    #[doc(hidden)]
     fn retransmissions(&self) -> Option<&Retransmissions> {
         None
     }
@@ -38,8 +39,7 @@ pub trait Session: Send + Sync + 'static {
         self.call(call)
     }
 
-    /// Returns the yamux session below this one, whose silence a router follows.
-    #[doc(hidden)]
+    /// Returns the yamux session below this one, whose silence a router follows. A session that wraps another one returns the inner session's.
     fn as_rpc_session(&self) -> Option<&RpcSession> {
         None
     }

@@ -28,7 +28,7 @@ pub const DATACENTER_CONNECTIONS_MAX: usize = 128;
 pub const DATACENTER_OPENED_MAX: usize = 128;
 
 /// Time between two looks for idle sessions.
-pub const REAP_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const REAP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Settings of a pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -28,7 +28,7 @@ const IN_TRANSIT_MAX: Duration = Duration::from_secs(60);
 const ROOMY_BYTES_MAX: u64 = 4096;
 
 /// Limits the retransmissions of the connections that carry a caller's writes. See
-/// [`TcpConnect::with_ordered_writes`](crate::TcpConnect::with_ordered_writes).
+/// [`with_ordered_writes`](super::TcpConnectExt::with_ordered_writes).
 #[derive(Debug, Default)]
 pub struct Retransmissions(Mutex<Vec<Connection>>);
 

@@ -35,7 +35,7 @@ impl RpcStream {
         })
     }
 
-    /// See [`RpcSession::is_compact`](crate::RpcSession::is_compact).
+    /// Returns true if the server has agreed on the compact form of values.
     pub fn is_compact(&self) -> bool {
         self.is_compact
     }

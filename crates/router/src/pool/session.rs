@@ -193,8 +193,7 @@ impl RpcSession {
     }
 
     /// Returns true if the server has agreed on the compact form of values, in the pong of its greeting.
-    #[doc(hidden)]
-    pub fn is_compact(&self) -> bool {
+    pub(crate) fn is_compact(&self) -> bool {
         self.is_compact.load(Relaxed)
     }
 

@@ -26,8 +26,8 @@ use crate::{DIAL_TIMEOUT, Io, Peer};
 
 /// Connects to the server ports of a cluster, as its servers and client agents do.
 ///
-/// With TLS settings that verify outgoing connections, every connection is in TLS, after type byte 3. With gateways, servers of
-/// other datacenters are dialled through these, in TLS by an ALPN name. A connection fails once a reload of the settings would refuse it.
+/// With TLS settings that verify outgoing connections, every connection is in TLS, after type byte 3. A connection
+/// fails once a reload of the settings would refuse it.
 pub struct TcpConnect {
     datacenter: Arc<str>,
     tls: Option<Tls>,
@@ -58,14 +58,6 @@ impl TcpConnect {
         }
     }
 
-    /// Reaches other datacenters through mesh gateways. Only servers may do so.
-    #[cfg(feature = "tls")]
-    #[must_use]
-    pub fn through(mut self, gateways: impl Gateways) -> Self {
-        self.gateways = Some(Arc::new(gateways));
-        self
-    }
-
     /// Connects from this local address, as Consul does from its `bind_addr`. See [`dial_from`] for the exceptions.
     #[must_use]
     pub fn with_source(mut self, source: IpAddr) -> Self {
@@ -78,29 +70,6 @@ impl TcpConnect {
     pub fn with_session_options(mut self, options: RpcSessionOptions) -> Self {
         self.options = options;
         self
-    }
-
-    /// Gives the servers of the own datacenter at least this long to respond to a ping. It is for a caller that has to reach one
-    /// particular server, such as a follower its leader: if that server is merely slow, a new session only adds more slow round trips.
-    #[must_use]
-    pub fn with_local_ping_timeout(mut self, timeout: Duration) -> Self {
-        self.local_ping_timeout = timeout;
-        self
-    }
-
-    /// Stops retransmitting a write that was given up, once its connection is closed or later writes go to another
-    /// server. A router with the policy of Consul's agents or servers reports those writes. Each connection for calls
-    /// then takes two file descriptors. It has an effect only on Linux.
-    #[must_use]
-    pub fn with_ordered_writes(self) -> Self {
-        Self { retransmissions: Some(Retransmissions::default()), ..self }
-    }
-
-    /// Drops a connection for calls within the own datacenter once sent data has been unacknowledged for `timeout`, so
-    /// that no request arrives later than that. It implies [`with_ordered_writes`](Self::with_ordered_writes).
-    #[must_use]
-    pub fn with_local_user_timeout(self, timeout: Duration) -> Self {
-        Self { local_user_timeout: Some(timeout), ..self.with_ordered_writes() }
     }
 
     /// See [`RpcSession::with_token`].
@@ -159,6 +128,51 @@ impl TcpConnect {
         let Some(tls) = &self.tls else { return Ok(Via::Plain) };
         let dial = tls.outgoing(Outgoing::TypeByte { dc: &to.datacenter }).map_err(unusable)?;
         Ok(dial.map_or(Via::Plain, Via::TypeByte))
+    }
+}
+
+/// The settings of a [`TcpConnect`] that only Consul's own agents and servers need.
+pub trait TcpConnectExt {
+    /// Reaches other datacenters through mesh gateways, in TLS by an ALPN name. Only servers may do so.
+    #[cfg(feature = "tls")]
+    #[must_use]
+    fn through(self, gateways: impl Gateways) -> Self;
+
+    /// Gives the servers of the own datacenter at least this long to respond to a ping. It is for a caller that has to reach one
+    /// particular server, such as a follower its leader: if that server is merely slow, a new session only adds more slow round trips.
+    #[must_use]
+    fn with_local_ping_timeout(self, timeout: Duration) -> Self;
+
+    /// Stops retransmitting a write that was given up, once its connection is closed or later writes go to another
+    /// server. A router with the policy of Consul's agents or servers reports those writes. Each connection for calls
+    /// then takes two file descriptors. It has an effect only on Linux.
+    #[must_use]
+    fn with_ordered_writes(self) -> Self;
+
+    /// Drops a connection for calls within the own datacenter once sent data has been unacknowledged for `timeout`, so
+    /// that no request arrives later than that. It implies [`with_ordered_writes`](Self::with_ordered_writes).
+    #[must_use]
+    fn with_local_user_timeout(self, timeout: Duration) -> Self;
+}
+
+impl TcpConnectExt for TcpConnect {
+    #[cfg(feature = "tls")]
+    fn through(mut self, gateways: impl Gateways) -> Self {
+        self.gateways = Some(Arc::new(gateways));
+        self
+    }
+
+    fn with_local_ping_timeout(mut self, timeout: Duration) -> Self {
+        self.local_ping_timeout = timeout;
+        self
+    }
+
+    fn with_ordered_writes(self) -> Self {
+        Self { retransmissions: Some(Retransmissions::default()), ..self }
+    }
+
+    fn with_local_user_timeout(self, timeout: Duration) -> Self {
+        Self { local_user_timeout: Some(timeout), ..self.with_ordered_writes() }
     }
 }
 

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use proconsul_netrpc::Metadata;
 use proconsul_trace::Span;
 use tokio::{
     runtime::Handle,
@@ -20,15 +21,16 @@ use super::{
     finished::{CallReporter, code_of_drop},
 };
 use crate::{
-    CallExtras, Cause, Code, Destination, FinalStatus, Outgoing, Persistence, Pick, Policy, RouterOptions, SendError,
-    SendOptions, ServerId,
+    Cause, Code, Destination, FinalStatus, Outgoing, Persistence, Pick, Policy, RouterOptions, SendError, SendOptions,
+    ServerId,
     attempts::{Driver, FailedAttempt, Picker, Remaining, Scope},
     budget::RetryBudget,
     directory::{Choice, Directory},
     liveness::now,
     picker::Fitness,
     policy::{CallKind, CallRules, Classification, PlanOptions},
-    routes::{Metadata, RequestHead},
+    pool::CallExtras,
+    routes::RequestHead,
 };
 
 /// The value of [`RoutedCall::split`] while the call has none.

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, future::poll_fn, pin::pin, sync::Arc, time::Dur
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::time::sleep;
 
-use super::{CALL_BACKOFF, Router};
+use super::{CALL_BACKOFF, Router, ext::RouterExt};
 use crate::{Cause, Peer, pool::Progress};
 
 /// Time without a result after which the next server is dialled beside the earlier ones, as in gRFC A61.
@@ -36,17 +36,16 @@ struct Dials {
     last_error: Option<Cause>,
 }
 
-impl Router {
-    /// Waits until a server has a net/rpc session.
-    ///
-    /// # Errors
-    /// `limit` has passed.
-    #[doc(hidden)]
-    pub async fn wait_for_session(&self, limit: Duration) -> Result<(), Unconnected> {
-        let connect = move |server, permit| async move { self.0.pool.lease(&server, &permit).await.map(drop) };
-        self.wait_for_connection(limit, connect).await
-    }
+/// Waits until a server has a net/rpc session.
+///
+/// # Errors
+/// `limit` has passed.
+pub async fn wait_for_session(router: &Router, limit: Duration) -> Result<(), Unconnected> {
+    let connect = move |server, permit| async move { router.0.pool.lease(&server, &permit).await.map(drop) };
+    router.wait_for_connection(limit, connect).await
+}
 
+impl Router {
     /// Waits until `connect` succeeds for one of the servers.
     pub(crate) async fn wait_for_connection<F: Future<Output = Result<(), Cause>>>(
         &self,

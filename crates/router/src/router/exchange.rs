@@ -6,8 +6,8 @@ use proconsul_mux::Route;
 use proconsul_trace::Span;
 
 use crate::{
-    Call, CallExtras, Cause, Opened, Outgoing, Peer, RpcStream,
-    pool::{INSECURE_METHODS, PING, spans},
+    Call, Cause, Opened, Outgoing, Peer,
+    pool::{CallExtras, INSECURE_METHODS, PING, RpcStream, spans},
     router::{Attempt, Inner, MethodName, OpenCall},
 };
 

@@ -6,18 +6,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Inner, Router};
+use super::Inner;
 use crate::status::{Code, FinalStatus};
 
 /// Longest time before its deadline at which a dropped call counts as expired.
 const DEADLINE_SLACK_MAX: Duration = Duration::from_millis(20);
 
 /// Returns the observer of a call of this method: `Service.Method`, or a gRPC path. It runs once for each call.
-#[doc(hidden)]
 pub type Observe = Box<dyn Fn(&str) -> Arc<dyn CallObserver> + Send + Sync>;
 
 /// Records the metrics of a call and of its attempts.
-#[doc(hidden)]
 pub trait CallObserver: Send + Sync {
     /// An attempt has got its server.
     fn attempt_started(&self);
@@ -31,14 +29,6 @@ pub trait CallObserver: Send + Sync {
 
     /// The call has finished, after any number of attempts.
     fn call_finished(&self, code: Code, duration: Duration);
-}
-
-impl Router {
-    /// Reports all later calls to the observers of `observe`. Only the first function that a router gets counts.
-    #[doc(hidden)]
-    pub fn observe_calls(&self, observe: Observe) {
-        self.0.observe.get_or_init(|| observe);
-    }
 }
 
 /// Returns the status of a call that is dropped `now`.

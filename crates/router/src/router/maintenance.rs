@@ -14,7 +14,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, timeout},
 };
 
-use super::{Inner, NetRpcCall, OpenRoute, consul::cut_off, now};
+use super::{Inner, NetRpcCall, consul::cut_off, exchange::OpenRoute, now};
 use crate::{
     Cause, Outcome, Pick, Rebalance, Route,
     policy::{NOT_SERVING, NOT_SERVING_KEY},

@@ -8,7 +8,7 @@ use proconsul_types::metric;
 use crate::{Peer, directory::Series};
 
 /// Servers with series of their own. Further ones share the label `other`, since names come from gossip.
-pub const LABELLED_SERVERS_MAX: usize = 256;
+const LABELLED_SERVERS_MAX: usize = 256;
 
 /// Names of a datacenter and of a node in it.
 type ServerName = (Arc<str>, Arc<str>);

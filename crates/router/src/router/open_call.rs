@@ -26,7 +26,6 @@ pub(crate) enum MethodName {
 }
 
 /// Reports the final status of a call and of its last attempt. Dropping it before its deadline reports `CANCELLED`.
-#[doc(hidden)]
 pub struct OpenCall {
     /// `None`: the status has been reported. A stream does not keep its router's other connections open.
     router: Option<Weak<Inner>>,

@@ -1,7 +1,7 @@
 //! Settings of a router, and of its calls.
 use std::{net::SocketAddr, time::Duration};
 
-use crate::{Backoff, CallExtras, Persistence, PoolOptions, RetryPolicy};
+use crate::{Backoff, Persistence, PoolOptions, RetryPolicy, pool::CallExtras};
 
 /// Time after its first failure for which a call is made again; a blocking query has as much on top of its wait. Consul's
 /// `rpc_hold_timeout`.
@@ -58,17 +58,20 @@ pub struct SendOptions<'a> {
     /// The call is a ping or a check of one server.
     pub(crate) is_probe: bool,
     /// Index that the caller of a sticky blocking query has seen. A hedged request whose reply has a lower `Index` does not win.
-    #[doc(hidden)]
-    pub seen_index: u64,
+    pub(crate) seen_index: u64,
     /// Additions to the request's header.
-    #[doc(hidden)]
-    pub extras: Option<&'a CallExtras<'a>>,
+    pub(crate) extras: Option<&'a CallExtras<'a>>,
 }
 
 impl From<Persistence> for SendOptions<'_> {
     fn from(persistence: Persistence) -> Self {
         Self { persistence, ..Self::default() }
     }
+}
+
+/// Returns the options of a call of `proconsul-rpc`. `seen_index` is the index that the caller of a sticky blocking query has seen.
+pub fn options_with_extras<'a>(extras: &'a CallExtras<'a>, seen_index: u64) -> SendOptions<'a> {
+    SendOptions { extras: Some(extras), seen_index, ..SendOptions::default() }
 }
 
 /// Settings of a router.

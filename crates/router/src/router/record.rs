@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Attempt<'_> {
-    /// Records a response that is no error so far. `is_open`: an [`OpenCall`](crate::engine::OpenCall) reports its final status later.
+    /// Records a response that is no error so far. `is_open`: an [`OpenCall`](super::OpenCall) reports its final status later.
     pub(super) fn record_success(&self, is_open: bool) {
         let (router, plan, now) = (self.call.router, self.plan(), now());
         let latency = now.saturating_duration_since(self.pick.began);

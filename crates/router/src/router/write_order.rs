@@ -12,6 +12,7 @@ use crate::{
     Cause, Outcome, Outgoing, Peer,
     cause::Fact,
     policy::{CallKind, Classification},
+    pool::PoolExt,
 };
 
 /// The order of writes, as one attempt affects it.

@@ -5,7 +5,6 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 /// The header changes of a split or a route. They apply to gRPC and plain HTTP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct SplitHeaders {
     /// The changes of each request.
     #[cfg(feature = "grpc")]
@@ -19,7 +18,6 @@ pub struct SplitHeaders {
 #[cfg(feature = "grpc")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct HeaderChanges {
     /// Headers that lose all their values.
     pub removed: Vec<HeaderName>,

@@ -7,6 +7,7 @@ use std::{
 use proconsul_gossip::{Coordinate, MemberChange};
 use proconsul_router::{
     Area, Directory, Misfit, NoRoute, Order, Outcome, SERVERS_MAX, ServerId, ServerMeta, ServerView,
+    internal::datacenter_maps,
 };
 
 use crate::servers;
@@ -389,7 +390,7 @@ fn datacenters_are_sorted_by_the_median_round_trip() {
     let sorted: Vec<String> = names(&directory);
     assert_eq!(sorted, ["dc0", "dc2", "dc1", "dcW", "dcX"]);
 
-    let maps = directory.datacenter_maps(coordinate);
+    let maps = datacenter_maps(&directory, coordinate);
     let maps: Vec<_> = maps.iter().map(|map| (&*map.datacenter, map.area, map.coordinates.len())).collect();
     assert_eq!(maps, [("dc0", Area::Wan, 1), ("dc1", Area::Wan, 3), ("dc2", Area::Wan, 1)]);
 }

@@ -11,7 +11,9 @@ use proconsul_netrpc::{
     server::{Connection, End, Limits, Server, Stop},
     waiting,
 };
-use proconsul_router::{Call, Connect, Io, Peer, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session};
+use proconsul_router::{
+    Call, Connect, Io, Peer, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session, internal::PoolExt,
+};
 use proconsul_types::{CallInfo, Listener, MethodRow};
 use tokio::{
     sync::watch,

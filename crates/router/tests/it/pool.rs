@@ -8,8 +8,8 @@ use futures_util::future::join_all;
 use net::{DIAL, Dials, Net};
 use proconsul_mux::Route;
 use proconsul_router::{
-    Call, Cause, Peer, Pool, PoolOptions,
-    pool::{DIAL_PATIENCE, INSECURE_METHODS},
+    Call, Cause, DIAL_PATIENCE, Peer, Pool, PoolOptions,
+    internal::{INSECURE_METHODS, PoolExt},
 };
 use proconsul_structs::METHODS;
 use proconsul_types::Listener;

@@ -16,7 +16,10 @@ use proconsul_netrpc::{
     server::{Connection, Limits, Server},
     waiting,
 };
-use proconsul_router::{Call, Cause, Gateways, Peer, Pool, PoolOptions, TcpConnect, pool::INSECURE_METHODS};
+use proconsul_router::{
+    Call, Cause, Peer, Pool, PoolOptions, TcpConnect,
+    internal::{Gateways, INSECURE_METHODS, PoolExt, TcpConnectExt},
+};
 use proconsul_tls::{
     Policy, Tls,
     create::{self, CaRequest, CertRequest, Kind, Pair},

@@ -1,5 +1,6 @@
 //! Collects the servers and the settings of a client, checks them, and builds it.
 mod balancing; // splits, balancers, faults and retries
+pub(crate) mod ext; // the settings of `proconsul-mesh`
 mod given; // a connection that the program already has, and the keepalive of the others
 mod transport; // the way to connect, and an HTTP proxy
 
@@ -16,7 +17,7 @@ use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
 use proconsul_mux::Route;
 use proconsul_router::{
     Balance, Balancer, Directory, FinalStatus, Io, Order, Policy, PoolOptions, Router, RouterOptions,
-    SERVICE_DIAL_TIMEOUT,
+    internal::{DirectoryExt, RouterExt, SERVICE_DIAL_TIMEOUT},
 };
 use proconsul_types::Secret;
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -8,7 +8,7 @@ use std::{
 
 use futures_util::{Stream, StreamExt, stream::BoxStream};
 use proconsul_netrpc::Form;
-use proconsul_router::CALL_BACKOFF;
+use proconsul_router::internal::CALL_BACKOFF;
 use proconsul_trace::Span;
 use tokio::{task::yield_now, time::sleep};
 

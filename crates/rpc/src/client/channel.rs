@@ -11,7 +11,8 @@ use std::{
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use proconsul_router::{
-    grpc::{BalanceKey, HealthCall, HealthCaller, Repeatable, limit_time, may_have_run, with_outcome},
+    grpc::{BalanceKey, Repeatable},
+    internal::{GrpcChannelExt, HealthCall, HealthCaller, limit_time, may_have_run, with_outcome},
     key_of,
 };
 use proconsul_types::Secret;

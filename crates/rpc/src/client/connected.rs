@@ -1,7 +1,12 @@
 //! The wait for a client's first connection.
 use std::{error::Error, fmt, io, time::Duration};
 
-use proconsul_router::{Cause, DialCause, DialStep, ErrorChain, engine::Unconnected};
+#[cfg(feature = "grpc")]
+use proconsul_router::internal::GrpcChannelExt;
+use proconsul_router::{
+    Cause, DialCause, DialStep, ErrorChain,
+    internal::{Unconnected, wait_for_session},
+};
 
 use super::{Client, dial::is_wrong_certificate};
 
@@ -46,7 +51,7 @@ impl Client {
     /// # Errors
     /// Fails if there is no connection after `timeout`.
     pub async fn wait_for_connection(&self, timeout: Duration) -> Result<(), ConnectError> {
-        let connected = self.0.servers.router.wait_for_session(timeout).await;
+        let connected = wait_for_session(&self.0.servers.router, timeout).await;
         connected.map_err(|servers| ConnectError::new(self, Protocol::NetRpc, timeout, servers))
     }
 }

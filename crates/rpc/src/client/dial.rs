@@ -20,7 +20,10 @@ use proconsul_mux::{
     driver::dial::{Cause, DialError, Step, Via, connect_from, dial_from},
     preamble,
 };
-use proconsul_router::{Io, Peer, SERVICE_DIAL_TIMEOUT, pool::TLS_ALERT};
+use proconsul_router::{
+    Io, Peer,
+    internal::{SERVICE_DIAL_TIMEOUT, TLS_ALERT},
+};
 use tokio::{io::AsyncWriteExt, net::ToSocketAddrs, time::timeout};
 #[cfg(feature = "tls")]
 use {

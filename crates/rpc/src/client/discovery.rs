@@ -15,7 +15,7 @@ use futures_util::{
     stream::BoxStream,
 };
 use parking_lot::Mutex;
-use proconsul_router::{DIAL_TIMEOUT, Priority, Router, SERVERS_MAX, ServerMeta, Split};
+use proconsul_router::{DIAL_TIMEOUT, Priority, Router, SERVERS_MAX, ServerMeta, Split, internal::RouterExt};
 use tokio::{
     net::lookup_host,
     time::{sleep, timeout},
@@ -301,7 +301,9 @@ mod tests {
             sleep(LOOKUP_PAUSE * 5).await;
             RECORD.set((Some(1), RECORD.get().1));
         };
-        let servers = tokio::join!(router.wait_for_session(LOOKUP_PAUSE * 8), publish).0.unwrap_err();
+        let servers = tokio::join!(proconsul_router::internal::wait_for_session(&router, LOOKUP_PAUSE * 8), publish)
+            .0
+            .unwrap_err();
         assert!(matches!(&servers[..], [(_, Some(_refused))]), "{servers:?}");
         assert!(RECORD.get().1 <= 10);
     }

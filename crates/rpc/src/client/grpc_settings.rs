@@ -5,7 +5,7 @@ use http::{
     HeaderValue,
     uri::{self, Authority},
 };
-use proconsul_router::{Peer, grpc::Http2Settings};
+use proconsul_router::{Peer, grpc::Http2Settings, internal::Http2SettingsExt};
 
 use super::{
     channel::HealthClient,
@@ -211,7 +211,7 @@ impl GrpcClientSettings {
         let Self { mut http2, authority } = self;
         let scheme = if has_tls { uri::Scheme::HTTPS } else { uri::Scheme::HTTP };
         http2.connect_timeout = connect_timeout;
-        http2.health_caller = Some(health.caller(http2.watches_health_of_all_servers));
+        http2.set_health_caller(health.caller(http2.watches_health_of_all_servers));
         http2.origin =
             Some(Arc::new(move |server| (scheme.clone(), authority.clone().unwrap_or_else(|| authority_of(server)))));
         http2

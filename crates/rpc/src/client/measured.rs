@@ -13,7 +13,7 @@ use std::{
 use proconsul_layers::{MethodMetrics, MetricsByMethod};
 use proconsul_router::{
     Code,
-    engine::{CallObserver, Observe},
+    internal::{CallObserver, Observe},
 };
 
 type Methods = Arc<MetricsByMethod<Labelled>>;

@@ -4,7 +4,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use proconsul_compact::lending;
 use proconsul_netrpc::Encode;
-use proconsul_router::{CallExtras, Destination, INSECURE_METHODS, SendOptions, TimeLimits};
+use proconsul_router::{
+    Destination,
+    internal::{CallExtras, INSECURE_METHODS, TimeLimits, open_stream, options_with_extras},
+};
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -159,17 +162,15 @@ impl Servers {
         let plain = INSECURE_METHODS.contains(&method).then(|| body.payload(false).ok().map(body::joined));
         let plain = plain.flatten().unwrap_or_default();
         let call = proconsul_router::Outgoing { method, body: &plain, repeatable, waits, timeout, caller: None };
-        let mut sending = SendOptions::default();
+        let mut sending = options_with_extras(&extras, head.seen_index);
         sending.key = options.key;
         // A blocking query stays with one server.
         sending.is_sticky = waits;
-        sending.seen_index = head.seen_index;
-        sending.extras = Some(&extras);
         sending.retry = self.methods.of(method).and_then(|config| config.retry.as_ref()).filter(|_| !waits);
         let to = Destination::Datacenter(&self.datacenter);
         let result = if head.has_streams {
             let begin = |stream, _| Opened::begin(stream, method, &extras, limits.own_deadline());
-            let opened = Box::pin(self.router.open_stream(to, method, call, sending, begin)).await;
+            let opened = Box::pin(open_stream(&self.router, to, method, call, sending, begin)).await;
             opened.map(|(opened, call)| Returned::Stream(opened.reporting_to(call)))
         } else {
             self.router.send(to, call, sending).await.map(Returned::Reply)

@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
+use proconsul_router::internal::RouterExt;
 use tokio::time::timeout_at;
 
 use super::{
@@ -206,8 +207,9 @@ impl Outgoing {
                 }
                 #[cfg(feature = "grpc")]
                 Request::Grpc(request) => {
-                    let record =
-                        |status: &_| self.not_run.record(proconsul_router::grpc::may_have_run(status).unwrap_or(true));
+                    let record = |status: &_| {
+                        self.not_run.record(proconsul_router::internal::may_have_run(status).unwrap_or(true))
+                    };
                     Reply::Grpc(Box::new(
                         servers
                             .send_grpc(*request, self.is_repeatable, &self.options, &self.options.limits)

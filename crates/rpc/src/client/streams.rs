@@ -11,7 +11,10 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt, stream};
 use proconsul_netrpc::client::Client as BareClient;
-use proconsul_router::{CallExtras, Cause, Code, RpcStream, engine::OpenCall};
+use proconsul_router::{
+    Cause, Code,
+    internal::{CallExtras, OpenCall, RpcStream},
+};
 use proconsul_trace::Span;
 use tokio::{
     io::{AsyncWriteExt, ReadHalf, WriteHalf},

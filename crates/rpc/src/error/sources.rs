@@ -53,7 +53,7 @@ pub(crate) fn text_for_peer(method: Option<&str>, error: &(dyn Error + 'static))
 #[cold]
 pub(crate) fn log_sources(method: Option<&str>, error: &(dyn Error + 'static)) {
     #[cfg(feature = "grpc")]
-    if error.downcast_ref().and_then(proconsul_router::grpc::may_have_run).is_some() {
+    if error.downcast_ref().and_then(proconsul_router::internal::may_have_run).is_some() {
         // The source of a channel's status is only the outcome of its call.
         return;
     }

@@ -1,7 +1,7 @@
 //! The status and the metadata of a gRPC response, as layers see them.
 use http::HeaderMap;
 use http_body_util::BodyExt;
-use proconsul_router::grpc::status_in;
+use proconsul_router::internal::status_in;
 use tonic::{Status, body::Body};
 
 use super::{Reply, Response};

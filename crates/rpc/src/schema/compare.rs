@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Schema,
+    Schema, SchemaExt,
     text::{
         ACCEPTS, CONTENT, DENY_UNKNOWN_FIELDS, Definition, Member, OPAQUE, OTHER, PRESET, REPEATABLE, Role, SKIPPED,
         STANDARD_MSGPACK, Type, UNASKED, UNWRITTEN, WRITES, WRITTEN, values,

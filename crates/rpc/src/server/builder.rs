@@ -103,13 +103,6 @@ impl ServerBuilder {
         Self { certificates: Some(certificates), ..self }
     }
 
-    /// Returns true if [`tls`](Self::tls) was called, for `proconsul-mesh`.
-    #[cfg(feature = "tls")]
-    #[doc(hidden)]
-    pub fn has_tls(&self) -> bool {
-        self.certificates.is_some()
-    }
-
     /// Adds a [guard](crate::guard), which authorizes each call before the layers. It also covers public paths, gRPC health checks and
     /// custom protocols, which bypass the layers. The server must use mTLS, or every call is denied.
     ///
@@ -268,12 +261,6 @@ impl ServerBuilder {
     /// ```
     pub fn netrpc_keepalive(self, interval: impl Into<Option<Duration>>, timeout: Duration) -> Self {
         Self { keepalive: Some(Keepalive::new(interval.into(), timeout)), ..self }
-    }
-
-    /// Leaves the default keepalive at Consul's 40 s, for `proconsul-mesh`.
-    #[doc(hidden)]
-    pub fn keep_consuls_keepalive(self) -> Self {
-        Self { keeps_consuls_keepalive: true, ..self }
     }
 
     /// Limits the encoded size of a net/rpc request, and of each item of a stream. The default is [16 MiB](crate::MESSAGE_BYTES_MAX), and a
@@ -491,6 +478,28 @@ fn check_protocols(protocols: &[OwnProtocol], has_tls: bool) -> Result<(), Build
         }
     }
     Ok(())
+}
+
+/// The methods of a [`ServerBuilder`] for `proconsul-mesh`.
+pub trait ServerBuilderExt {
+    /// Returns true if [`tls`](ServerBuilder::tls) was called.
+    #[cfg(feature = "tls")]
+    fn has_tls(&self) -> bool;
+
+    /// Leaves the default keepalive at Consul's 40 s.
+    #[must_use]
+    fn keep_consuls_keepalive(self) -> Self;
+}
+
+impl ServerBuilderExt for ServerBuilder {
+    #[cfg(feature = "tls")]
+    fn has_tls(&self) -> bool {
+        self.certificates.is_some()
+    }
+
+    fn keep_consuls_keepalive(self) -> Self {
+        Self { keeps_consuls_keepalive: true, ..self }
+    }
 }
 
 impl fmt::Debug for ServerBuilder {

@@ -307,7 +307,7 @@ impl Methods {
         services.dedup();
         services.retain(|service| !(self.is_serving)(service));
         if !services.is_empty() {
-            let report = BTreeMap::from([(proconsul_router::engine::NOT_SERVING_KEY, services)]);
+            let report = BTreeMap::from([(proconsul_router::internal::NOT_SERVING_KEY, services)]);
             return Ok(Answer::Now(proconsul_netrpc::Reply::value(report)));
         }
         Ok(Answer::Now(proconsul_netrpc::Reply::value(NoArgument)))

@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::join_all};
-use proconsul_rpc::{CallOptions, Client, Result, Server};
+use proconsul_rpc::{CallOptions, Client, Result, Server, internal::ServerExt};
 use tokio::{sync::watch, time::sleep};
 
 use crate::{

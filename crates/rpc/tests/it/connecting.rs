@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
-use proconsul_rpc::{Certificates, Client, ClientBuilder, ConnectError, Incoming, Server, TestCa};
+use proconsul_rpc::{Certificates, Client, ClientBuilder, ConnectError, Incoming, Server, TestCa, internal::ServerExt};
 use proconsul_testkit::{PATIENCE, ReservedPort, until};
 use tokio::time::{Instant, sleep};
 

@@ -7,7 +7,10 @@ use std::{
 };
 
 use fastrand::Rng;
-use proconsul_rpc::{Result, Schema, wire::Codec};
+use proconsul_rpc::{
+    Result, Schema,
+    internal::{Codec, SchemaExt},
+};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 /// What a field means to its program. `None` for a value that the version knows it cannot understand.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proconsul_rpc::{
     CallError, CallOptions, Client, Denied, Incoming, Outgoing, Result, Server, ServerBuilder, Streaming, TypedError,
-    Watched,
+    Watched, internal::ServerExt,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};

@@ -2,7 +2,10 @@
 //!
 //! Client agents find that out by asking the other servers. A data plane talks to one server only, so that server has to send it away.
 use futures_util::future::join_all;
-use proconsul_router::{Call, Destination, LEADER_CHECK, LEADER_RECHECK_INTERVAL, Outgoing, RouteError, has_leader};
+use proconsul_router::{
+    Call, Destination, Outgoing, RouteError,
+    internal::{LEADER_CHECK, LEADER_RECHECK_INTERVAL, has_leader},
+};
 use tokio::time::sleep;
 
 use super::Cluster;

@@ -1,7 +1,7 @@
 //! Datacenters that this server reaches, with their servers' network coordinates.
 use proconsul_gossip::{Coordinate as Place, Pool, Status};
 use proconsul_msgpack::GoStr;
-use proconsul_router::{Area, Router};
+use proconsul_router::{Area, Router, internal::RouterExt};
 use proconsul_services::{Datacenters, ServerVersion};
 use proconsul_structs::coordinate::{AreaId, Coordinate, DatacenterMap};
 
@@ -56,7 +56,7 @@ impl Datacenters for KnownDatacenters {
     }
 }
 
-fn map(known: proconsul_router::DatacenterMap) -> DatacenterMap {
+fn map(known: proconsul_router::internal::DatacenterMap) -> DatacenterMap {
     let suffix = format!(".{}", known.datacenter);
     let coordinate = |(name, at): (String, Place)| {
         let node = name.strip_suffix(&suffix).unwrap_or(&name);

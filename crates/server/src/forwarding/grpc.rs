@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use proconsul_client::grpc::{GrpcChannel, GrpcOptions};
 use proconsul_grpc::{OtherDatacenters, UnknownDatacenter};
-use proconsul_router::{Router, pool::DATACENTER_CALLS_MAX};
+use proconsul_router::{DATACENTER_CALLS_MAX, Router};
 use proconsul_types::WireText;
 use tokio::sync::Semaphore;
 use tonic::{Status, body::Body, metadata::MetadataValue};

@@ -13,7 +13,7 @@ use proconsul_client::{Cause, Options};
 use proconsul_raft::Raft;
 use proconsul_router::{
     NoRoute, Persistence, Policy,
-    engine::{CallRules, Driver, FailedAttempt, Picker, QUERY_ACCEPTED_AFTER, RetryBudget, SILENCE_WAIT},
+    internal::{CallRules, Driver, FailedAttempt, Picker, PolicyExt, QUERY_ACCEPTED_AFTER, RetryBudget, SILENCE_WAIT},
 };
 use proconsul_services::Failure;
 use proconsul_trace::Span;

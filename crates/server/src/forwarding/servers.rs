@@ -9,8 +9,8 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_router::{
-    Call, Cause, Destination, LEADER_CHECK, NoRoute, Outgoing, Peer, Pool, Retransmissions, RouteError, Router,
-    TcpConnect,
+    Call, Cause, Destination, NoRoute, Outgoing, Peer, Pool, RouteError, Router, TcpConnect,
+    internal::{LEADER_CHECK, PoolExt, Retransmissions, TcpConnectExt},
 };
 use proconsul_tls::Tls;
 

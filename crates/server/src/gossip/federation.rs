@@ -9,7 +9,7 @@ use proconsul_mux::{
     Route,
     driver::{InWords, dial::Dialled},
 };
-use proconsul_router::dial_through_from;
+use proconsul_router::internal::dial_through_from;
 use proconsul_tls::Tls;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -13,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_discover::Entry;
 use proconsul_msgpack::GoStr;
-use proconsul_router::Gateways;
+use proconsul_router::internal::Gateways;
 use proconsul_state::{Peer, Store, WatchSet};
 use proconsul_structs::{check::CRITICAL, federation::FederationState, health::CheckServiceNode, service::ServiceKind};
 use proconsul_types::ColdSort;

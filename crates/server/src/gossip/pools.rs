@@ -10,7 +10,7 @@ use proconsul_gossip::{
     Config as Memberlist, Event, Keyring, Pool, PoolOptions, Rules, SerfConfig, Tags, Transport,
     consul::{LanRules, RECONNECT_TIMEOUT_TAG, ServerTags, WanRules, wan_name},
 };
-use proconsul_router::{Area, Directory, Router};
+use proconsul_router::{Area, Router, internal::DELIVERY_FEATURE};
 use proconsul_state::Store;
 use proconsul_structs::GoDuration;
 use proconsul_tls::Tls;
@@ -81,7 +81,7 @@ impl Own<'_> {
         tags.insert(VERSION_TAG.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
         // Only Linux has the user timeout that enforces this time.
         if cfg!(target_os = "linux") {
-            tags.insert(format!("ft_{}", Directory::DELIVERY_FEATURE), DELIVERY_TIME_MAX.as_secs().to_string());
+            tags.insert(format!("ft_{}", DELIVERY_FEATURE), DELIVERY_TIME_MAX.as_secs().to_string());
         }
         Profile { node: self.node, id: self.id, datacenter: self.datacenter, tags }
     }

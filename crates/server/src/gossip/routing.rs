@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proconsul_gossip::{Event, Member, MemberChange, Pool, Status, consul::USER_EVENT_PREFIX};
-use proconsul_router::{Area, Directory, Order, Policy, Router, RouterOptions};
+use proconsul_router::{
+    Area, Directory, Order, Policy, Router, RouterOptions,
+    internal::{PolicyExt, TcpConnectExt},
+};
 use proconsul_tls::Tls;
 use tokio::sync::mpsc::{Receiver, Sender};
 

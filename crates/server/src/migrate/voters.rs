@@ -3,7 +3,7 @@ use std::{error::Error, time::Duration};
 
 use futures_util::future::join_all;
 use proconsul_msgpack::{from_slice, to_vec};
-use proconsul_router::{Call, Connect, ErrorChain, Peer, TcpConnect, call_alone};
+use proconsul_router::{Call, Connect, ErrorChain, Peer, TcpConnect, internal::call_alone};
 use proconsul_structs::{
     GoDuration, Method,
     methods::status::{Leader, RaftStats},

@@ -17,10 +17,7 @@ use proconsul_mux::{
     driver::dial::{Cause as DialCause, DialError, Step},
 };
 use proconsul_netrpc::{Answer, Reply, encoded};
-use proconsul_router::{
-    Area, Call, Cause, Connect, Io, Peer, ServerMeta, Session,
-    pool::{PING_TIMEOUT, SILENCE},
-};
+use proconsul_router::{Area, Call, Cause, Connect, Io, PING_TIMEOUT, Peer, ServerMeta, Session, internal::SILENCE};
 use proconsul_services::{
     Appended, Context, Features, Leadership, LeadershipFacts, Log, Services,
     blocking::{ParkedQueries, QueryTimes},

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 use bytes::Bytes;
 use fastrand::Rng;
 use proconsul_agent::{Agent, Settings, checks::Status, host::*};
-use proconsul_router::TimeLimits;
+use proconsul_router::internal::TimeLimits;
 use proconsul_structs::{
     Token, catalog::NodeSpecificRequest, coordinate::Point, methods::catalog, query::QueryMeta,
     snapshot::SnapshotRequest,

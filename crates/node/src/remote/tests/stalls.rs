@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use proconsul_client::views::{Message, Source, Subscribed};
 use proconsul_proto::pbsubscribe::SubscribeRequest;
-use proconsul_router::TimeLimits;
+use proconsul_router::internal::TimeLimits;
 use proconsul_structs::health::IndexedCheckServiceNodes;
 use tokio::sync::watch;
 

@@ -7,7 +7,9 @@ use proconsul_netrpc::{
     Arity, Form,
     client::{CallError, REPLY_BYTES_MAX},
 };
-use proconsul_rpc::wire::{Codec, Definition, ErrorBody, Frame, Frames, OPENED, Role, STANDARD_MSGPACK, is_compact};
+use proconsul_rpc::internal::{
+    Codec, Definition, ErrorBody, Frame, Frames, OPENED, Role, STANDARD_MSGPACK, is_compact,
+};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 use tokio::{

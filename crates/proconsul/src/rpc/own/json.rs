@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use proconsul_msgpack::base64::{self, Base64};
 use proconsul_rpc::{
     Schema,
-    wire::{Definition, Member, Role, Type},
+    internal::{Definition, Member, Role, SchemaExt, Type},
 };
 
 use super::packed::Packed;

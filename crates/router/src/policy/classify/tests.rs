@@ -4,7 +4,7 @@ use std::{fmt::Write, io, sync::Arc};
 use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
 
 use super::*;
-use crate::{CALL_BACKOFF, HOLD, NoRoute, Policy, policy::*};
+use crate::{HOLD, NoRoute, Policy, policy::*, router::CALL_BACKOFF};
 
 fn failures() -> Vec<(&'static str, Cause)> {
     let dial = |cause| Cause::Dial(Arc::new(DialError { server: "a".into(), step: Step::Connect, cause }));

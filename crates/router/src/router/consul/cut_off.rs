@@ -10,8 +10,8 @@ use tokio::{
 };
 
 use crate::{
-    Call, Cause, Outcome, Peer, Pick, ServerId, TRIAL_PAUSE_MIN, TRIAL_TIME,
-    directory::Choice,
+    Call, Cause, Outcome, Peer, Pick, ServerId,
+    directory::{Choice, TRIAL_PAUSE_MIN, TRIAL_TIME},
     liveness::{Liveness, Standing, now},
     policy::ServerEffect,
     router::{Inner, NetRpcCall},
@@ -27,7 +27,7 @@ pub const LEADER_CHECK: Call<'static> = Call {
     caller: None,
 };
 
-/// Reads the result of a [`LEADER_CHECK`] for [`LeaderStatus::checked`](crate::LeaderStatus::checked).
+/// Reads the result of a [`LEADER_CHECK`]. `None`: the check has shown nothing.
 pub fn has_leader(result: &Result<Bytes, Cause>) -> Option<bool> {
     match result {
         Ok(reply) => from_slice::<GoStr>(reply).ok().map(|address| !address.is_empty()),

@@ -11,7 +11,9 @@ use std::{
 
 use fastrand::Rng;
 use futures_util::future::join_all;
-use proconsul_router::{Destination, Directory, Order, Outgoing, RouteError, Router, RouterOptions};
+use proconsul_router::{
+    Destination, Directory, Order, Outgoing, RouteError, Router, RouterOptions, internal::DirectoryExt,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::{

@@ -14,7 +14,7 @@ use proconsul_mux::{
     Route,
     driver::dial::{Cause as DialCause, DialError, Step},
 };
-use proconsul_router::{Call, Cause, Connect, HOLD, Io, LEADER_CHECK, Peer, Session};
+use proconsul_router::{Call, Cause, Connect, HOLD, Io, Peer, Session, internal::LEADER_CHECK};
 use proconsul_types::WireText;
 use proconsul_yamux::OpenError;
 use tokio::{

@@ -1,14 +1,11 @@
 //! The settings that decide where a client's calls go, and when they are made again.
-use std::{net::SocketAddr, sync::Arc};
+use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt};
-use proconsul_router::{Balance, Balancer, FinalStatus, Split};
+use proconsul_router::{Balancer, FinalStatus, Split};
 
-use super::ClientBuilder;
-use crate::client::{
-    MethodConfig,
-    discovery::{subset, unnamed},
-};
+use super::{ClientBuilder, ext::ClientBuilderExt};
+use crate::client::{MethodConfig, discovery::unnamed};
 
 impl ClientBuilder {
     /// Like [`discover_weighted`](Self::discover_weighted), but with traffic splitting, as for a canary. Each [`Split`] gets a share of the
@@ -28,24 +25,7 @@ impl ClientBuilder {
         self.discover_named_splits(lists.map(unnamed))
     }
 
-    /// As [`discover_splits`](Self::discover_splits), with an optional DNS name for each server, which TLS sends as SNI. Servers with
-    /// different names may have one address, as the services behind a gateway of `proconsul-mesh` do.
-    #[doc(hidden)]
-    pub fn discover_named_splits(
-        self,
-        lists: impl Stream<Item = Vec<Split<(SocketAddr, Option<Arc<str>>)>>> + Send + 'static,
-    ) -> Self {
-        let mut seed = None;
-        let lists = lists.map(move |mut splits| {
-            for priority in splits.iter_mut().flat_map(|split| &mut split.priorities) {
-                priority.servers = subset(std::mem::take(&mut priority.servers), &mut seed);
-            }
-            splits
-        });
-        Self { lists: Some(lists.boxed()), balance: self.balance.or(Some(Balance::RoundRobin)), ..self }
-    }
-
-    /// Sets a custom load-balancing policy instead of a [`Balance`]. The balancer chooses among the healthy servers.
+    /// Sets a custom load-balancing policy instead of a [`Balance`](crate::Balance). The balancer chooses among the healthy servers.
     ///
     /// ```
     /// use proconsul_rpc::{Balancer, Candidate, Client};

@@ -46,18 +46,6 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the socket options of gRPC connections, and shorter connect timeouts by address, for `proconsul-mesh`.
-    #[doc(hidden)]
-    pub fn dial_settings(
-        mut self,
-        configure_tcp: fn(&tokio::net::TcpStream) -> io::Result<()>,
-        timeout_of: impl Fn(std::net::SocketAddr) -> Option<Duration> + Send + Sync + 'static,
-    ) -> Self {
-        self.dialler.configure_tcp = configure_tcp;
-        self.dialler.timeout_of = Some(Box::new(timeout_of));
-        self
-    }
-
     /// Builds a net/rpc client on a connection that you already have, such as the pipes of a child process or an accepted socket. The other
     /// end must be passed to [`Server::serve_connection`](crate::Server::serve_connection), or be accepted by a server's listener.
     ///

@@ -64,13 +64,6 @@ impl ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Returns true if [`tls`](Self::tls) was called, for `proconsul-mesh`.
-    #[cfg(feature = "tls")]
-    #[doc(hidden)]
-    pub fn has_tls(&self) -> bool {
-        self.certificates.is_some()
-    }
-
     /// Checks that there is only one way to connect, and puts the function of `connect_with` beneath TLS.
     pub(super) fn choose_transport(&mut self) -> Result<(), BuildError> {
         let is_in_memory = !self.in_memory.is_empty();

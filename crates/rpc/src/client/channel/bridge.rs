@@ -20,7 +20,7 @@ use http_body::{Body as _, Frame};
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
 use proconsul_budget::standby;
-use proconsul_router::grpc::may_have_run;
+use proconsul_router::internal::may_have_run;
 use tokio::io::{DuplexStream, duplex};
 use tonic::{Status, body::Body, transport::Endpoint};
 use tower_service::Service;

@@ -11,7 +11,7 @@ use std::{
 
 use proconsul_layers::{CallTimer, MethodMetrics, RpcType, server_span, set_server_status};
 use proconsul_netrpc::{Answer, Call, Fault};
-use proconsul_router::{Code, engine::code_of_error};
+use proconsul_router::{Code, internal::code_of_error};
 use proconsul_trace::Span;
 use proconsul_types::Outcome;
 

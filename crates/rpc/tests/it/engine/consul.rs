@@ -17,6 +17,7 @@ use proconsul_proto_public::pbserverdiscovery::{
 use proconsul_router::{
     Area, Cause, Connect, Destination, Directory, Io, Order, Outgoing, Peer, Policy, Router, RouterOptions, RpcSession,
     RpcSessionOptions, SendError, SendOptions, ServerMeta, Session,
+    internal::{PolicyExt, RouterExt},
 };
 use proconsul_rpc::CallError;
 use tokio::time::{sleep, timeout};

@@ -3,7 +3,10 @@ use std::{future::ready, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
-use proconsul_rpc::{Client, ClientBuilder, GrpcClientSettings, Limits, Server, ServerBuilder, Streaming, YamuxConfig};
+use proconsul_rpc::{
+    Client, ClientBuilder, GrpcClientSettings, Limits, Server, ServerBuilder, Streaming, YamuxConfig,
+    internal::{ServerBuilderExt, ServerExt},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, duplex},
     sync::watch,

@@ -5,7 +5,7 @@ use futures_util::{future::BoxFuture, stream};
 use proconsul_router::{
     Balance, Cause, DialError, DialStep, Directory, Order, Peer, Policy, Router, RouterOptions, ServerMeta, TcpConnect,
     grpc::Http2Settings,
-    plain_http::{Http1Connection, Http1Transport, HttpChannel},
+    internal::{Http1Connection, Http1Transport, HttpChannel},
 };
 use proconsul_rpc::{CallOptions, Client, Code, MethodConfig, Priority, RetryPolicy, Split};
 use tokio::time::sleep;

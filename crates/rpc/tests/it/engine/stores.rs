@@ -19,7 +19,7 @@ use futures_util::{
 use parking_lot::Mutex;
 use proconsul_rpc::{
     BoxError, CallError, CallOptions, Client, ClientBuilder, Denied, Incoming, Server, ServingStatus, Streaming,
-    TypedError,
+    TypedError, internal::ServerExt,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{

@@ -17,7 +17,7 @@ use proconsul_proto_public::pbdns::{
 };
 use proconsul_rpc::{
     CallError, Changes, Channel, Client, ClientBuilder, GrpcServerSettings, Incoming, Method, Route, Server, Streaming,
-    Watched,
+    Watched, internal::ServerExt,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{

@@ -1,7 +1,7 @@
 //! No write of an agent, or of a server that forwards, overtakes a write that its caller has given up.
 use std::sync::Arc;
 
-use proconsul_router::{Call, Peer, Router};
+use proconsul_router::{Call, Peer, Router, internal::PoolExt};
 use proconsul_types::WireText;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt;

@@ -9,9 +9,9 @@ use http::Request;
 use proconsul_grpc::{CallKind, Forwarded, LeaderForwarding};
 use proconsul_netrpc::Fault;
 use proconsul_router::{
-    Cause, Persistence, Router,
-    engine::Fact,
-    grpc::{GrpcChannel, ReplayableRequest, is_unsent},
+    Cause, Fact, Persistence, Router,
+    grpc::{GrpcChannel, is_unsent},
+    internal::{GrpcChannelExt, ReplayableRequest},
 };
 use proconsul_services::Failure;
 use proconsul_types::{GrpcListener, WireText};

@@ -1,7 +1,7 @@
 //! The attempts of a net/rpc call for the leader.
 use std::net::SocketAddr;
 
-use proconsul_client::{Cause, persistence_of};
+use proconsul_client::{Cause, internal::persistence_of};
 use proconsul_netrpc::{Answer, Call};
 use proconsul_router::Destination;
 use proconsul_services::{Failure, ForwardTarget, call::Methods};

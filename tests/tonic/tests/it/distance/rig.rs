@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt, stream};
-use proconsul_rpc::{Client, ClientBuilder, Server, ServerBuilder};
+use proconsul_rpc::{Client, ClientBuilder, Server, ServerBuilder, internal::ServerExt};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex, split},
     sync::mpsc,

@@ -2,7 +2,10 @@
 use std::{collections::BTreeMap, net::SocketAddr, num::NonZeroU16};
 
 use bytes::Bytes;
-use proconsul_rpc::{Schema, wire::Codec};
+use proconsul_rpc::{
+    Schema,
+    internal::{Codec, SchemaExt},
+};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -63,12 +66,12 @@ fn printed(record: &Record) -> String {
     let schema = schema();
     let types = Types::of(&schema, false);
     let reply = Codec::Compact.decode(&Codec::Compact.encode(record).unwrap()).unwrap();
-    types.unpack(schema.definitions[0].type_of(Role::Reply), reply).to_string()
+    types.unpack(schema.definitions()[0].type_of(Role::Reply), reply).to_string()
 }
 
 fn received(json: &str) -> Record {
     let schema = schema();
-    let body = Types::of(&schema, false).arguments(&schema.definitions[0], &Packed::parse(json).unwrap()).unwrap();
+    let body = Types::of(&schema, false).arguments(&schema.definitions()[0], &Packed::parse(json).unwrap()).unwrap();
     Codec::Compact.decode(&Codec::Compact.encode(&body).unwrap()).unwrap()
 }
 
@@ -89,6 +92,6 @@ fn a_float_that_json_lacks_is_a_string() {
 #[test]
 fn the_example_is_accepted_and_bytes_may_be_given_in_base64() {
     let schema = schema();
-    let example = Types::of(&schema, false).examples(&schema.definitions[0]).next().unwrap().to_string();
+    let example = Types::of(&schema, false).examples(&schema.definitions()[0]).next().unwrap().to_string();
     assert_eq!(received(&example.replace(r#""parts":{}"#, r#""parts":{"1":"YWJj"}"#)).parts[&1], "abc");
 }

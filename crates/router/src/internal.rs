@@ -1,0 +1,53 @@
+//! What only this workspace's crates need. It may change in any release.
+#[cfg(feature = "driver")]
+pub use proconsul_mux::driver::dial::SERVICE_DIAL_TIMEOUT;
+#[cfg(feature = "driver")]
+pub use proconsul_netrpc::Metadata;
+
+#[cfg(feature = "tls")]
+pub use crate::pool::{Gateways, dial_through_from};
+#[cfg(feature = "grpc")]
+pub use crate::{
+    attempts::agent_retries::with_agent_retries,
+    grpc::{
+        channel::{GrpcChannelExt, named_grpc},
+        replayable::ReplayableRequest,
+    },
+    http2::{
+        answer::{may_have_run, status_in, with_outcome},
+        deadline::limit_time,
+        health::{HealthCall, HealthCaller, HealthReports},
+        overload::Overload,
+        settings::Http2SettingsExt,
+        trace_headers::{InheritedBaggage, propagate_trace},
+    },
+    plain_http::{Http1Body, Http1Connection, Http1Transport, HttpBody, HttpChannel},
+    routes::HeaderChanges,
+};
+#[cfg(feature = "driver")]
+pub use crate::{
+    attempts::{Driver, FailedAttempt, Picker, Remaining},
+    budget::{QUERY_ACCEPTED_AFTER, RetryBudget},
+    cause::{code_of_error, original_text},
+    liveness::SILENCE,
+    policy::{CallRules, NOT_SERVING_KEY, PolicyExt, consul::SILENCE_WAIT},
+    pool::{
+        CLIENT_IDLE_STREAMS_MAX, CallExtras, INSECURE_METHODS, PoolExt, Retransmissions, RpcStream, TLS_ALERT,
+        TcpConnectExt, TimeLimits, call_alone, waits_for_news,
+    },
+    router::{
+        CALL_BACKOFF, CallObserver, Observe, OpenCall,
+        connected::{Unconnected, wait_for_session},
+        consul::cut_off::{LEADER_CHECK, has_leader, until_stream_moves},
+        ext::{RouterExt, open_stream},
+        named::{dial_errors, named_server, open_session},
+        options_with_extras,
+    },
+};
+pub use crate::{
+    directory::{
+        DELIVERY_FEATURE, DatacenterMap, DirectoryExt, LEADER_RECHECK_INTERVAL, TRIAL_PAUSE_MAX, datacenter_maps,
+    },
+    picker::split::SplitExt,
+    routes::{RequestHead, RouteAction, RouteTable, SplitGroup, SplitHeaders},
+};
