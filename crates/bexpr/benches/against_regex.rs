@@ -1,4 +1,4 @@
-//! Heap memory of a regular expression, beside the `regex` crate (decision 0041):
+//! Heap memory of a regular expression, beside the `regex` crate (`goregex.rs` has the reasons):
 //! `cargo bench --profile dev -p proconsul-bexpr --bench against_regex`.
 #![allow(clippy::unwrap_used)]
 
