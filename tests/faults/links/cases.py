@@ -131,7 +131,7 @@ def agents_writes_beside_a_read(programs: Programs, bytes_per_second: float) -> 
 
 
 def first_call_after_a_pause(programs: Programs) -> Verdict:
-    """A net/rpc client is stopped and offline for 45 s, so a server with release 0.1.8's 40 s closes its session."""
+    """A net/rpc client is stopped and offline for 45 s, so a server with a keepalive of 40 s closes its session."""
     rig = Rig(replace(WIDE, round_trip_ms=200))
     pair = programs.pair(rig, "netrpc", server_keepalive=(30, 10))
     pair.begin().require()

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -68,18 +67,8 @@ func LaunchWith(env []string, binary, more string, flags ...string) *Server {
 		}
 	})
 	args := append([]string{"agent", "-bind", "127.0.0.1", "-data-dir", s.dir, "-hcl", config + "\n" + more}, flags...)
-	if at := slices.Index(args, "-server"); at >= 0 && lacksAgentCommand(binary) {
-		args[0] = "server"
-		args = slices.Delete(args, at, at+1)
-	}
 	s.spawn(binary, args)
 	return s
-}
-
-// lacksAgentCommand reports whether the binary is proconsul 0.1.1, which has only the command `server`, and no HTTP API.
-func lacksAgentCommand(binary string) bool {
-	output, _ := exec.Command(binary, "agent", "-h").CombinedOutput()
-	return strings.Contains(string(output), "unrecognized subcommand")
 }
 
 func (s *Server) spawn(binary string, args []string) {

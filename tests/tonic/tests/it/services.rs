@@ -88,8 +88,8 @@ async fn another_client_learns_the_known_compressions_and_gets_no_mark_to_pass_o
     assert!(client.call("Say", "", ("grpc-encoding", "deflate")).await.headers().contains_key("grpc-accept-encoding"));
     for (user_agent, is_marked) in [
         ("tonic/0.14.9", false),
-        ("grpc-rust-proconsul/0.1.4 tonic/0.14.9", false),
-        ("shop/1 grpc-rust-proconsul/0.1.4", true),
+        ("grpc-rust-proconsul/0.2.0 tonic/0.14.9", false),
+        ("shop/1 grpc-rust-proconsul/0.2.0", true),
     ] {
         assert_eq!(
             client.call("Missing", "", ("user-agent", user_agent)).await.headers().contains_key(MARKS[0]),

@@ -57,7 +57,6 @@ func (s setup) start(binary, certs string) (c cluster) {
 }
 
 // awaitReady waits until all servers are in the catalog, and for the first CA root, which a new leader writes last of all.
-// It asks on the server port where it can, as proconsul 0.1.1 has no HTTP API.
 func (s setup) awaitReady(server *agentproc.Server) {
 	if s.mtls {
 		server.Await("/v1/catalog/service/consul", "ServiceID", s.servers)
