@@ -48,11 +48,7 @@ pub fn tables(Results { cells, memory }: &Results) -> Vec<Table> {
         with_rivals("the shop on gRPC: calls a second", GRPC, &rates, f64::max),
         with_rivals("the shop on net/rpc: calls a second", NETRPC, &rates, f64::max),
         with_peers("the bridge: CPU of the client, µs", &[ProconsulBridge, ProconsulGrpc, Tonic], &clients),
-        with_peers(
-            "net/rpc: CPU for each call, µs",
-            &[ProconsulRpc, Tarpc, VoloThrift, Tonic, GoNetrpc, RawTcp],
-            &echo,
-        ),
+        with_peers("net/rpc: CPU for each call, µs", &[ProconsulRpc, Tarpc, VoloThrift, GoNetrpc, RawTcp], &echo),
         with_peers("gRPC: CPU for each call, µs", &[ProconsulGrpc, Tonic, GrpcGo], &echo),
         with_peers("server's CPU under tonic's client, µs", &[ProconsulGrpcServer, Pajamax, Tonic], &servers),
         with_peers("net/rpc: an idle connection, kB", &[ProconsulRpc, Tarpc, VoloThrift, GoNetrpc], &memory),
