@@ -65,7 +65,7 @@ fn assert_same_records(state: &Snapshot, snapshot: &[u8]) {
     assert_eq!(ours.len(), theirs.len(), "after entry {}", state.index);
 }
 
-/// True for all records but most indexes, whose differences `docs/develop/state.md` describes.
+/// True for all records but most indexes, whose differences `ARCHITECTURE.md` describes.
 fn is_compared((kind, record): &(MessageType, Value)) -> bool {
     let key = record.get("Key").and_then(Value::as_str);
     *kind != MessageType::Index || matches!(key, Some("config-entries" | "service-virtual-ips"))
