@@ -11,6 +11,7 @@ mod cluster; // three servers to play with
 mod codegen; // Rust from .proto files
 mod cross; // tests across crates
 mod dist; // an archive and a Debian package
+mod documented; // the programs of the released manual
 mod emulators; // the tests of the RPC crates, under Wine and qemu
 mod faults; // fault tests of whole servers
 mod fuzz; // the fuzz targets and their seeds
@@ -57,6 +58,7 @@ const COMMANDS: &[Command] = &[
     command("codegen", "Rust from the .proto files; --check says what is not as generated", codegen::run),
     command("routes", "the routing diagram in docs/rpc, from the route table", routes::run),
     command("licences", "licences, sources and advisories of all dependencies, by cargo-deny", licences::run),
+    command("documented", "the programs of the released manual, compiled and run", documented::run),
     command("released", "public APIs beside those of a released version", released::run),
     command("fuzz", "every fuzz target for a while (default 60 s each), on its corpus", fuzz::run),
     command("sim", "simulated clusters with faults; --from N repeats a seed", sim::run),

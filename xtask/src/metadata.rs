@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::run::command;
+use crate::{interop::servers::workspace_root, run::command};
 
 /// A package of the workspace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +29,11 @@ pub(crate) struct Package {
 }
 
 impl Package {
+    /// Returns the folder of its manifest, relative to the workspace's folder.
+    pub(crate) fn folder(&self) -> &Path {
+        self.dir.strip_prefix(workspace_root()).unwrap_or(&self.dir)
+    }
+
     /// True if programs outside the workspace are meant to depend on it.
     pub(crate) fn is_supported(&self) -> bool {
         self.api == "supported"

@@ -4,14 +4,12 @@ use std::fs;
 use anyhow::{Result, bail, ensure};
 
 use crate::{
+    documented,
     interop::servers::workspace_root,
     metadata::{self, Package},
     run::{command, succeed},
     rustdoc::{NEVER_RELEASED, unpack, write_json},
 };
-
-/// The commit of the last release in `docs/compatibility.md`.
-const LAST_RELEASE: &str = "75a1c88d";
 
 /// Help text of `cargo xtask released`.
 const USAGE: &str = "\
@@ -30,7 +28,7 @@ const RUSTDOC_FLAGS: &str = "--document-private-items --document-hidden-items --
 /// # Errors
 /// The tool is missing, or an API that a program may use is gone or changed.
 pub(crate) fn run(args: &[String]) -> Result<()> {
-    let (mut baseline, mut named) = (LAST_RELEASE.to_owned(), Vec::new());
+    let (mut baseline, mut named) = (documented::released_commit()?, Vec::new());
     let mut args = args.iter();
     while let Some(arg) = args.next() {
         match (arg.as_str(), arg.starts_with('-')) {

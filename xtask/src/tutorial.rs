@@ -7,7 +7,7 @@ use std::{
     env, fs,
     io::{BufRead, BufReader},
     net::TcpListener,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Child, Command, Stdio},
 };
 
@@ -48,27 +48,32 @@ pub(crate) fn follow() -> Result<()> {
         let (language, text) = block.split_once('\n').context("a block has no lines")?;
         match language {
             "sh" => text.replace("\\\n", "").lines().try_for_each(|line| reader.type_in(line))?,
-            "rust" => fs::write(reader.file_of(text)?, text)?,
-            "diff" => apply(text, &reader.file_of(text)?)?,
+            "rust" => fs::write(reader.folder.join(file_of(text)?), text)?,
+            "diff" => {
+                let file = reader.folder.join(file_of(text)?);
+                fs::write(&file, apply(text, &fs::read_to_string(&file)?)?)?;
+            }
             other => bail!("{PAGE} has a block of {other}, which this check cannot follow"),
         }
     }
     Ok(())
 }
 
-fn apply(diff: &str, file: &Path) -> Result<()> {
+/// Returns the name of the file that a block is, or changes.
+pub(crate) fn file_of(block: &str) -> Result<&str> {
+    let name = block.lines().next().and_then(|line| line.strip_prefix("// "));
+    name.context("a block does not begin with the name of its file")
+}
+
+/// Returns a file's text after the change of a `diff` block.
+pub(crate) fn apply(diff: &str, text: &str) -> Result<String> {
     let side = |sign| diff.lines().filter_map(|line| line.strip_prefix(sign)).map(|line| format!("{line}\n")).collect();
-    let (text, old, new): (_, String, String) = (fs::read_to_string(file)?, side('-'), side('+'));
-    ensure!(text.matches(&old).count() == 1, "{} does not have these lines once:\n{old}", file.display());
-    Ok(fs::write(file, text.replace(&old, &new))?)
+    let (old, new): (String, String) = (side('-'), side('+'));
+    ensure!(text.matches(&old).count() == 1, "{} does not have these lines once:\n{old}", file_of(diff)?);
+    Ok(text.replace(&old, &new))
 }
 
 impl Reader {
-    fn file_of(&self, block: &str) -> Result<PathBuf> {
-        let name = block.lines().next().and_then(|line| line.strip_prefix("// "));
-        Ok(self.folder.join(name.context("a block does not begin with the name of its file")?))
-    }
-
     fn type_in(&mut self, line: &str) -> Result<()> {
         println!("$ {line}");
         let (command, comment) = line.split_once("# ").unwrap_or((line, ""));

@@ -2,7 +2,8 @@
 use anyhow::Result;
 
 use crate::{
-    codegen, dist, emulators, faults, interop, licences, outside, package, platforms, supported, tidy, tutorial, ui,
+    codegen, dist, documented, emulators, faults, interop, licences, outside, package, platforms, supported, tidy,
+    tutorial, ui,
 };
 
 /// The runs that have a step.
@@ -75,6 +76,7 @@ pub(super) const STEPS: &[Step] = &[
     ours("echo-go", "gofmt and go vet in tests/echo/go", || faults::lint_go("tests/echo/go")).needs("go").lint(),
     run("tests", ALL_TESTS).needs(TEST_TOOLS),
     run("all-cases", ALL_TESTS).with(&[("PROCONSUL_ALL_CASES", "1")]).needs(TEST_TOOLS).full().replaces("tests"),
+    ours("manual", "cargo xtask documented", || documented::run(&[])),
     run("values", "cargo test --locked --manifest-path tests/values/Cargo.toml"),
     ours("scenarios", "cargo xtask faults kill and partition, on the debug binary", faults::run_short_scenarios)
         .needs("go manual_tools"),

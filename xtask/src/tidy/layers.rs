@@ -99,6 +99,7 @@ const FAMILIES: &[(&str, &[Crate])] = &[
     (
         "tests",
         &[
+            ("proconsul-documented", None),
             ("proconsul-fuzzing", None),
             ("proconsul-testkit", None),
             ("proconsul-tests", None),
