@@ -35,9 +35,6 @@ name = "it"
 path = "../proconsul/crates/compact/tests/it/main.rs"
 "#;
 
-/// The lines that the READMEs up to 0.1.8 told users to add to their manifests.
-const RELEASED_PATCH: &str = "[patch.crates-io]\nbase2histogram = { path = \"../proconsul/patches/base2histogram\" }\n";
-
 /// Builds the program of each README and of the guide to metrics, with the manifest that its page gives.
 ///
 /// # Errors
@@ -71,7 +68,7 @@ pub(crate) fn test_newest_serde() -> Result<()> {
 }
 
 /// Type-checks every supported crate, with all its features, in a package that takes them from a git URL. Cargo ignores the lock file
-/// and the `[patch]` section of a git dependency. The URL is this repository, so only committed changes count.
+/// of a git dependency. The URL is this repository, so only committed changes count.
 ///
 /// # Errors
 /// A crate does not resolve or compile with the newest dependencies.
@@ -84,12 +81,8 @@ pub(crate) fn check_from_git() -> Result<()> {
         format!("{name} = {{ git = {url:?}, rev = {:?}, features = {features:?} }}\n", commit.trim())
     };
     let supported: Vec<_> = metadata::members()?.into_iter().filter(Package::is_supported).collect();
-    let outside = Outside::new()?;
-    let check = |manifest: String| outside.cargo("check", &format!("[dependencies]\n{manifest}"), "fn main() {}");
-    let raft =
-        supported.iter().find(|package| package.name == "proconsul-raft").context("proconsul-raft is not supported")?;
-    check(dependency(raft) + RELEASED_PATCH).context("with the patch that released READMEs advise")?;
-    check(supported.iter().map(dependency).collect())
+    let manifest = format!("[dependencies]\n{}", String::from_iter(supported.iter().map(dependency)));
+    Outside::new()?.cargo("check", &manifest, "fn main() {}")
 }
 
 /// Returns the code of a page's blocks in this language.

@@ -15,7 +15,7 @@ const USAGE: &str = "\
 cargo xtask package
 
 Runs `cargo package` for every crate that can be published, and unpacks the archives in a temporary folder outside the workspace.
-There, with the oldest supported Rust and without any [patch], it checks and documents the supported crates and the binary,
+There, with the oldest supported Rust, it checks and documents the supported crates and the binary,
 and runs the greeter as a program of its own. Nothing is uploaded.";
 
 /// Runs the command with the arguments that follow `cargo xtask package`.

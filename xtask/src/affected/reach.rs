@@ -13,7 +13,7 @@ use crate::{interop::servers::workspace_root, metadata::Package, run::command, s
 const STARTING_THE_BINARY: [&str; 2] = [BINARY, "proconsul-mesh"];
 
 /// Files and folders that take part in the build of every package.
-const SHARED_BY_ALL: [&str; 4] = ["Cargo.toml", "Cargo.lock", ".cargo", "patches"];
+const SHARED_BY_ALL: [&str; 3] = ["Cargo.toml", "Cargo.lock", ".cargo"];
 
 /// Folders of a package that no other package is built from.
 const ONLY_FOR_TESTS: [&str; 3] = ["tests", "benches", "examples"];
