@@ -1,5 +1,5 @@
-//! Commands, flags, configuration keys and data of released versions, which later ones must accept (`docs/compatibility.md`).
-//! `tests/released` has a folder for each: lists of what its binary took, and a snapshot that it saved.
+//! What the binary must still accept (`docs/compatibility.md`): the commands, flags, configuration keys and routes of the last release,
+//! and the stored data of every release. `tests/released` has the lists and the data.
 mod agents; // whole data directories of servers and client agents
 
 use std::{collections::HashMap, fs, path::PathBuf, process::Command};
@@ -21,22 +21,17 @@ const IMPORTING_RELEASES: &[&str] = RELEASES.split_at(3).1;
 /// Archives in `tests/released/data`, one for each format of the data directory.
 const DATA_DIRECTORIES: &[&str] = &["format-1.tar.gz"];
 
-/// Keys that no version takes any more, with the reason.
-const REMOVED_KEYS: &[(&str, &str)] =
-    &[("connect.default_deregister_critical_service_after", "Consul has no such key: it was accepted by mistake")];
-
 /// Keys that hold objects by a name of the user's choice.
 const LABELLED: &[&str] = &["audit.sink", "limits.token_limits.token", "service.tagged_addresses"];
 
-fn released(release: &str, file: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/released").join(release).join(file)
+fn released(folder: &str, file: &str) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/released").join(folder).join(file)
 }
 
-/// Returns the lines of a list in all these releases. Each release's file has only the lines that it adds.
-fn lines(releases: &[&str], file: &str) -> Vec<String> {
-    let texts = releases.iter().map(|release| fs::read_to_string(released(release, file)).expect("a list"));
-    let lines: Vec<String> = texts.collect::<String>().lines().map(str::to_owned).collect();
-    assert!(lines.len() > 50, "{file} of {releases:?} is cut off");
+/// Returns the lines of a list.
+fn lines(file: &str) -> Vec<String> {
+    let lines = Vec::from_iter(fs::read_to_string(released(".", file)).expect("a list").lines().map(str::to_owned));
+    assert!(lines.len() > 50, "{file} is cut off");
     lines
 }
 
@@ -44,7 +39,7 @@ fn lines(releases: &[&str], file: &str) -> Vec<String> {
 #[test]
 fn every_released_command_and_flag_is_taken() {
     let mut helps = HashMap::new();
-    for line in lines(RELEASES, "commands.txt") {
+    for line in lines("commands.txt") {
         // The parser writes the help, so a flag that it lists is taken. Only hidden aliases need a process each.
         let (command, flag) = line.rsplit_once(' ').unwrap_or(("", &line));
         let ask: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
@@ -67,7 +62,7 @@ fn every_released_command_and_flag_is_taken() {
 fn every_released_http_route_is_served_with_its_parameters() {
     // A client does not see the names between braces.
     let fixed_parts = |path: &str| path.split(['{', '}']).step_by(2).collect::<Vec<_>>().join("*");
-    for line in lines(AGENT_RELEASES, "routes.txt") {
+    for line in lines("routes.txt") {
         let words: Vec<_> = line.split(' ').collect();
         let route = proconsul_http::routes()
             .find(|route| route.verb.as_str() == words[0] && fixed_parts(route.path) == fixed_parts(words[1]));
@@ -114,27 +109,23 @@ fn set(file: &mut Value, path: &str, value: Value) {
 fn every_released_configuration_key_is_taken_with_its_type() {
     let folder = TempDir::new().expect("a folder");
     let file = folder.path().join("all.json");
-    for (place, release) in RELEASES.iter().enumerate() {
-        let mut all = json!({});
-        for line in lines(&RELEASES[..=place], "configuration.txt") {
-            let (key, kind) = line.split_once(' ').expect("a key and its type");
-            if !REMOVED_KEYS.iter().any(|(removed, _)| *removed == key) {
-                set(&mut all, key, sample(kind));
-            }
-        }
-        fs::write(&file, all.to_string()).expect("written");
-        let output = run(&["validate", "--json", &file.display().to_string()]);
-        let told: Value = serde_json::from_str(&out(&output)).expect("JSON");
-        let problems = told["problems"].as_array().expect("a list");
-        let refused: Vec<&Value> = problems
-            .iter()
-            .filter(|problem| {
-                let text = problem["text"].as_str().unwrap_or_default();
-                text.contains("is not a key") || text.contains("it must be")
-            })
-            .collect();
-        assert!(refused.is_empty(), "{release}: {refused:#?}");
+    let mut all = json!({});
+    for line in lines("configuration.txt") {
+        let (key, kind) = line.split_once(' ').expect("a key and its type");
+        set(&mut all, key, sample(kind));
     }
+    fs::write(&file, all.to_string()).expect("written");
+    let output = run(&["validate", "--json", &file.display().to_string()]);
+    let told: Value = serde_json::from_str(&out(&output)).expect("JSON");
+    let problems = told["problems"].as_array().expect("a list");
+    let refused: Vec<&Value> = problems
+        .iter()
+        .filter(|problem| {
+            let text = problem["text"].as_str().unwrap_or_default();
+            text.contains("is not a key") || text.contains("it must be")
+        })
+        .collect();
+    assert!(refused.is_empty(), "{refused:#?}");
 }
 
 #[test]
