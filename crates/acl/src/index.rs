@@ -177,29 +177,3 @@ fn covering(before: &[Slot], name: Name<'_>) -> Option<usize> {
     let enclosing = |at: &usize| before[*at].within.map(|at| at as usize);
     std::iter::successors(Some(before.len() - 1), enclosing).find(|at| before[*at].name().len() <= shared)
 }
-
-#[cfg(test)]
-mod tests {
-    use proptest::{collection::vec, prelude::*};
-
-    use super::*;
-    use crate::Policy;
-
-    /// Names that end before, at and after the head's end, with the byte that pads it.
-    const NAME: &str = "(aaaaaa)?[\0ab]{0,4}";
-
-    proptest! {
-        #[test]
-        fn a_search_finds_what_a_scan_finds(rules in vec((any::<bool>(), NAME), 0..40), names in vec(NAME, 20)) {
-            let policy = Policy::parse(br#"key "" { policy = "read" }"#).unwrap();
-            let model = policy.rules().next().unwrap();
-            let rule = |(is_prefix, name): &(bool, String)| Rule { is_prefix: *is_prefix, name: (**name).into(), ..model.clone() };
-            let index = Index::new(rules.iter().map(rule).map(Arc::new).collect());
-            for name in names {
-                let covers = rules.iter().filter(|(is_prefix, own)| *own == name || *is_prefix && name.starts_with(own));
-                let scanned = covers.max_by_key(|(is_prefix, own)| (own.len(), !is_prefix)).map(rule);
-                prop_assert_eq!(index.closest(Resource::Key, Name::new(name.as_bytes())), scanned.as_ref());
-            }
-        }
-    }
-}

@@ -200,7 +200,27 @@ fn decided(policies: &[String]) -> String {
     decisions(&set(policies.iter().map(String::as_str)).unwrap())
 }
 
+/// Names that end before, at and after the eight bytes that the index compares first, with the byte that pads them.
+const PADDED_NAME: &str = "(aaaaaa)?[\0ab]{0,4}";
+
 proptest! {
+    #[test]
+    fn a_search_finds_what_a_scan_finds(rules in vec((any::<bool>(), PADDED_NAME), 0..40), names in vec(PADDED_NAME, 20)) {
+        let block = |(is_prefix, name): &(bool, String)| {
+            format!("key{} {} {{ policy = \"read\" }}\n", if *is_prefix { "_prefix" } else { "" }, Value::from(&**name))
+        };
+        let set = set([&*String::from_iter(rules.iter().map(block))]).unwrap();
+        for name in names {
+            let covers = rules.iter().filter(|(is_prefix, own)| *own == name || *is_prefix && name.starts_with(own));
+            let scanned = covers.max_by_key(|(is_prefix, own)| (own.len(), !is_prefix)).cloned();
+            let found = match set.decide(Question { resource: Resource::Key, level: Level::Read, scope: Scope::Name(name.as_bytes()) }) {
+                Decision::Allow(rule) | Decision::Deny(rule) => Some((rule.is_prefix, rule.name.to_string())),
+                Decision::Default => None,
+            };
+            prop_assert_eq!(found, scanned);
+        }
+    }
+
     #[test]
     fn a_deny_never_widens_rights(mut policies in vec(rule(&["deny", "read", "write"]), 0..14), deny in rule(&["deny"])) {
         let before = decided(&policies);

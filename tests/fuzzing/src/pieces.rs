@@ -15,19 +15,3 @@ pub(super) fn pieces(seed: u8, data: &[u8]) -> impl Iterator<Item = &[u8]> {
         Some(piece)
     })
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pieces_are_the_whole_and_none_is_empty() {
-        let data: Vec<u8> = (0..200).collect();
-        for seed in 0..=255 {
-            let cut: Vec<_> = pieces(seed, &data).collect();
-            assert!(cut.iter().all(|piece| !piece.is_empty()));
-            assert_eq!(cut.concat(), data);
-            assert!(cut.len() > 5, "it is cut at all");
-        }
-    }
-}

@@ -3,5 +3,6 @@
 
 mod corpus; // the corpora in `tests/fuzz/corpus`
 mod mutations; // seeded random mutations of the corpora
-mod shims; // the libFuzzer binaries in `fuzz`
+mod pieces; // the splitting of input into chunks
+mod shims; // the libFuzzer binaries in `tests/fuzz`
 mod structures; // the recorded encodings of every structure

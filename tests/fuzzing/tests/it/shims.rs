@@ -1,4 +1,4 @@
-//! Compares the libFuzzer binaries in `fuzz` with the table of targets, because only `cargo xtask fuzz` compiles them.
+//! Compares the libFuzzer binaries in `tests/fuzz` with the table of targets, because only `cargo xtask fuzz` compiles them.
 use std::{fs, path::Path};
 
 use proconsul_fuzzing::TARGETS;
