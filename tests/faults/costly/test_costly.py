@@ -1,7 +1,9 @@
 """Tests of the check itself, and of the table of limits. They need no server."""
 
 import io
+import re
 import unittest
+from pathlib import Path
 
 from faults.costly import check_coverage, hpack, limits_table
 from faults.costly.case import Case, Response
@@ -15,6 +17,13 @@ class Limits(unittest.TestCase):
         documented = limits_table.documented()
         self.assertGreater(len(documented), 80)
         self.assertEqual(documented, {path: limits_table.value_of(path) for path in documented})
+
+    def test_the_cases_name_only_constants_of_the_source(self) -> None:
+        sources = "".join(file.read_text() for file in Path(__file__).parent.rglob("*.py"))
+        paths = set(re.findall(r'constant\("([^"]+)"\)', sources))
+        self.assertTrue(paths)
+        for path in paths:
+            self.assertGreater(limits_table.constant(path), 0, path)
 
 
 class Check(unittest.TestCase):

@@ -61,7 +61,7 @@ def _oversized(name: str, fields: Callable[[], Json]) -> Case:
 
 
 def _most_objects() -> list[Json]:
-    return [{}] * (constant("http::VALUES_MAX") - 100)
+    return [{}] * (constant("go-json::VALUES_MAX") - 100)
 
 
 def _tags_for_existing_checks(node: Node) -> Request:
@@ -148,7 +148,7 @@ CASES = [
     _refused("HTTP: a value beyond its limit", _put("kv/k", lambda: "v" * (1 << 20)), "413 .*too large"),
     _refused("HTTP: a body beyond its limit", _put(_REGISTER, lambda: "v" * (17 << 20)), "413 .*too large"),
     _refused("HTTP: too many operations", _put("txn", lambda: [{"KV": {"Verb": "get"}}] * 129), "413 .*too many"),
-    _oversized("too many JSON values", lambda: {"Tags": [""] * constant("http::VALUES_MAX")}),
+    _oversized("too many JSON values", lambda: {"Tags": [""] * constant("go-json::VALUES_MAX")}),
     _oversized("ID times checks", lambda: {"ID": _LONG, "Checks": [_TTL] * 5000}),
     _oversized("name times checks", lambda: {"ID": "web", "Name": _LONG, "Checks": [_TTL] * 5000}),
     _oversized("tags times checks", lambda: {"Tags": ["t"] * 30_000, "Checks": [_TTL] * 1000}),
