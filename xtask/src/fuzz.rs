@@ -61,19 +61,19 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
         println!("{missing}: no target is fuzzed, the corpora are replayed instead");
         return succeed(&mut command("cargo", &["test", "--workspace", "--test", "it", "every_target_holds"]));
     }
-    succeed(&mut cargo_fuzz(&[&["build"], build].concat())).context("building the fuzz targets")?;
+    succeed(&mut cargo_fuzz("build", build)).context("building the fuzz targets")?;
     for target in targets {
         println!("\n== {target}: {}", options.extent());
         let (found, corpus) = (format!("tests/fuzz/corpus-run/{target}"), format!("tests/fuzz/corpus/{target}"));
         fs::create_dir_all(workspace_root().join(&found))?;
         let time = format!("-max_total_time={}", options.seconds);
-        let mut args = [&["run"], build, &[&target, &found, &corpus]].concat();
+        let mut args = [build, &[&target, &found, &corpus]].concat();
         if target == seeds::STRUCTURES {
             args.push(seeds::structures()?);
         }
         let (runs, seed) = (format!("-runs={}", options.runs), format!("-seed={}", options.seed));
         args.extend(["--", &time, &runs, &seed, "-timeout=10", "-verbosity=0", "-print_final_stats=1"]);
-        succeed(&mut cargo_fuzz(&args)).with_context(|| format!("fuzz target {target}"))?;
+        succeed(&mut cargo_fuzz("run", &args)).with_context(|| format!("fuzz target {target}"))?;
     }
     Ok(())
 }
@@ -143,9 +143,9 @@ fn bins(manifest: &str) -> Vec<String> {
 }
 
 /// `cargo +nightly fuzz`. Uses rustup's `cargo` from the path, because `CARGO` names that of another toolchain.
-fn cargo_fuzz(args: &[&str]) -> Command {
+fn cargo_fuzz(subcommand: &str, args: &[&str]) -> Command {
     let mut fuzz = Command::new("cargo");
-    fuzz.args(["+nightly", "fuzz"]).args(args).current_dir(workspace_root());
+    fuzz.args(["+nightly", "fuzz", subcommand, "--fuzz-dir", "tests/fuzz"]).args(args).current_dir(workspace_root());
     fuzz
 }
 

@@ -22,8 +22,8 @@ const VALUES_MANIFEST: &str = r#"
 bytes = { version = "1", features = ["serde"] }
 bytesize = { version = "2", features = ["serde"] }
 fastrand = "2"
-proconsul-budget = { path = "../proconsul/crates/budget" }
-proconsul-compact = { path = "../proconsul/crates/compact" }
+proconsul-budget = { path = "../proconsul/crates/internal/rpc/budget" }
+proconsul-compact = { path = "../proconsul/crates/internal/rpc/compact" }
 proconsul-msgpack = { path = "../proconsul/crates/msgpack" }
 proconsul-types = { path = "../proconsul/crates/types" }
 serde = { version = "1", features = ["derive", "rc"] }
@@ -32,7 +32,7 @@ uuid = { version = "1", features = ["serde"] }
 
 [[test]]
 name = "it"
-path = "../proconsul/crates/compact/tests/it/main.rs"
+path = "../proconsul/crates/internal/rpc/compact/tests/it/main.rs"
 "#;
 
 /// Builds the program of each README and of the guide to metrics, with the manifest that its page gives.
@@ -111,5 +111,17 @@ impl Outside {
         write("Cargo.toml", &format!("{header}\n{dependencies}"))?;
         let mut cargo = cargo_at("cargo");
         succeed(cargo.arg(command).current_dir(package.path()).env("CARGO_TARGET_DIR", self.0.path().join("target")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_paths_of_the_manifest_lead_into_the_workspace() {
+        let paths = Vec::from_iter(VALUES_MANIFEST.split('"').filter_map(|text| text.strip_prefix("../proconsul/")));
+        assert!(!paths.is_empty());
+        assert_eq!(Vec::from_iter(paths.into_iter().filter(|path| !workspace_root().join(path).exists())), [""; 0]);
     }
 }

@@ -8,11 +8,11 @@ use crate::{run::succeed, supported::OldestRust};
 
 /// The demonstration, and the RPC crates that have no TLS by default. They bring `mux` and `router` without TLS.
 const RPC_CRATES: &str = "budget compact connections convert decode demo flow grpc-server http2 layers members \
-    methods msgpack netrpc proto proto-public rpc stream structs trace types yamux";
+    msgpack netrpc proto proto-public rpc stream structs trace types yamux";
 
 /// The server's crates without C. The server is a program for Unix.
 const SERVER_CRATES: &str =
-    "acl admin backend bexpr dns envoy go-json hcl hil http-client os raft rights sockaddr state telemetry xds-stream";
+    "acl admin backend bexpr dns envoy go-json hcl hil http-client os raft rights state telemetry xds-stream";
 
 /// Every feature of `proconsul-rpc` but `tls`, and what the examples get from dev-dependencies.
 const FEATURES: &str = "proconsul-rpc/opentelemetry proconsul-rpc/standard-msgpack proconsul-rpc/tonic-channel \
@@ -78,4 +78,20 @@ fn library_flags(messages: &[u8], target: &str) -> Vec<String> {
     flags.sort();
     flags.dedup();
     flags
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::interop::servers::workspace_root;
+
+    #[test]
+    fn the_crates_and_examples_exist() {
+        let lock = std::fs::read_to_string(workspace_root().join("Cargo.lock")).unwrap();
+        let crates = [RPC_CRATES, SERVER_CRATES].into_iter().flat_map(|names| names.split(' '));
+        let lost_crates = crates.filter(|name| !lock.contains(&format!("name = \"proconsul-{name}\"")));
+        let lost_examples =
+            EXAMPLES.iter().copied().filter(|file| !workspace_root().join("crates").join(file).exists());
+        assert_eq!(Vec::from_iter(lost_crates.chain(lost_examples)), [""; 0]);
+    }
 }

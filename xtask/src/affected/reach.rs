@@ -104,10 +104,10 @@ mod tests {
         if name == BINARY { name.to_owned() } else { format!("proconsul-{name}") }
     }
 
-    fn package(name: &str, depends_on: &str, tests_depend_on: &str) -> Package {
+    fn package(folder: &str, depends_on: &str, tests_depend_on: &str) -> Package {
         Package {
-            name: full_name(name),
-            dir: workspace_root().join("crates").join(name),
+            name: full_name(folder.rsplit('/').next().unwrap()),
+            dir: workspace_root().join(folder),
             depends_on: depends_on.split_whitespace().map(full_name).collect(),
             tests_depend_on: tests_depend_on.split_whitespace().map(full_name).collect(),
             ..Package::default()
@@ -117,24 +117,25 @@ mod tests {
     #[test]
     fn a_change_reaches_its_users_and_the_tests_that_start_the_binary() {
         let members = [
-            package("types", "", ""),
-            package("raft", "types", ""),
-            package("router", "types", ""),
-            package("rpc", "router", ""),
-            package("mesh", "rpc", ""),
-            package("server", "raft router", ""),
-            package("config", "server", ""),
-            package("xds", "types", ""),
-            package("node", "config xds", ""),
-            package("cli", "node rpc", ""),
-            package("proconsul", "cli", ""),
-            package("tests", "cli", ""),
-            package("tonic-tests", "", "rpc"),
+            package("crates/types", "", ""),
+            package("crates/raft", "types", ""),
+            package("crates/router", "types", ""),
+            package("crates/rpc", "router", ""),
+            package("crates/mesh", "rpc", ""),
+            package("crates/server", "raft router", ""),
+            package("crates/config", "server", ""),
+            package("crates/internal/agent/xds", "types", ""),
+            package("crates/node", "config xds", ""),
+            package("crates/proconsul", "node rpc", ""),
+            package("tests", "proconsul", ""),
+            package("tests/fuzzing", "raft", ""),
+            package("tests/tonic", "", "rpc"),
         ];
         for (file, reached, spared) in [
-            ("crates/rpc/src/lib.rs", "rpc mesh cli tonic-tests tests", "server node router"),
-            ("crates/rpc/tests/it/main.rs", "rpc", "mesh cli tests"),
+            ("crates/rpc/src/lib.rs", "rpc mesh proconsul tonic tests", "server node router"),
+            ("crates/rpc/tests/it/main.rs", "rpc", "mesh proconsul tests"),
             ("crates/internal/agent/xds/src/lib.rs", "xds node mesh tests", "rpc server"),
+            ("tests/fuzz/corpus/yamux/found-1", "fuzzing", "rpc raft"),
             ("docs/develop/streams.md", "rpc", "router raft"),
             ("docs/configuration.md", "config", "rpc"),
             ("Cargo.lock", "types rpc raft", ""),

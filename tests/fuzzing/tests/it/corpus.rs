@@ -14,7 +14,7 @@ use proconsul_fuzzing::TARGETS;
 use proconsul_types::quick_set;
 
 fn corpus() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fuzz/corpus")
 }
 
 pub(crate) fn inputs(target: &str) -> Vec<(PathBuf, Vec<u8>)> {
