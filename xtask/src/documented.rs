@@ -5,7 +5,7 @@ mod build; // programs as modules of one executable
 mod extract; // the programs of a commit's manual
 mod record; // the text form of the record
 
-use std::fs;
+use std::{fs, path::Path};
 
 use anyhow::{Context, Result, bail, ensure};
 
@@ -99,8 +99,8 @@ fn failures_of(programs: &[&Program], members: &[Package]) -> Result<Vec<String>
 
 /// Says what a user's manifest would miss that depends on a crate by its path, with the recorded features.
 fn missing_in(members: &[Package], recorded: &Program) -> Option<String> {
-    let manifest = workspace_root().join(&recorded.name);
-    let Some(package) = members.iter().find(|package| Some(&*package.dir) == manifest.parent()) else {
+    let Some(package) = members.iter().find(|package| package.folder.join("Cargo.toml") == Path::new(&recorded.name))
+    else {
         return Some(format!("{} is gone", recorded.name));
     };
     let lost = Vec::from_iter(recorded.text.lines().filter(|feature| !package.features.iter().any(|it| it == feature)));
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_moved_crate_or_a_lost_feature_is_reported() {
-        let members = [Package { dir: workspace_root().join("a"), features: vec!["tls".into()], ..Package::default() }];
+        let members = [Package { folder: "a".into(), features: vec!["tls".into()], ..Package::default() }];
         let missing = |name, features| missing_in(&members, &Program::new(name, Kind::Features, features));
         assert_eq!(missing("a/Cargo.toml", "tls\n"), None);
         assert_eq!(missing("a/Cargo.toml", "grpc\ntls\n").unwrap(), "a/Cargo.toml has lost the features [\"grpc\"]");

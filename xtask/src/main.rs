@@ -24,10 +24,9 @@ mod package; // the crates' archives, checked outside the workspace
 mod pgo; // the release binary that a profile has optimized
 mod platforms; // type checks for other operating systems
 mod release_check; // the checks that CI leaves to a release
-mod released; // public APIs compared with those of a released version
+mod released; // changes of the supported APIs since the last release
 mod routes; // the routing diagram
 mod run; // child processes
-mod rustdoc; // the libraries' items as JSON
 mod sim; // simulated clusters with faults
 mod supported; // the supported crates with the oldest Rust, with each feature alone, and in rustdoc
 mod tidy; // rules that no compiler checks
@@ -59,7 +58,7 @@ const COMMANDS: &[Command] = &[
     command("routes", "the routing diagram in docs/rpc, from the route table", routes::run),
     command("licences", "licences, sources and advisories of all dependencies, by cargo-deny", licences::run),
     command("documented", "the programs of the released manual, compiled and run", documented::run),
-    command("released", "public APIs beside those of a released version", released::run),
+    command("released", "changes of the supported APIs since the last release, by cargo-semver-checks", released::run),
     command("fuzz", "every fuzz target for a while (default 60 s each), on its corpus", fuzz::run),
     command("sim", "simulated clusters with faults; --from N repeats a seed", sim::run),
     command("faults", "real servers under kills, partitions, costly calls and bad days", faults::run),

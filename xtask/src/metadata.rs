@@ -4,7 +4,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::{interop::servers::workspace_root, run::command};
+use crate::run::command;
+
+/// The package of the binary. It is internal, but its page in rustdoc leads `cargo doc --open` to `proconsul-rpc`.
+pub(crate) const BINARY: &str = "proconsul";
 
 /// A package of the workspace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,13 +16,13 @@ pub(crate) struct Package {
     pub(crate) version: String,
     /// The folder of its manifest.
     pub(crate) dir: PathBuf,
+    /// The same folder, relative to the workspace's folder.
+    pub(crate) folder: PathBuf,
     /// Names of its dependencies, without dev-dependencies.
     pub(crate) depends_on: Vec<String>,
     /// Names of its dev-dependencies.
     pub(crate) tests_depend_on: Vec<String>,
     pub(crate) targets: Vec<Target>,
-    /// The key `api` of `[package.metadata]`: `supported` or `internal`.
-    pub(crate) api: String,
     /// False if the manifest says `publish = false`.
     pub(crate) is_publishable: bool,
     pub(crate) keywords: Vec<String>,
@@ -29,14 +32,10 @@ pub(crate) struct Package {
 }
 
 impl Package {
-    /// Returns the folder of its manifest, relative to the workspace's folder.
-    pub(crate) fn folder(&self) -> &Path {
-        self.dir.strip_prefix(workspace_root()).unwrap_or(&self.dir)
-    }
-
-    /// True if programs outside the workspace are meant to depend on it.
+    /// True if programs outside the workspace are meant to depend on it: `crates/NAME` but for the binary, `proto` and `proto-public`.
     pub(crate) fn is_supported(&self) -> bool {
-        self.api == "supported"
+        let is_proto = matches!(self.folder.to_str(), Some("proto" | "proto-public"));
+        is_proto || self.folder.parent() == Some(Path::new("crates")) && self.name != BINARY
     }
 }
 
@@ -61,11 +60,6 @@ pub(crate) fn members() -> Result<Vec<Package>> {
     parse(&load(&["--no-deps"])?)
 }
 
-/// True if the text of a manifest marks its package as internal. Up to 0.1.3, no manifest did.
-pub(crate) fn says_internal(manifest: &str) -> bool {
-    manifest.lines().any(|line| line.starts_with("api = \"internal\""))
-}
-
 /// The folder that cargo builds in.
 pub(crate) fn target_directory() -> Result<PathBuf> {
     load(&["--no-deps"])?["target_directory"].as_str().map(PathBuf::from).context("target_directory")
@@ -87,12 +81,13 @@ fn load(flags: &[&str]) -> Result<Value> {
 }
 
 fn parse(json: &Value) -> Result<Vec<Package>> {
-    json["packages"].as_array().context("packages")?.iter().map(read_package).collect()
+    let root = Path::new(json["workspace_root"].as_str().context("workspace_root")?);
+    json["packages"].as_array().context("packages")?.iter().map(|package| read_package(package, root)).collect()
 }
 
-fn read_package(json: &Value) -> Result<Package> {
+fn read_package(json: &Value, root: &Path) -> Result<Package> {
     let text = |field: &str| json[field].as_str().with_context(|| field.to_owned());
-    let manifest = Path::new(text("manifest_path")?);
+    let dir = Path::new(text("manifest_path")?).parent().context("a manifest is in a folder")?;
     let dependencies = json["dependencies"].as_array().context("dependencies")?;
     let names = |is_dev: bool| {
         let of_kind = dependencies.iter().filter(|dependency| (dependency["kind"] == "dev") == is_dev);
@@ -103,11 +98,11 @@ fn read_package(json: &Value) -> Result<Package> {
     Ok(Package {
         name: text("name")?.to_owned(),
         version: text("version")?.to_owned(),
-        dir: manifest.parent().context("a manifest is in a folder")?.to_owned(),
+        dir: dir.to_owned(),
+        folder: dir.strip_prefix(root).unwrap_or(dir).to_owned(),
         depends_on: names(false),
         tests_depend_on: names(true),
         targets: json["targets"].as_array().context("targets")?.iter().map(read_target).collect::<Result<_>>()?,
-        api: json["metadata"]["api"].as_str().unwrap_or_default().to_owned(),
         is_publishable: json["publish"].is_null(),
         keywords: texts("keywords"),
         categories: texts("categories"),
@@ -135,6 +130,7 @@ mod tests {
     #[test]
     fn what_only_tests_need_is_no_dependency() {
         let packages = parse(&json!({
+            "workspace_root": "x",
             "packages": [{"name": "a", "version": "1.0.0", "manifest_path": "x/a/Cargo.toml", "targets": [], "dependencies": [
                 {"name": "b", "kind": null}, {"name": "c", "kind": "dev"}, {"name": "d", "kind": "build"},
             ]}],
@@ -142,8 +138,22 @@ mod tests {
         .expect("what cargo prints");
         let [a] = packages.as_slice() else { panic!("{packages:?}") };
         assert_eq!(
-            (a.dir.as_path(), a.depends_on.as_slice()),
-            (Path::new("x/a"), &["b".to_owned(), "d".to_owned()][..])
+            (a.folder.as_path(), a.depends_on.as_slice()),
+            (Path::new("a"), &["b".to_owned(), "d".to_owned()][..])
         );
+    }
+
+    #[test]
+    fn the_folder_says_whether_a_crate_is_supported() {
+        let is_supported = |name: &str, folder: &str| {
+            Package { name: name.into(), folder: folder.into(), ..Package::default() }.is_supported()
+        };
+        assert!(["crates/mux", "proto", "proto-public"].iter().all(|folder| is_supported("a", folder)));
+        assert!(
+            !["crates/internal/rpc/flow", "tests", "tests/tonic", "xtask"]
+                .iter()
+                .any(|folder| is_supported("a", folder))
+        );
+        assert!(!is_supported(BINARY, "crates/proconsul"));
     }
 }

@@ -14,12 +14,9 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{
     interop::servers::{cargo_at, workspace_root},
-    metadata::{self, Package},
+    metadata::{self, BINARY, Package},
     run::{command, succeed},
 };
-
-/// The package of the binary. It is internal, but its page in rustdoc leads `cargo doc --open` to `proconsul-rpc`.
-pub(crate) const BINARY: &str = "proconsul";
 
 const OLDEST_VERSION: &str = env!("CARGO_PKG_RUST_VERSION");
 

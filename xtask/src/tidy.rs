@@ -4,12 +4,11 @@ mod budgets; // the packages that a crate costs a program
 mod code_map; // the map in crates/README.md, compared with the crates
 mod cores; // protocol crates without a runtime
 mod examples; // examples of builder methods, and Rust blocks in the manual
-mod families; // crates that stay out of each other's builds
 mod features; // features of dependencies, with and without tests
 mod files; // the files of the checkout
 mod ignored_tests; // the reasons for which a test may be ignored
-mod layers; // dependencies between crates, by layer
-mod manifests; // supported and internal crates, and what a registry needs
+mod layers; // dependencies between crates, by layer and family
+mod manifests; // what rustdoc shows, and what a registry needs
 mod paths; // absolute paths of one machine
 mod router_modules; // the direction of imports within the router
 mod source; // the lengths of source files
@@ -27,7 +26,7 @@ Checks the layers and families of the crates, their rows in crates/README.md and
 that the router's modules import in one direction, that cores need no tokio, that tests turn on no further
 features of dependencies, the lengths of source files, that CI builds and runs every test, that a crate has one
 binary of integration tests, and that no file has a path of one machine.
-It also checks that each crate is supported or internal, and that
+It also checks that rustdoc shows only the supported crates, and that
 builder methods have examples and the manual's Rust is compiled. Clippy checks the other rules: see `cargo xtask ci --help`.";
 
 /// Violations of a rule, one line each.
@@ -40,9 +39,8 @@ struct Rule {
 }
 
 const RULES: &[Rule] = &[
-    Rule { name: "layers", check: layers::check },
+    Rule { name: "layers and families", check: layers::check },
     Rule { name: "modules of the router", check: router_modules::check },
-    Rule { name: "families", check: families::check },
     Rule { name: "budgets of packages", check: budgets::check },
     Rule { name: "code map", check: code_map::check },
     Rule { name: "cores without tokio", check: cores::check },
@@ -58,13 +56,14 @@ const RULES: &[Rule] = &[
 /// The packages and files that the rules check.
 struct Checkout {
     members: Vec<Package>,
+    map: Vec<code_map::Row>,
     /// Every file, relative to the workspace's folder, with slashes.
     files: Vec<String>,
 }
 
 impl Checkout {
     fn load() -> Result<Self> {
-        Ok(Self { members: metadata::members()?, files: files::list()? })
+        Ok(Self { members: metadata::members()?, map: code_map::read()?, files: files::list()? })
     }
 }
 

@@ -7,7 +7,11 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 
-use crate::{interop::servers::workspace_root, metadata::Package, run::command, supported::BINARY};
+use crate::{
+    interop::servers::workspace_root,
+    metadata::{BINARY, Package},
+    run::command,
+};
 
 /// Packages whose tests start the binary. Cargo does not know these dependencies.
 const STARTING_THE_BINARY: [&str; 2] = [BINARY, "proconsul-mesh"];

@@ -30,7 +30,7 @@ pub(super) fn programs(commit: &str, members: &[Package]) -> Result<Vec<Program>
     let (mut programs, mut manual) = (Vec::new(), String::new());
     for file in git(&["ls-tree", "-r", "--name-only", commit])?.lines() {
         let in_crate =
-            supported.iter().find_map(|package| Path::new(file).strip_prefix(package.folder()).ok()?.to_str());
+            supported.iter().find_map(|package| Path::new(file).strip_prefix(&package.folder).ok()?.to_str());
         let is_guide = file.starts_with("docs/") && file.ends_with(".md") && !file.starts_with("docs/decisions/");
         if is_guide || in_crate.unwrap_or(file) == "README.md" {
             let page = read(file)?;
@@ -51,7 +51,7 @@ pub(super) fn programs(commit: &str, members: &[Package]) -> Result<Vec<Program>
             |feature: &&String| ['`', '"'].iter().any(|quote| manual.contains(&format!("{quote}{feature}{quote}")));
         let features =
             String::from_iter(package.features.iter().filter(is_shown).map(|feature| format!("{feature}\n")));
-        programs.push(Program::new(format!("{}/Cargo.toml", package.folder().display()), Kind::Features, features));
+        programs.push(Program::new(format!("{}/Cargo.toml", package.folder.display()), Kind::Features, features));
     }
     Ok(programs)
 }

@@ -1,45 +1,62 @@
-//! Checks the map in `crates/README.md`: one row for every crate, in its family, with its layer and its kind of API.
+//! The map in `crates/README.md`, which gives each crate its family and its layer. This rule compares its rows with the workspace.
+use std::path::{Path, PathBuf};
+
 use anyhow::{Context, Result};
 
-use super::{
-    Checkout, Complaints, files,
-    layers::{crates, written},
-};
+use super::{Checkout, Complaints, files};
 use crate::metadata::Package;
 
-const PAGE: &str = "crates/README.md";
+pub(super) const PAGE: &str = "crates/README.md";
 
-/// Heading of the map.
+/// Heading of the map. Each table below it has the name of a family as its heading.
 const HEADING: &str = "## The map";
 
-/// Heading of the map's first table, and the crates that stand there instead of in their family's table.
-const FIRST_TABLE: &str = "The six parts, and xtask";
-const FIRST_CRATES: [&str; 7] = [
-    "proconsul-mux",
-    "proconsul-netrpc",
-    "proconsul-router",
-    "proconsul-proto",
-    "proconsul-proto-public",
-    "proconsul-client",
-    "xtask",
-];
+/// The heading of the first table, and the family of its crates.
+const SIX_PARTS: (&str, &str) = ("The six parts, and xtask", "rpc");
+
+/// The folders of the crates for tests and tools, which have no layer.
+const TOOL_FOLDERS: [&str; 2] = ["tests", "xtask"];
+
+/// A crate's row.
+#[derive(Debug, PartialEq)]
+pub(super) struct Row {
+    /// The target of its link, relative to the workspace's folder.
+    folder: PathBuf,
+    family: String,
+    layer: Option<u8>,
+    is_bold: bool,
+}
+
+/// A package with its place in the map.
+pub(super) struct Crate<'c> {
+    pub(super) package: &'c Package,
+    pub(super) family: &'c str,
+    /// `None` for tests and tools: they may use every crate, and no other crate may use them.
+    pub(super) layer: Option<u8>,
+}
+
+pub(super) fn read() -> Result<Vec<Row>> {
+    Ok(rows(&files::text(PAGE)?.with_context(|| format!("{PAGE} is not text"))?))
+}
+
+/// Returns the packages that have a row.
+pub(super) fn crates(checkout: &Checkout) -> Vec<Crate<'_>> {
+    let place = |package| {
+        let row = checkout.map.iter().find(|row| is_row_of(row, package))?;
+        Some(Crate { package, family: &row.family, layer: row.layer })
+    };
+    checkout.members.iter().filter_map(place).collect()
+}
 
 pub(super) fn check(checkout: &Checkout) -> Result<Complaints> {
-    let text = files::text(PAGE)?.with_context(|| format!("{PAGE} is not text"))?;
-    Ok(compare(&rows(&text), &expected_rows(&checkout.members)))
+    Ok(compare(&checkout.map, &checkout.members))
 }
 
-#[derive(Clone, Debug, PartialEq)]
-struct Row {
-    /// Heading of its table.
-    table: String,
-    name: String,
-    /// `supported` or `internal`.
-    api: String,
-    layer: String,
+fn is_row_of(row: &Row, package: &Package) -> bool {
+    row.folder == package.folder
 }
 
-/// Returns the rows of the tables under the heading. Each begins with a crate's name in backticks, its API and its layer.
+/// Returns the rows of the tables under the heading. Each begins with a link to a crate's folder, and its layer.
 fn rows(text: &str) -> Vec<Row> {
     let mut table = "";
     text.lines()
@@ -49,63 +66,69 @@ fn rows(text: &str) -> Vec<Row> {
         .filter_map(|line| {
             table = line.strip_prefix("### ").unwrap_or(table);
             let mut cells = line.strip_prefix('|')?.split('|').map(str::trim);
-            let name = cells.next()?.split('`').nth(1)?;
-            let (api, layer) = (cells.next()?.trim_matches('*'), cells.next()?);
-            Some(Row { table: table.into(), name: name.into(), api: api.into(), layer: layer.into() })
+            let link = cells.next()?.split_once("](")?.1.split(')').next()?;
+            Some(Row {
+                folder: link.strip_prefix("../").map_or_else(|| Path::new("crates").join(link), PathBuf::from),
+                family: if table == SIX_PARTS.0 { SIX_PARTS.1 } else { table }.to_owned(),
+                layer: cells.next()?.parse().ok(),
+                is_bold: line.starts_with("| **"),
+            })
         })
         .collect()
 }
 
-fn expected_rows(members: &[Package]) -> Vec<Row> {
-    let row = |(name, family, layer): (&str, &str, _)| Row {
-        table: if FIRST_CRATES.contains(&name) { FIRST_TABLE } else { family }.into(),
-        name: name.into(),
-        api: members.iter().find(|package| package.name == name).map(|package| package.api.clone()).unwrap_or_default(),
-        layer: written(layer),
-    };
-    crates().map(row).collect()
+fn compare(rows: &[Row], members: &[Package]) -> Complaints {
+    let unknown = rows.iter().filter(|row| !members.iter().any(|package| is_row_of(row, package)));
+    let unknown = unknown.map(|row| format!("{PAGE} has a row for {}, which is no crate", row.folder.display()));
+    let wrong =
+        members.iter().filter_map(|package| Some(format!("{PAGE}: {} {}", package.name, fault(rows, package)?)));
+    unknown.chain(wrong).collect()
 }
 
-fn compare(rows: &[Row], expected: &[Row]) -> Complaints {
-    let shown =
-        |Row { table, name, api, layer }: &Row| format!("`| `{name}` | {api} | {layer} | … |` under \"### {table}\"");
-    let missing =
-        expected.iter().filter(|row| !rows.contains(row)).map(|row| format!("{PAGE} has no row {}", shown(row)));
-    let surplus = rows.iter().enumerate().filter(|(at, row)| !expected.contains(row) || rows[..*at].contains(row));
-    let surplus = surplus.map(|(_, row)| format!("{PAGE} has a wrong or repeated row {}", shown(row)));
-    let begins_elsewhere = rows.first().filter(|row| row.table != FIRST_TABLE);
-    missing
-        .chain(surplus)
-        .chain(begins_elsewhere.map(|_| format!("{PAGE} must begin its map with \"### {FIRST_TABLE}\"")))
-        .collect()
+fn fault(rows: &[Row], package: &Package) -> Option<&'static str> {
+    let [row] = Vec::from_iter(rows.iter().filter(|row| is_row_of(row, package)))[..] else {
+        return Some("needs exactly one row, which links to its folder");
+    };
+    if package.folder.strip_prefix("crates/internal").is_ok_and(|below| !below.starts_with(&row.family)) {
+        return Some("must stand in the table of the family that its folder names");
+    }
+    if row.is_bold != package.is_supported() {
+        return Some("must be bold exactly if its folder makes it supported");
+    }
+    let is_tool = TOOL_FOLDERS.iter().any(|folder| package.folder.starts_with(folder));
+    (is_tool == row.layer.is_some()).then_some("needs a number as its layer, or `–` if it serves tests or xtask")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn row(table: &str, name: &str, api: &str, layer: &str) -> Row {
-        Row { table: table.into(), name: name.into(), api: api.into(), layer: layer.into() }
+    fn row(folder: &str, family: &str, layer: Option<u8>) -> Row {
+        Row { folder: folder.into(), family: family.into(), layer, is_bold: false }
     }
 
     #[test]
     fn the_map_is_the_tables_under_its_heading() {
-        let text = "| `not-this` | internal | 1 |\n## The map\nWords.\n### x\n| crate | API | layer |\n|---|---|---|\n\
-                    | [`a`](a) (the binary) | **supported** | 7 | why |\n### y\n| `b` | internal | – |\n## Next\n| `c` | internal | 2 |\n";
-        assert_eq!(rows(text), [row("x", "a", "supported", "7"), row("y", "b", "internal", "–")]);
+        let text = "| [`no`](no) | 1 |\n## The map\nWords.\n### The six parts, and xtask\n| crate | layer |\n|---|---|\n\
+                    | **[`a`](a)** | 7 | why |\n### y\n| [`b`](../tests/b) | – |\n## Next\n| [`c`](c) | 2 |\n";
+        assert_eq!(rows(text), [Row { is_bold: true, ..row("crates/a", "rpc", Some(7)) }, row("tests/b", "y", None)]);
     }
 
     #[test]
-    fn a_missing_wrong_repeated_or_misplaced_row_is_reported() {
-        let [first, second] = [row(FIRST_TABLE, "a", "supported", "4"), row("rpc", "b", "internal", "3")];
-        let complaints = |rows: &[&Row]| {
-            compare(&Vec::from_iter(rows.iter().copied().cloned()), &[first.clone(), second.clone()]).len()
+    fn a_missing_repeated_misplaced_or_unknown_row_is_reported() {
+        let (inner, tool) = ("crates/internal/rpc/a", "tests/b");
+        let members = [inner, tool].map(|folder| Package { folder: folder.into(), ..Package::default() });
+        let complaints = |rows: &[(&str, &str, Option<u8>)]| {
+            compare(&Vec::from_iter(rows.iter().map(|(folder, family, layer)| row(folder, family, *layer))), &members)
+                .len()
         };
-        assert_eq!(complaints(&[&first, &second]), 0);
-        assert_eq!(complaints(&[&first]), 1);
-        assert_eq!(complaints(&[&first, &second, &second]), 1);
-        assert_eq!(complaints(&[&second, &first]), 1);
-        assert_eq!(complaints(&[&first, &row("rpc", "b", "supported", "3")]), 2);
-        assert_eq!(complaints(&[&first, &row("server", "b", "internal", "3")]), 2);
+        let (first, second) = ((inner, "rpc", Some(1)), (tool, "tests", None));
+        assert_eq!(complaints(&[first, second]), 0);
+        assert_eq!(complaints(&[first]), 1);
+        assert_eq!(complaints(&[first, second, second]), 1);
+        assert_eq!(complaints(&[first, second, ("crates/c", "rpc", Some(1))]), 1);
+        assert_eq!(complaints(&[(inner, "server", Some(1)), second]), 1);
+        assert_eq!(complaints(&[(inner, "rpc", None), (tool, "tests", Some(1))]), 2);
+        assert!(fault(&[Row { is_bold: true, ..row(inner, "rpc", Some(1)) }], &members[0]).is_some());
     }
 }

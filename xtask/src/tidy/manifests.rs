@@ -1,8 +1,8 @@
-//! Each manifest says whether its crate is supported or internal, and has what a registry needs.
+//! `cargo doc` shows only the supported crates, and each manifest has what a registry needs.
 use anyhow::Result;
 
 use super::{Checkout, Complaints};
-use crate::{metadata::Package, supported::BINARY};
+use crate::metadata::{BINARY, Package};
 
 /// Most keywords, and most categories, that crates.io accepts.
 const LABELS_MAX: usize = 5;
@@ -14,12 +14,11 @@ pub(super) fn check(checkout: &Checkout) -> Result<Complaints> {
 fn complain(package: &Package) -> Complaints {
     let mut faults = Vec::new();
     let is_documented = package.targets.iter().any(|target| target.doc);
-    let api_fault = match package.api.as_str() {
-        "supported" if !is_documented => Some("is supported: remove `doc = false`"),
-        "supported" if !package.is_publishable => Some("is supported: remove `publish = false`"),
-        "internal" if is_documented && package.name != BINARY => Some("is internal: give its targets `doc = false`"),
-        "supported" | "internal" => None,
-        _ => Some("needs `api = \"supported\"` or `api = \"internal\"` in `[package.metadata]`"),
+    let api_fault = match package.is_supported() {
+        true if !is_documented => Some("is supported: remove `doc = false`"),
+        true if !package.is_publishable => Some("is supported: remove `publish = false`"),
+        false if is_documented && package.name != BINARY => Some("is internal: give its targets `doc = false`"),
+        _ => None,
     };
     faults.extend(api_fault.map(str::to_owned));
     if package.is_publishable {
@@ -44,7 +43,7 @@ mod tests {
 
     fn after(change: fn(&mut Package)) -> String {
         let mut package = Package {
-            api: "supported".into(),
+            folder: "crates/a".into(),
             dir: workspace_root(),
             is_publishable: true,
             keywords: vec!["rpc".into()],
@@ -59,8 +58,7 @@ mod tests {
     #[test]
     fn each_gap_in_a_manifest_is_reported_with_its_remedy() {
         assert_eq!(after(|_| {}), "");
-        assert!(after(|it| it.api.clear()).contains("[package.metadata]"));
-        assert!(after(|it| it.api = "internal".into()).contains("give its targets `doc = false`"));
+        assert!(after(|it| it.folder = "crates/internal/rpc/a".into()).contains("give its targets `doc = false`"));
         assert!(after(|it| it.targets[0].doc = false).contains("remove `doc = false`"));
         assert!(after(|it| it.is_publishable = false).contains("remove `publish = false`"));
         assert!(after(|it| it.keywords = vec!["rpc".into(); 6]).contains("keywords"));

@@ -84,9 +84,11 @@ fn declares(parent: &str, name: &str) -> bool {
     parent.lines().filter_map(|line| line.split("//").next()).any(|code| code.trim_end().ends_with(&declaration))
 }
 
-/// True if `file` is the target's root, or lies beside a root that has a folder to itself.
+/// True if `file` is the target's root, or lies beside a root that has a folder to itself. The files beside both a `main.rs` and a `lib.rs`
+/// are the library's.
 fn is_source_of(target: &Target, file: &Path) -> bool {
-    let has_folder = target.root.ends_with("lib.rs") || target.root.ends_with("main.rs");
+    let has_folder = target.root.ends_with("lib.rs")
+        || target.root.ends_with("main.rs") && !target.root.with_file_name("lib.rs").exists();
     file == target.root || has_folder && target.root.parent().is_some_and(|dir| file.starts_with(dir))
 }
 
@@ -134,5 +136,7 @@ mod tests {
         let rooted = |root: &str| Target { root: root.into(), ..Target::default() };
         assert!(is_source_of(&rooted("a/src/lib.rs"), Path::new("a/src/b/c.rs")));
         assert!(!is_source_of(&rooted("a/examples/b.rs"), Path::new("a/examples/c.rs")));
+        let binary = Target { root: workspace_root().join("crates/proconsul/src/main.rs"), ..Target::default() };
+        assert!(is_source_of(&binary, &binary.root) && !is_source_of(&binary, &binary.root.with_file_name("cli.rs")));
     }
 }
