@@ -177,6 +177,9 @@ impl<'de> Deserialize<'de> for NoArgument {
 
 /// Lets the constructor of the generated server `S` accept either an implementation of its trait or an `Arc` of one. You do not need to
 /// implement it.
+///
+/// The compiler infers `Implementation` from the argument. If both a type `T` and `Arc<T>` implement the service, name the one that you mean,
+/// as in `ShopServer::<Arc<T>>::new(shared)`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` does not implement this service",
     label = "pass an implementation of the trait, or an `Arc` of one"
