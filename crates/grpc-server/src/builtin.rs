@@ -6,9 +6,7 @@ use proconsul_types::{
 };
 
 /// Rows of health and reflection in the method table. The rate limiter does not count these methods, as in Consul, whose table lacks them.
-pub static BUILTIN_METHODS: [GrpcRow; 5] = ROWS;
-
-pub(crate) const ROWS: [GrpcRow; 5] = [
+pub static BUILTIN_METHODS: [GrpcRow; 5] = [
     row(
         "grpc.health.v1.Health.Check",
         "/grpc.health.v1.Health/Check",

@@ -3,7 +3,6 @@ use std::{
     fmt,
     future::poll_fn,
     net::SocketAddr,
-    panic::UnwindSafe,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed},
@@ -43,10 +42,6 @@ pub struct Connection {
     tasks: Mutex<Vec<Weak<Wakeups>>>,
     pub(crate) unfinished: Arc<UnfinishedMessages>,
 }
-
-// Version 0.1.0 promised this trait. The filter is only read, and the other fields are counters and lists that guards keep in order
-// while a panic unwinds.
-impl UnwindSafe for Connection {}
 
 struct CallRecord {
     row: &'static GrpcRow,

@@ -10,7 +10,6 @@ mod end; // reasons for the end of a connection
 pub mod go_status; // statuses with grpc-go's texts
 #[doc(hidden)]
 pub mod http2; // HTTP/2 as a pure core
-mod legacy; // superseded items
 mod long_status; // shortens a status that repeats a large request
 mod mark; // metadata that says who has made a status
 mod measured; // metrics by method and status
@@ -41,8 +40,6 @@ pub use http2::{
     CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, CLIENT_PING_STRIKES_MAX, HEADER_LIST_BYTES_MAX, KEEPALIVE_INTERVAL,
     PENDING_RESETS_MAX,
 };
-#[allow(deprecated, reason = "the names stay for programs that have them")]
-pub use legacy::{ALSO, End};
 #[doc(hidden)]
 pub use mark::Mark;
 pub use message_buffer::PASSED_ON_BYTES_MAX;

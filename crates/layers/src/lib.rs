@@ -42,7 +42,6 @@ mod call_metrics; // durations by method and status, as in gRFC A66
 mod caller_limits; // rate limits for each caller
 mod catch_panic; // panics of handlers, as refusals
 mod deadline; // deadlines of calls
-mod legacy; // superseded items
 mod limits; // layer that enforces the rate limits
 mod measure; // metrics of calls
 mod request_limits; // rate limits of a server
@@ -57,8 +56,6 @@ pub use call_metrics::{CallTimer, MethodMetrics, MetricsByMethod};
 pub use caller_limits::{CALLER_BUCKETS_MAX, CallerLimits, CallerRates, Charge};
 pub use catch_panic::{CatchPanic, CatchPanicFuture, CatchPanicLayer};
 pub use deadline::{Deadline, DeadlineFuture, DeadlineLayer};
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use legacy::SLOW_CALLS_TEND_EVERY;
 pub use limits::{Limits, LimitsFuture, LimitsLayer};
 pub use measure::{Measure, MeasureFuture, MeasureLayer, RpcType};
 pub use request_limits::{LimitMode, REQUEST_BURST_SECONDS, RequestLimits, RequestRates};

@@ -14,7 +14,7 @@ pub const SLOW_CALLS_MAX: usize = 64;
 /// Time for which a call is kept after its end.
 pub const SLOW_CALLS_WINDOW: Duration = Duration::from_secs(5 * 60);
 
-/// Interval at which [`SlowCalls::tend`] is to be called. For this long a slow call may be missed after slower ones have
+/// Interval at which [`SlowCalls::remove_expired`] is to be called. For this long a slow call may be missed after slower ones have
 /// expired.
 pub const SLOW_CALLS_CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 

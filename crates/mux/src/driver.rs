@@ -93,8 +93,6 @@ use std::{
     time::Duration,
 };
 
-#[allow(deprecated, reason = "the names stay for programs that have them")]
-pub use crate::legacy::{FAREWELL_BYTES_MAX, FAREWELL_MAX};
 pub use accept::{Listener, serve};
 pub use admission::UNFINISHED_HANDSHAKES_MAX;
 pub use entry::{DETECTING, Entry, NOTE_BYTES_MAX, TlsFacts};

@@ -16,7 +16,6 @@ mod verdict; // decides on a first byte or an ALPN name
 
 #[cfg(feature = "driver")]
 pub mod driver;
-mod legacy; // superseded items
 
 #[cfg(feature = "tls")]
 pub use driver::port::PortTls;
@@ -26,8 +25,6 @@ pub use driver::{
     port::{Connection, Incoming, Match, Port, RouteError, Source},
 };
 pub use foreign_protocol::{FOREIGN_PROTOCOL_BYTES, ForeignProtocol};
-#[allow(deprecated, reason = "the names stay for programs that have them")]
-pub use legacy::{STRAY_BYTES, Stray};
 pub use limit::{CONNECTIONS_PER_CLIENT_MAX, ClientCounts};
 pub use preamble::preamble;
 pub use reason::{Reason, Stage};

@@ -7,7 +7,7 @@ use proconsul_types::{CallInfo, Secret};
 use crate::{Form, Metadata, header::Additions};
 
 thread_local! {
-    /// The context of the call that a server is passing to its service. A released [`Call`] cannot get another field.
+    /// The context of the call that a server is passing to its service.
     static CONTEXT: RefCell<Option<CallContext>> = const { RefCell::new(None) };
 }
 

@@ -26,7 +26,7 @@ pub(crate) enum Support {
     #[default]
     Unknown,
     Confirmed,
-    /// The first offer was not confirmed. An unknown key slows an older server down, so the stream makes no further offer.
+    /// The first offer was not confirmed. An unknown key slows such a server down, so the stream makes no further offer.
     Absent,
 }
 

@@ -9,8 +9,6 @@ mod header; // request and response headers
 mod intake; // splits the bytes of one stream into calls
 #[cfg(feature = "tokio")]
 mod kept_token; // a token that is not sent with every request
-#[cfg(feature = "tokio")]
-mod legacy; // superseded items
 mod metadata; // the metadata of a request, in one allocation
 mod methods; // method names that a listener offers
 mod registry; // handlers by method

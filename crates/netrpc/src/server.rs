@@ -38,8 +38,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use crate::legacy::FAREWELL_MAX;
 pub use builder::{BoxError, Handlers, MethodHandler, ServerBuilder};
 pub use call_tasks::CallTasks;
 pub use connection::Connection;

@@ -7,7 +7,6 @@
 //! Not here: topics and what their events mean, permissions, how messages travel.
 #![doc = include_str!("../README.md")]
 mod history; // latest batches of a subject, and their bounds
-mod legacy; // superseded items
 mod limits; // named bounds, with their defaults
 mod message; // what subscribers receive
 mod publisher; // all subjects
@@ -18,8 +17,6 @@ mod subscription; // one subscriber's end
 mod view; // state of a subject, folded by a subscriber
 mod wakes; // tasks to wake
 
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use legacy::Ender;
 pub use limits::{Limits, RESUMABLE_SNAPSHOTS_MAX};
 pub use message::{Batch, End, Message, Snapshot};
 pub use publisher::{Counts, Publisher};

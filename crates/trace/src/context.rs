@@ -4,7 +4,6 @@ use std::{
     cell::RefCell,
     fmt,
     marker::PhantomData,
-    panic::AssertUnwindSafe,
     sync::{Arc, OnceLock, atomic::AtomicU32},
 };
 
@@ -143,7 +142,7 @@ impl Context {
 
     /// Makes this the current context until the guard is dropped.
     pub fn enter(self) -> Entered {
-        let _bridged = Bridge::installed().map(|bridge| AssertUnwindSafe((bridge.enter)(&self)));
+        let _bridged = Bridge::installed().map(|bridge| (bridge.enter)(&self));
         Entered { outer: CURRENT.replace(Some(self)), _bridged, _thread: PhantomData }
     }
 }
@@ -153,7 +152,7 @@ impl Context {
 #[must_use]
 pub struct Entered {
     outer: Option<Context>,
-    _bridged: Option<AssertUnwindSafe<Box<dyn Any>>>,
+    _bridged: Option<Box<dyn Any>>,
     _thread: PhantomData<*const ()>,
 }
 

@@ -17,7 +17,6 @@ mod ids; // names and numbers that must not be mixed up
 pub mod intention; // the rules of intentions that agents and applications share
 #[doc(hidden)]
 pub mod key_text; // finds private keys in texts that are about to be printed
-mod legacy; // superseded items
 mod method; // one row of the method table, and the closed sets in it
 pub mod metric; // the table of metrics
 pub mod nearest; // suggestions for misspelt names

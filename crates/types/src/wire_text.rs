@@ -13,7 +13,7 @@ use crate::Advice;
 ///
 /// One made here is made by a row of [`WIRE_TEXTS`]; one that a peer sent is whatever it sent ([`WireText::from_peer`]).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct WireText(pub(crate) Cow<'static, str>);
+pub struct WireText(Cow<'static, str>);
 
 /// A row of the table: a text with its gaps.
 #[derive(Debug)]

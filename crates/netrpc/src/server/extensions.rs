@@ -1,25 +1,24 @@
 //! Values that a connection or a layer attaches to a request, by their types.
-use std::{any::Any, panic::AssertUnwindSafe, sync::Arc};
+use std::{any::Any, sync::Arc};
 
 /// A list that clones share. Adding a value changes no clone.
 #[derive(Clone, Default)]
 pub(super) struct Extensions(Option<Arc<Node>>);
 
 struct Node {
-    /// A value is only read, and a `Request` was released as unwind safe.
-    value: AssertUnwindSafe<Box<dyn Any + Send + Sync>>,
+    value: Box<dyn Any + Send + Sync>,
     earlier: Extensions,
 }
 
 impl Extensions {
     pub(super) fn insert(&mut self, value: impl Any + Send + Sync) {
         let earlier = std::mem::take(self);
-        self.0 = Some(Arc::new(Node { value: AssertUnwindSafe(Box::new(value)), earlier }));
+        self.0 = Some(Arc::new(Node { value: Box::new(value), earlier }));
     }
 
     /// Returns the latest value of this type.
     pub(super) fn get<T: Any>(&self) -> Option<&T> {
         let mut nodes = std::iter::successors(self.0.as_deref(), |node| node.earlier.0.as_deref());
-        nodes.find_map(|node| node.value.0.downcast_ref())
+        nodes.find_map(|node| node.value.downcast_ref())
     }
 }

@@ -247,9 +247,8 @@ async fn after_a_violation_calls_end_at_once_and_the_socket_lingers_for_a_limite
 }
 
 #[tokio::test(start_paused = true)]
-#[expect(deprecated, reason = "it covers the released adapter too")]
 async fn a_stop_that_precedes_the_first_turn_is_not_lost() {
     let (connection, surface, _) = server();
     connection.stop(Stop::Drain);
-    assert!(matches!(connection.serve(surface, Socket::default(), || false).await, Err(crate::End::Stopped)));
+    assert!(matches!(connection.run(surface, Socket::default(), || false).await, Err(ConnectionError::Stopped)));
 }

@@ -41,9 +41,6 @@ pub struct Event {
     pub what: EventKind,
 }
 
-// A re-export, as an alias of a type would not let programs import its variants.
-pub use self::EventKind as What;
-
 /// Kind of event, with its facts.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -321,9 +318,6 @@ pub struct GrpcEnd {
     /// Time since it began.
     pub took: Option<Duration>,
 }
-
-// A re-export, as an alias of a type would not let programs import its variants.
-pub use self::GrpcOutcome as Whose;
 
 /// Outcome of a gRPC call.
 #[derive(Clone, Debug, PartialEq, Eq)]

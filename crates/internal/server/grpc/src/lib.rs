@@ -38,8 +38,6 @@ pub use health::{Health, LEADER, READY};
 pub use legacy::LeaderChannel;
 pub use other_datacenters::{OtherDatacenters, UnknownDatacenter};
 pub use peers::{PeerNetwork, PeeringDuty};
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use proconsul_grpc_server::{ALSO, End};
 pub use proconsul_grpc_server::{
     Answer, BUILTIN_METHODS, CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, CLIENT_PING_STRIKES_MAX, CallDescription,
     Connection, ConnectionError, EXTERNAL_KEEPALIVE_TIMEOUT, EXTERNAL_MESSAGE_BYTES_MAX, EXTERNAL_STREAMS_MAX,
