@@ -5107,7 +5107,7 @@ SECTIONS {
 .text._ZN15proconsul_yamux6driver6shared7streams56_$LT$impl$u20$proconsul_yamux..driver..shared..Inner$GT$5write17h*
 .text._ZN15proconsul_yamux6driver6shared9exchanges56_$LT$impl$u20$proconsul_yamux..driver..shared..Inner$GT$15reset_cancelled17h*
 .text._ZN15proconsul_yamux6driver6stream6Stream13poll_read_all17h*
-.text._ZN15proconsul_yamux6driver6stream6Stream19poll_begin_vectored17h*
+.text._ZN15proconsul_yamux6driver6stream6Stream19poll_begin17h*
 .text._ZN15proconsul_yamux6driver7control7Control18poll_open_exchange17h*
 .text._ZN15proconsul_yamux7session4open60_$LT$impl$u20$proconsul_yamux..session..Session$LT$T$GT$$GT$6insert17h*
 .text._ZN15proconsul_yamux7session7receive60_$LT$impl$u20$proconsul_yamux..session..Session$LT$T$GT$$GT$12grant_if_due17h*

@@ -55,8 +55,3 @@ pub fn in_gos_words(status: &Status, row: &GrpcRow) -> Option<Status> {
         _ => None,
     }
 }
-
-/// Status for a registered method without an implementation.
-pub fn not_implemented(method: &str) -> Status {
-    Status::unimplemented(format!("method {method} not implemented"))
-}

@@ -75,8 +75,6 @@ pub(crate) type Layers = ReturnHops<Trace<Stack<Dispatch>>>;
 struct Method {
     row: &'static GrpcRow,
     index: u16,
-    /// False for a method that only answers UNIMPLEMENTED.
-    is_implemented: bool,
     handler: Arc<dyn Handler>,
 }
 
@@ -152,8 +150,7 @@ impl Surface {
     pub fn for_application(listener: GrpcListener, application: Application) -> Self {
         let Application { services, unknown, plain_http, settings, memory, is_inline, tasks } = application;
         let first_rows = [whole_service("http"), whole_service("unknown")];
-        let method =
-            |index: u16, handler| Method { row: first_rows[usize::from(index)], index, is_implemented: true, handler };
+        let method = |index: u16, handler| Method { row: first_rows[usize::from(index)], index, handler };
         let own_rows = services.iter().filter(|(name, _)| !is_builtin(name)).map(|(name, _)| whole_service(name));
         let rows = first_rows.into_iter().chain(own_rows).chain(&BUILTIN_METHODS).collect();
         let surface = Self {
@@ -207,17 +204,7 @@ impl Surface {
     /// The table has no method of the service, or offers one on other listeners only.
     #[must_use]
     pub fn with<S: Handler + NamedService + 'static>(self, service: S) -> Self {
-        self.register(S::NAME, Arc::new(service), &[])
-    }
-
-    /// Registers a service without the methods that `waiting` names. They answer UNIMPLEMENTED, whatever
-    /// they check before, and [`served`](Self::served) leaves them out.
-    ///
-    /// # Panics
-    /// As [`with`](Self::with).
-    #[must_use]
-    pub fn with_waiting<S: Handler + NamedService + 'static>(self, service: S, waiting: &[&str]) -> Self {
-        self.register(S::NAME, Arc::new(service), waiting)
+        self.with_named(S::NAME, Arc::new(service))
     }
 
     /// As [`with`](Self::with), for a service whose name is known only at run time.
@@ -225,17 +212,12 @@ impl Surface {
     /// # Panics
     /// As [`with`](Self::with).
     #[must_use]
-    pub fn with_named(self, name: &'static str, handler: Arc<dyn Handler>) -> Self {
-        self.register(name, handler, &[])
-    }
-
-    fn register(mut self, name: &'static str, handler: Arc<dyn Handler>, waiting: &[&str]) -> Self {
+    pub fn with_named(mut self, name: &'static str, handler: Arc<dyn Handler>) -> Self {
         let mut known = false;
         for (index, row) in self.rows.iter().enumerate().filter(|(_, row)| row.row.service() == name) {
             assert!(row.is_on(self.listener), "{} is not for the {} surface", row.row.name, self.listener.as_str());
-            let is_implemented = !waiting.contains(&row.row.method());
             let index = u16::try_from(index).unwrap_or(u16::MAX);
-            self.methods.insert(row.path, Method { row, index, is_implemented, handler: Arc::clone(&handler) });
+            self.methods.insert(row.path, Method { row, index, handler: Arc::clone(&handler) });
             known = true;
         }
         assert!(known, "{name} has no row in the method table");
@@ -243,10 +225,9 @@ impl Surface {
         self
     }
 
-    /// Returns the implemented methods, sorted by path.
+    /// Returns the registered methods, sorted by path.
     pub fn served(&self) -> Vec<&'static GrpcRow> {
-        let mut served: Vec<_> =
-            self.methods.values().filter(|method| method.is_implemented).map(|method| method.row).collect();
+        let mut served: Vec<_> = self.methods.values().map(|method| method.row).collect();
         served.cold_sort_by_key(|row| row.path);
         served
     }

@@ -29,7 +29,7 @@ pub use self::{
     idle_streams::{IdleStreams, StreamLease},
 };
 use crate::{
-    Extras, Form, HEADER_BYTES_MAX, Metadata, Payload, ResponseHeader,
+    Form, HEADER_BYTES_MAX, Metadata, Payload, ResponseHeader,
     header::{
         ExtendedResponse, ResponseFlags, TokenUse, Written, read_confirming_response, read_usual_response,
         write_header_with_additions,
@@ -88,7 +88,6 @@ pub struct Responded {
 /// A request, apart from its number.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct RequestParts<'a> {
     /// `Service.Method`.
     pub method: &'a str,
@@ -301,24 +300,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         if error.as_bytes().is_empty() { Ok(body) } else { Err(CallError::Answered(error)) }
     }
 
-    /// As [`pass_on`](Self::pass_on), with more keys in the header. An error of the server is a response here.
-    #[doc(hidden)]
-    pub async fn exchange(
-        &mut self,
-        method: &str,
-        body: &[u8],
-        timeout: Option<Duration>,
-        caller: Option<SocketAddr>,
-        extras: Option<&Extras>,
-    ) -> Result<Responded, CallError> {
-        let metadata = &extras.into_iter().flat_map(|extras| extras.metadata.iter().cloned()).collect();
-        let token = extras.and_then(|extras| extras.token.as_ref());
-        let form = extras.map(|extras| extras.form).unwrap_or_default();
-        let plain = RequestParts::new(method, RequestBody::Plain(body));
-        self.send(&RequestParts { timeout, caller, token, metadata, form, ..plain }).await
-    }
-
-    /// Sends a request, and waits for its response.
+    /// Sends a request, and waits for its response. An error of the server is a response here.
     #[doc(hidden)]
     pub async fn send(&mut self, parts: &RequestParts<'_>) -> Result<Responded, CallError> {
         if self.broken {

@@ -1,19 +1,7 @@
 //! Keys of a request's header that only services other than Consul's use. Go's codec neither writes nor reads them.
-use std::{fmt, sync::Arc};
+use std::fmt;
 
 use bytes::Bytes;
-use proconsul_types::Secret;
-
-/// What a call carries beside its method, its timeout and its body.
-#[derive(Clone, Default)]
-pub struct Extras {
-    /// `Token`. It takes the place of the stream's token.
-    pub token: Option<Arc<Secret>>,
-    /// `Metadata`, a map of strings.
-    pub metadata: Vec<(String, String)>,
-    /// `Arguments` and `Streams`, for a body that is no [`Payload`].
-    pub form: Form,
-}
 
 /// An encoded argument: `start`, and then `tail`.
 #[derive(Clone, Debug, Default)]
@@ -83,11 +71,4 @@ pub struct Arity {
     pub all: u8,
     /// The arguments up to the last one that is not optional.
     pub required: u8,
-}
-
-/// Leaves out the metadata, which may hold credentials.
-impl fmt::Debug for Extras {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Extras").field("form", &self.form).finish_non_exhaustive()
-    }
 }

@@ -337,18 +337,7 @@ fn read_raw(data: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Appends a request header as Go writes it, plus `Timeout` if there is one.
 pub fn write_request_header(out: &mut Vec<u8>, method: &str, seq: RequestSeq, timeout: Option<Duration>) {
-    write_passed_on_header(out, method, seq, timeout, None);
-}
-
-/// As [`write_request_header`], plus `Caller` if there is one: the address of the original caller of a forwarded call.
-pub fn write_passed_on_header(
-    out: &mut Vec<u8>,
-    method: &str,
-    seq: RequestSeq,
-    timeout: Option<Duration>,
-    caller: Option<SocketAddr>,
-) {
-    write_header_with_additions(out, method, seq, timeout, Written { caller, ..Written::default() });
+    write_header_with_additions(out, method, seq, timeout, Written::default());
 }
 
 /// The [`Additions`] of a header that is written.

@@ -22,11 +22,11 @@ pub mod server;
 pub use answer::{Answer, Encode, HandlerFuture, Park, Parked, Reply, ReplyTo, SendAnswer, encoded};
 pub use call::Call;
 #[doc(hidden)]
-pub use extras::{Arity, Extras, Form, Payload, Payloads};
+pub use extras::{Arity, Form, Payload, Payloads};
 pub use fault::{Fault, Then};
 pub use header::{
-    HEADER_BYTES_MAX, RequestHeader, ResponseHeader, read_request_header, write_error, write_passed_on_header,
-    write_request_header, write_response_header,
+    HEADER_BYTES_MAX, RequestHeader, ResponseHeader, read_request_header, write_error, write_request_header,
+    write_response_header,
 };
 pub use intake::{BODY_BYTES_MAX, Intake, ODD_BODY_BYTES_MAX, Step};
 #[doc(hidden)]

@@ -1,4 +1,4 @@
-//! Ids, the vocabulary of a call, the error texts that Consul peers match on, and the table of metrics.
+//! The vocabulary of a call, the error texts that Consul peers match on, and the table of metrics.
 //!
 //! Every other crate speaks in these words, so this one knows nothing but the standard library. Start at [`MethodRow`] (the facts
 //! about a method), [`CallInfo`] (the facts about one call of it) and [`WireText`] (every error text that is protocol);
@@ -12,7 +12,6 @@ mod cold_sort; // sorts that share one copy of the algorithm
 mod const_text; // text that is compared while compiling
 pub mod fold; // letter case of names
 mod grpc_method; // one row of the method table for gRPC
-mod ids; // names and numbers that must not be mixed up
 #[doc(hidden)]
 pub mod intention; // the rules of intentions that agents and applications share
 #[doc(hidden)]
@@ -24,6 +23,7 @@ mod outcome; // the end of a call, for layers in front of a handler
 #[doc(hidden)]
 pub mod quick_set; // the cases that long tests run outside CI
 mod rejected; // refusals by a layer in front of a handler
+mod request_seq; // the number of a request
 mod rpc_method; // a net/rpc method as a type
 mod secret; // texts that must never be printed
 #[doc(hidden)]
@@ -39,10 +39,10 @@ pub use call::{Call, CallInfo};
 pub use cold_sort::ColdSort;
 pub use const_text::same_text;
 pub use grpc_method::{GRPC_PREFIX_BYTES, GrpcDuty, GrpcFacts, GrpcListener, GrpcMethod, GrpcRow};
-pub use ids::{Datacenter, NodeName, RequestSeq};
 pub use method::{AnsweredBy, Category, Listener, MethodRow, Operation, Options};
 pub use outcome::Outcome;
 pub use rejected::Rejected;
+pub use request_seq::RequestSeq;
 pub use rpc_method::RpcMethod;
 pub use secret::Secret;
 pub use stop::Stop;

@@ -247,11 +247,6 @@ impl<T> Session<T> {
         self.remote_gone
     }
 
-    /// Returns true if this side sent a go-away: it takes no more streams.
-    pub fn is_local_gone(&self) -> bool {
-        self.local_gone
-    }
-
     /// Returns the number of bytes that wait to be written to the connection.
     pub fn output_len(&self) -> usize {
         self.output.len()

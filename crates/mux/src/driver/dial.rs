@@ -256,13 +256,6 @@ fn plan(route: Route, via: &Via) -> Result<Plan, Cause> {
     })
 }
 
-/// Returns [`TLS_BYTE`].
-#[cfg(feature = "tls")]
-#[doc(hidden)]
-pub fn tls_byte() -> Option<u8> {
-    Some(TLS_BYTE)
-}
-
 async fn connect(
     source: Option<IpAddr>,
     server: &str,

@@ -113,7 +113,7 @@ impl AsyncWrite for CallStream {
         match &mut *self {
             Self::Open { stream, begins: false } => Pin::new(stream).poll_write_vectored(cx, parts),
             Self::Open { stream, begins } => {
-                let written = ready!(stream.poll_begin_vectored(cx, parts))?;
+                let written = ready!(stream.poll_begin(cx, parts))?;
                 *begins = false;
                 Poll::Ready(Ok(written))
             }

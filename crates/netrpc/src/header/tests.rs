@@ -53,7 +53,8 @@ fn the_first_caller_is_told_and_read() {
     for address in ["10.0.0.7:41000", "[fd00::1]:5"] {
         let caller = address.parse().ok();
         let mut out = Vec::new();
-        write_passed_on_header(&mut out, "KVS.Get", RequestSeq(1), Some(Duration::from_secs(1)), caller);
+        let additions = Written { caller, ..Written::default() };
+        write_header_with_additions(&mut out, "KVS.Get", RequestSeq(1), Some(Duration::from_secs(1)), additions);
         let (header, read, used) = read_header_and_additions(&out).expect("a header").expect("all of it");
         assert_eq!((header.timeout, read.unwrap().caller, used), (Some(Duration::from_secs(1)), caller, out.len()));
     }

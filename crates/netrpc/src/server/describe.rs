@@ -74,11 +74,6 @@ impl Description {
     pub fn oldest(&self) -> Option<&CallDescription> {
         self.streams.iter().filter_map(|stream| stream.current.as_ref()).max_by_key(|call| call.age)
     }
-
-    /// Returns the number of pending calls.
-    pub fn in_hand(&self) -> usize {
-        self.streams.iter().filter(|stream| stream.current.is_some()).count()
-    }
 }
 
 /// Callers that wait for a connection's description; `None` once the connection is over.

@@ -11,6 +11,10 @@ use tokio::io::{AsyncWriteExt, duplex};
 
 use crate::common::{connection, server, until};
 
+fn pending_calls(description: &proconsul_netrpc::server::Description) -> usize {
+    description.streams.iter().filter(|stream| stream.current.is_some()).count()
+}
+
 #[tokio::test]
 async fn a_session_tells_its_streams_and_what_they_wait_for() {
     let began = Instant::now();
@@ -41,7 +45,7 @@ async fn a_session_tells_its_streams_and_what_they_wait_for() {
 
     let told = served.describe().await.expect("it is served");
     assert_eq!((told.calls, told.errors, told.streams_total), (7, 1, 4), "{told:#?}");
-    assert_eq!((told.in_hand(), told.held_bytes, told.unsent_bytes), (2, 5, 0), "{told:#?}");
+    assert_eq!((pending_calls(&told), told.held_bytes, told.unsent_bytes), (2, 5, 0), "{told:#?}");
     let stream = |id| told.streams.iter().find(|stream| stream.id == Some(id)).expect("a stream of this number");
     assert_eq!((stream(1).calls, stream(1).errors, stream(1).current), (5, 1, None));
     for (id, method, state) in [(3, "Test.Wait", CallState::Running), (5, "Test.Park", CallState::Parked)] {
@@ -60,7 +64,7 @@ async fn a_session_tells_its_streams_and_what_they_wait_for() {
         call.await.expect("no panic").expect("a reply");
     }
     let told = served.describe().await.expect("it is served");
-    assert_eq!((told.calls, told.errors, told.in_hand()), (7, 1, 0));
+    assert_eq!((told.calls, told.errors, pending_calls(&told)), (7, 1, 0));
 }
 
 #[tokio::test]
@@ -81,7 +85,7 @@ async fn errors_that_come_late_are_counted_with_their_stream() {
     });
     assert!(matches!(answer, Err(CallError::Answered(_))), "{answer:?}");
     let told = served.describe().await.expect("it is served");
-    assert_eq!((told.calls, told.errors, told.streams[0].errors, told.in_hand()), (1, 1, 1, 0));
+    assert_eq!((told.calls, told.errors, told.streams[0].errors, pending_calls(&told)), (1, 1, 1, 0));
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
 //! A connection to a server, and calls on one of its streams.
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use bytes::{Bytes, BytesMut};
@@ -8,9 +8,10 @@ use proconsul_mux::{
     driver::{InWords, dial::dial},
 };
 use proconsul_netrpc::{
-    Extras,
-    client::{CallError, Client, Responded},
+    Form, Metadata,
+    client::{CallError, Client, RequestBody, RequestParts, Responded},
 };
+use proconsul_types::Secret;
 use proconsul_yamux::{Config, Connection, ConnectionError, Side};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -23,6 +24,14 @@ use crate::address;
 
 /// Time limit for connecting if the call has none.
 const CONNECT_MAX: Duration = Duration::from_secs(60);
+
+/// Keys of a request's header that only services other than Consul's read.
+#[derive(Default)]
+pub(super) struct Extras {
+    pub(super) token: Option<Arc<Secret>>,
+    pub(super) metadata: Metadata,
+    pub(super) form: Form,
+}
 
 /// After a stream fails, how long to wait for the connection's own error, which may carry a TLS alert.
 const CONNECTION_END_MAX: Duration = Duration::from_secs(1);
@@ -129,7 +138,14 @@ impl<'a> Session<'a> {
         limit: Option<Duration>,
         extras: &Extras,
     ) -> Result<Responded> {
-        match self.client.exchange(self.callee.method, request, limit, None, Some(extras)).await {
+        let parts = RequestParts {
+            timeout: limit,
+            token: extras.token.as_ref(),
+            metadata: &extras.metadata,
+            form: extras.form,
+            ..RequestParts::new(self.callee.method, RequestBody::Plain(request))
+        };
+        match self.client.send(&parts).await {
             Ok(response) => Ok(response),
             Err(error) => Err(no_answer(self.callee, &why(&mut self.connection, error).await).into()),
         }

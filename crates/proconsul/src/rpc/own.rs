@@ -6,7 +6,7 @@ mod packed; // a value with bytes, wide numbers and keys of any type
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
-use proconsul_netrpc::{Extras, client::CallError};
+use proconsul_netrpc::client::CallError;
 use proconsul_rpc::{
     Schema,
     internal::{Definition, Member, Role, SCHEMA_METHOD, SchemaExt},
@@ -21,6 +21,7 @@ use self::json::Types;
 use super::{
     Session, TlsArguments,
     arguments::{DescribeArguments, ListArguments, SchemaSource, TIMEOUT},
+    exchange::Extras,
 };
 use crate::{input::token_from_environment, print};
 

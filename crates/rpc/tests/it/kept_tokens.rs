@@ -2,7 +2,10 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use proconsul_netrpc::{Extras, client::Client as BareClient, write_response_header};
+use proconsul_netrpc::{
+    client::{Client as BareClient, RequestBody, RequestParts},
+    write_response_header,
+};
 use proconsul_rpc::{CallOptions, Context, Method, Server, ServerBuilder};
 use proconsul_types::{RequestSeq, Secret};
 use tokio::{
@@ -63,13 +66,14 @@ async fn no_call_gets_another_calls_token_among_cancellations_errors_and_more_to
 async fn a_server_that_does_not_confirm_gets_the_token_in_every_request() {
     let (near, mut far) = tokio::io::duplex(4096);
     let mut client = BareClient::new(near);
-    let extras = Extras { token: Some(Arc::new(Secret::new("secret"))), ..Extras::default() };
+    let token = Arc::new(Secret::new("secret"));
+    let parts = RequestParts { token: Some(&token), ..RequestParts::new("A.Token", RequestBody::Plain(&[0])) };
     for seq in 1..4 {
         let mut response = Vec::new();
         write_response_header(&mut response, b"", RequestSeq(seq), b"A.Token");
         response.push(0);
         far.write_all(&response).await.unwrap();
-        client.exchange("A.Token", &[0], None, None, Some(&extras)).await.unwrap();
+        client.send(&parts).await.unwrap();
         let mut request = Vec::with_capacity(4096);
         far.read_buf(&mut request).await.unwrap();
         let has = ["secret", "KeepToken", "SameToken"].map(|text| String::from_utf8_lossy(&request).contains(text));

@@ -35,31 +35,22 @@ impl Stream {
         inner.session.stream_id(inner.stream_key(self.cell)?)
     }
 
-    /// Writes as `poll_write` does, unless the peer has sent a go-away or the session is over: for a stream that is used for one
+    /// Writes as `poll_write_vectored` does, unless the peer has sent a go-away or the session is over: for a stream that is used for one
     /// exchange after another. What this has written was sent before the answer to any ping behind a go-away.
     ///
     /// # Errors
     /// [`io::ErrorKind::NotConnected`]: nothing was written for that reason; otherwise as `poll_write`. Later reads and writes fail with
     /// that kind too, if the peer has certainly not acted on this exchange: the session ended before the first byte had left, or a proconsul
     /// server has finished a graceful stop without a response.
-    pub fn poll_begin(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_begin_vectored(cx, &[IoSlice::new(bytes)])
-    }
-
-    /// As [`poll_begin`](Self::poll_begin), for bytes in several parts.
     #[doc(hidden)]
-    pub fn poll_begin_vectored(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    pub fn poll_begin(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         self.shared.lock().poll_begin(self.cell, cx, parts, now())
     }
 
     /// Appends all received bytes to `into`, and returns their number. An empty `into` is replaced by the stream's own buffer, which
     /// saves a copy. It reports the end of the stream and errors as `poll_read` does.
-    #[doc(hidden)]
-    pub fn poll_read_all(&mut self, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
-        self.poll_read_reply(cx, into, None)
-    }
-
-    /// As [`poll_read_all`](Self::poll_read_all). With a `reply_buffer`, the next byte begins a reply. If it accepts that reply, the
+    ///
+    /// With a `reply_buffer`, the next byte begins a reply. If it accepts that reply, the
     /// stream is ready only when all of the reply has arrived, or the stream has ended.
     #[doc(hidden)]
     pub fn poll_read_reply(

@@ -12,8 +12,7 @@ use crate::config::ADAPTIVE_WINDOW;
 use crate::stream::Reading;
 
 impl<T> Session<T> {
-    /// As [`consumed`](Self::consumed), and fits the stream's window to its reader's rate, with the `least` size of
-    /// [`ReceiveWindows::record_with_least`](proconsul_flow::ReceiveWindows::record_with_least).
+    /// As [`consumed`](Self::consumed), and fits the stream's window to its reader's rate, with a [`least`](Progress::least) size.
     /// `circumstances` is called once for many bytes. It returns the time, and the limit on [`promised_bytes`](Self::promised_bytes).
     #[doc(hidden)]
     #[inline]
@@ -28,13 +27,14 @@ impl<T> Session<T> {
         let read = bytes.min(stream.recv.held() as usize) as u32;
         let outstanding = stream.recv.outstanding() - read;
         let is_reply = stream.reading != Reading::Items;
-        let measurable = self.windows.measurable_as(is_reply, read, outstanding);
+        let measurable = self.windows.measurable(read, outstanding, is_reply);
         if let Some(bytes) = measurable.filter(|_| stream.state.can_receive()) {
             let (stream, is_used_up) = (stream.id.0, stream.recv.is_used_up());
             let (initial, unread) = (self.config.window(), self.unread_bytes.saturating_sub(read) as usize);
             let (now, allowance) = circumstances();
-            let progress = Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, now };
-            self.windows.record_with_least(progress, least, is_used_up);
+            let progress =
+                Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, is_used_up, least, now };
+            self.windows.record(progress);
         }
         self.consumed(key, bytes);
     }

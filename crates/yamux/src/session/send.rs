@@ -161,15 +161,11 @@ impl<T> Session<T> {
     }
 
     /// Sends one frame of the backlog whose turn it is, and returns its stream, which may have no backlog or be gone.
-    #[doc(hidden)]
-    pub fn send_deferred(&mut self) -> Option<StreamKey> {
-        self.send_deferred_with(None)
-    }
-
-    /// As [`send_deferred`](Self::send_deferred), but a large shared payload goes into `payload` instead of the output. The embedder
+    ///
+    /// With `payload`, a large shared payload goes there instead of the output. The embedder
     /// must send it right behind the output, before the session adds anything to that.
     #[doc(hidden)]
-    pub fn send_deferred_with(&mut self, payload: Option<&mut Bytes>) -> Option<StreamKey> {
+    pub fn send_deferred(&mut self, payload: Option<&mut Bytes>) -> Option<StreamKey> {
         let key = self.transfers.as_mut()?.deferred.pop_front()?;
         if self.drain_backlog(key, payload) {
             self.remove(key);

@@ -37,10 +37,21 @@ impl Session {
     #[inline]
     pub(super) fn measure(&mut self, stream: u32, read: u32, outstanding: u32) {
         let Some(Growth { sizes, memory, clock, .. }) = self.growth.as_deref_mut() else { return };
-        if let Some(bytes) = sizes.measurable(read, outstanding) {
+        if let Some(bytes) = sizes.measurable(read, outstanding, false) {
             let (initial, unread) = (self.settings.stream_window, self.receive_window.unread as usize);
             let (allowance, now) = (memory.allowance(), clock());
-            sizes.record(Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply: false, now });
+            sizes.record(Progress {
+                stream,
+                bytes,
+                initial,
+                outstanding,
+                unread,
+                allowance,
+                is_reply: false,
+                is_used_up: false,
+                least: 0,
+                now,
+            });
             memory.set(sizes.promised());
         }
     }

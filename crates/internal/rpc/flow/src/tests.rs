@@ -41,12 +41,13 @@ impl Receiver {
     /// Reads up to so many bytes after a pause, and returns the window's size.
     fn read(&mut self, stream: u32, bytes: u32, pause: Duration) -> u32 {
         self.now += pause;
-        let Self { unread, allowance, is_reply, now, .. } = *self;
+        let Self { unread, allowance, is_reply, is_used_up, least, now, .. } = *self;
         let left = &mut self.outstanding[stream as usize];
         let (initial, outstanding) = (INITIAL, left.saturating_sub(bytes));
-        if let Some(bytes) = self.windows.measurable_as(is_reply, *left - outstanding, outstanding) {
-            let progress = Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, now };
-            self.windows.record_with_least(progress, self.least, self.is_used_up);
+        if let Some(bytes) = self.windows.measurable(*left - outstanding, outstanding, is_reply) {
+            let progress =
+                Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, is_used_up, least, now };
+            self.windows.record(progress);
         }
         let size = self.windows.size(stream, INITIAL);
         *left = if outstanding <= size / 2 { size } else { outstanding };
@@ -73,12 +74,12 @@ fn a_sender_that_sends_half_a_window_in_each_round_trip_gets_a_larger_window() {
 #[test]
 fn small_calls_short_links_and_unknown_links_are_not_measured() {
     let mut windows = ReceiveWindows::default();
-    assert_eq!(windows.measurable(INITIAL, 0), None);
+    assert_eq!(windows.measurable(INITIAL, 0, false), None);
     windows.observe_round_trip(ROUND_TRIP);
-    assert_eq!(windows.measurable(INITIAL, 0), Some(INITIAL));
-    assert_eq!(windows.measurable(16_000, INITIAL - 16_000), None);
+    assert_eq!(windows.measurable(INITIAL, 0, false), Some(INITIAL));
+    assert_eq!(windows.measurable(16_000, INITIAL - 16_000, false), None);
     windows.observe_round_trip(Duration::from_micros(100));
-    assert_eq!(windows.measurable(INITIAL, 0), None);
+    assert_eq!(windows.measurable(INITIAL, 0, false), None);
 }
 
 #[test]

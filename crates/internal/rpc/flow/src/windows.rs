@@ -30,9 +30,10 @@ const IDLE_CAPACITY: usize = 4;
 /// windows.observe_round_trip(Duration::from_millis(80));
 /// // The reader takes a whole window at once, in two halves.
 /// for outstanding in [initial / 2, 0] {
-///     if let Some(bytes) = windows.measurable(initial / 2, outstanding) {
+///     if let Some(bytes) = windows.measurable(initial / 2, outstanding, false) {
 ///         let (unread, allowance) = (outstanding as usize, usize::MAX);
-///         windows.record(Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply: false, now });
+///         let (is_reply, is_used_up, least) = (false, false, 0);
+///         windows.record(Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, is_used_up, least, now });
 ///     }
 /// }
 /// assert_eq!(windows.size(stream, initial), 1 << 20);
@@ -61,6 +62,12 @@ pub struct Progress {
     pub allowance: usize,
     /// The bytes are part of one message that is sent and read without pauses, so a low rate is the link's.
     pub is_reply: bool,
+    /// All that the peer may send has arrived.
+    pub is_used_up: bool,
+    /// The size that a window has whatever the rate, once it has been used up or has grown, if its initial size has been read and
+    /// memory is ample. A receiver that is short of CPU would otherwise measure its own pauses. On a narrow link a window is neither
+    /// used up nor grows, so no more data waits there in front of small calls.
+    pub least: u32,
     /// The time of the read.
     pub now: Instant,
 }
@@ -142,13 +149,7 @@ impl ReceiveWindows {
     /// Returns the bytes to [record](Self::record) for a `read` that has left [`Progress::outstanding`] bytes. These
     /// bytes fall with each read, so the steps that they cross add up small reads without a counter.
     #[inline]
-    pub fn measurable(&self, read: u32, outstanding: u32) -> Option<u32> {
-        self.measurable_as(false, read, outstanding)
-    }
-
-    /// As [`measurable`](Self::measurable), for a read that may be [part of a reply](Progress::is_reply).
-    #[inline]
-    pub fn measurable_as(&self, is_reply: bool, read: u32, outstanding: u32) -> Option<u32> {
+    pub fn measurable(&self, read: u32, outstanding: u32, is_reply: bool) -> Option<u32> {
         if !self.knows_round_trip() || self.round_trip_micros < ROUND_TRIP_MICROS_MIN && !is_reply {
             return None;
         }
@@ -158,17 +159,8 @@ impl ReceiveWindows {
 
     /// Adds a read to its stream's sample, and resizes the stream's window when the sample is complete.
     pub fn record(&mut self, progress: Progress) {
-        self.record_with_least(progress, 0, false);
-    }
-
-    /// As [`record`](Self::record). `is_used_up`: all that the peer may send has arrived.
-    ///
-    /// A receiver that is short of CPU would measure its own pauses. So a window that has once been used up, or has grown,
-    /// has at least `least` bytes whatever the rate, if its initial size has been read and memory is ample. On a narrow
-    /// link neither happens, so no more data waits there in front of small calls.
-    pub fn record_with_least(&mut self, progress: Progress, least: u32, is_used_up: bool) {
         let round_trip = Duration::from_micros(self.round_trip_micros.max(ROUND_TRIP_MICROS_MIN).into());
-        self.transfers.get_or_insert_default().record(progress, least, is_used_up, round_trip);
+        self.transfers.get_or_insert_default().record(progress, round_trip);
     }
 
     /// Forgets a stream whose transfer is over.
@@ -185,8 +177,8 @@ impl Transfers {
         self.streams.binary_search_by_key(&stream, |transfer| transfer.stream)
     }
 
-    fn record(&mut self, progress: Progress, least: u32, is_used_up: bool, round_trip: Duration) {
-        let Progress { stream, bytes, initial, now, .. } = progress;
+    fn record(&mut self, progress: Progress, round_trip: Duration) {
+        let Progress { stream, bytes, initial, is_used_up, least, now, .. } = progress;
         let place = match self.find(stream) {
             Ok(place) => place,
             Err(place) => {

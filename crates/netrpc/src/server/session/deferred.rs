@@ -37,7 +37,7 @@ where
             while self.can_send_deferred() {
                 let mut payload = Bytes::new();
                 let shared = self.io.is_write_vectored().then_some(&mut payload);
-                let Some(key) = self.session.send_deferred_with(shared) else { break };
+                let Some(key) = self.session.send_deferred(shared) else { break };
                 self.unsent.push_shared(self.session.output_mut(), key, payload);
                 let awaited = self.session.get_mut(key).is_some_and(|entry| std::mem::take(&mut entry.awaits_turn));
                 if !awaited || self.pump_pipe(key, &[], true).is_none() {

@@ -223,7 +223,7 @@ async fn a_reader_that_takes_the_buffer_gets_every_byte_and_opens_the_window() {
         };
         let mut received = bytes::BytesMut::new();
         let read = async {
-            while std::future::poll_fn(|cx| reader.poll_read_all(cx, &mut received)).await.expect("read") > 0 {}
+            while std::future::poll_fn(|cx| reader.poll_read_reply(cx, &mut received, None)).await.expect("read") > 0 {}
         };
         soon(async { tokio::join!(write, read) }).await;
         assert!(received == bytes, "{} of {} bytes came", received.len(), bytes.len());

@@ -188,7 +188,8 @@ async fn paused_client(timeout: u32, has_input: bool) -> (DuplexStream, JoinHand
         assert!((&mut driver).now_or_never().is_none());
     }
     assert!(client.open().now_or_never().is_none(), "no stream is opened either");
-    let call = tokio::spawn(async move { poll_fn(|cx| stream.poll_begin(cx, b"request")).await });
+    let call =
+        tokio::spawn(async move { poll_fn(|cx| stream.poll_begin(cx, &[std::io::IoSlice::new(b"request")])).await });
     tokio::spawn(driver);
     sleep(SECOND).await;
     let mut ping = None;

@@ -80,7 +80,8 @@ impl Windows {
     /// Notes that a caller has `read` bytes of a stream.
     #[inline]
     pub(super) fn measure(&mut self, stream: u32, window: &ReceiveWindow, read: u32) {
-        if let (Some(bytes), Some((clock, _))) = (self.sizes.measurable(read, window.outstanding()), self.clock) {
+        if let (Some(bytes), Some((clock, _))) = (self.sizes.measurable(read, window.outstanding(), false), self.clock)
+        {
             self.sizes.record(Progress {
                 stream,
                 bytes,
@@ -89,6 +90,8 @@ impl Windows {
                 unread: self.unread,
                 allowance: usize::MAX,
                 is_reply: false,
+                is_used_up: false,
+                least: 0,
                 now: clock(),
             });
         }
