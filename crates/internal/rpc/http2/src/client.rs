@@ -55,10 +55,13 @@ const IDLE_CAPACITY: usize = 128;
 /// What a client announces, in bytes. Each value must be in HTTP/2's range.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
+    /// The initial receive window of each stream.
     pub stream_window: u32,
     /// Limits the unread data of all streams together. The largest value is no limit, so that an unread stream stops no other.
     pub connection_window: u32,
+    /// The longest payload of a frame that the server may send.
     pub frame_bytes_max: u32,
+    /// The largest decoded header list of a response.
     pub header_bytes_max: u32,
 }
 

@@ -16,34 +16,55 @@ pub const U31_MAX: u32 = (1 << 31) - 1;
 
 /// Frame types.
 pub mod kind {
+    /// A part of a message's body.
     pub const DATA: u8 = 0;
+    /// The beginning of a header block, which may open a stream.
     pub const HEADERS: u8 = 1;
+    /// A stream's place in the deprecated tree of priorities.
     pub const PRIORITY: u8 = 2;
+    /// Ends one stream at once.
     pub const RST_STREAM: u8 = 3;
+    /// The sender's parameters, or the acknowledgement of its peer's.
     pub const SETTINGS: u8 = 4;
+    /// Announces a server push, which neither side allows.
     pub const PUSH_PROMISE: u8 = 5;
+    /// Eight bytes that the peer repeats.
     pub const PING: u8 = 6;
+    /// Refuses further streams, gracefully or with an error.
     pub const GOAWAY: u8 = 7;
+    /// Grants flow-control credit to a stream, or on stream 0 to the connection.
     pub const WINDOW_UPDATE: u8 = 8;
+    /// The next fragment of a header block.
     pub const CONTINUATION: u8 = 9;
 }
 
 /// Frame flags.
 pub mod flag {
+    /// On `SETTINGS` and `PING`: the frame acknowledges the peer's.
     pub const ACK: u8 = 0x1;
+    /// On `DATA` and `HEADERS`: the sender's half of the stream ends.
     pub const END_STREAM: u8 = 0x1;
+    /// On `HEADERS` and `CONTINUATION`: the header block is complete.
     pub const END_HEADERS: u8 = 0x4;
+    /// On `DATA` and `HEADERS`: the payload's first byte is the length of its padding.
     pub const PADDED: u8 = 0x8;
+    /// On `HEADERS`: five bytes of priority precede the fragment.
     pub const HAS_PRIORITY: u8 = 0x20;
 }
 
 /// Identifiers of settings.
 pub mod setting {
+    /// Largest dynamic table of the sender's HPACK decoder, in bytes.
     pub const HEADER_TABLE_SIZE: u16 = 1;
+    /// 0 forbids server push.
     pub const ENABLE_PUSH: u16 = 2;
+    /// Number of streams that the receiver may have open at once.
     pub const MAX_CONCURRENT_STREAMS: u16 = 3;
+    /// The sender's receive window for each stream. A change also applies to open streams.
     pub const INITIAL_WINDOW_SIZE: u16 = 4;
+    /// Longest payload that the sender accepts.
     pub const MAX_FRAME_SIZE: u16 = 5;
+    /// Largest decoded header list that the sender accepts, with 32 bytes of overhead for each field.
     pub const MAX_HEADER_LIST_SIZE: u16 = 6;
     /// A private setting, which other peers ignore. With [`MARKS_REFUSALS_ON`], the server promises that only its own dispatch can mark a
     /// call as not run.
@@ -55,37 +76,55 @@ pub mod setting {
 /// Error code of a `RST_STREAM` or `GOAWAY`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorCode {
+    /// A graceful end.
     NoError = 0x0,
+    /// A violation that has no more specific code.
     Protocol = 0x1,
+    /// A fault of the sender itself.
     Internal = 0x2,
+    /// A window was exceeded, or has overflowed.
     FlowControl = 0x3,
+    /// A frame came after its sender had ended the stream.
     StreamClosed = 0x5,
+    /// A frame is too long, or has the wrong length for its type.
     FrameSize = 0x6,
+    /// The request was not processed, so a retry is safe.
     RefusedStream = 0x7,
+    /// The stream is no longer needed.
     Cancel = 0x8,
+    /// A header block cannot be decoded, so the HPACK state is lost.
     Compression = 0x9,
+    /// The peer has exceeded a limit, such as the rate of pings.
     EnhanceYourCalm = 0xb,
+    /// The TLS parameters are too weak.
     InadequateSecurity = 0xc,
 }
 
 /// Connection error: the peer gets a `GOAWAY` with the code, and with the reason as debug data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Violation {
+    /// The code of the `GOAWAY`.
     pub code: ErrorCode,
+    /// What the peer has done, for logs on both sides.
     pub reason: &'static str,
 }
 
 impl Violation {
     /// grpc-go's clients match on this reason, and ping less often after it.
     pub const TOO_MANY_PINGS: Self = Self::new(ErrorCode::EnhanceYourCalm, "too_many_pings");
+    /// An encoded header block exceeds the limit on its buffer.
     pub const BLOCK_TOO_LARGE: Self = Self::new(ErrorCode::EnhanceYourCalm, "a header block is too large");
+    /// A frame that needs an opened stream names an idle one (RFC 9113, 5.1).
     pub const IDLE_STREAM: Self = Self::protocol("a frame names a stream that was never opened");
+    /// The peer has sent more data than the connection's window allows.
     pub const WINDOW_EXCEEDED: Self = Self::new(ErrorCode::FlowControl, "data exceeds the connection's window");
 
+    /// Creates a connection error.
     pub const fn new(code: ErrorCode, reason: &'static str) -> Self {
         Self { code, reason }
     }
 
+    /// Creates a connection error with the code `PROTOCOL_ERROR`.
     pub const fn protocol(reason: &'static str) -> Self {
         Self::new(ErrorCode::Protocol, reason)
     }
@@ -94,45 +133,74 @@ impl Violation {
 /// Frame of the peer, without its padding.
 #[derive(Clone, Copy, Debug)]
 pub enum Frame<'a> {
-    /// `flow_bytes` is the length that counts for flow control, which includes the padding.
+    /// A part of a body.
     Data {
+        /// The stream's identifier, never 0.
         stream: u32,
+        /// The data.
         bytes: &'a [u8],
+        /// The length that counts for flow control, which includes the padding.
         flow_bytes: u32,
+        /// The body ends with this frame.
         ends_stream: bool,
     },
+    /// The beginning of a header block.
     Headers {
+        /// The facts that hold for the whole block.
         start: BlockStart,
+        /// The block's first bytes, in HPACK.
         fragment: &'a [u8],
+        /// No `CONTINUATION` follows.
         ends_block: bool,
     },
+    /// More of a header block. See [`Frame::continuing`].
     Continuation {
+        /// The stream's identifier, never 0.
         stream: u32,
+        /// The block's next bytes.
         fragment: &'a [u8],
+        /// This fragment is the last.
         ends_block: bool,
     },
     /// Priorities are ignored, but an invalid frame is a stream error.
     Priority {
+        /// The stream's identifier, never 0.
         stream: u32,
+        /// The stream error, if the frame has the wrong length or the stream depends on itself.
         error: Option<ErrorCode>,
     },
+    /// `RST_STREAM`.
     Reset {
+        /// The stream's identifier, never 0.
         stream: u32,
+        /// An [`ErrorCode`], or a number that is unknown here.
         code: u32,
     },
+    /// The peer's settings, each an identifier of two bytes and a value of four.
     Settings(&'a [[u8; 6]]),
+    /// A ping, whose payload the acknowledgement has to repeat.
     Ping([u8; 8]),
+    /// The acknowledgement of the ping with this payload.
     PingAck([u8; 8]),
+    /// The peer accepts no further streams.
     GoAway {
+        /// The highest stream that the peer may have processed.
         last_stream: u32,
+        /// An [`ErrorCode`], or a number that is unknown here.
         code: u32,
+        /// The peer's reason, in any bytes.
         debug: &'a [u8],
     },
+    /// More credit for sending.
     WindowUpdate {
+        /// The stream's identifier, or 0 for the connection.
         stream: u32,
+        /// The bytes that are added to the window.
         increment: u32,
     },
+    /// The peer has applied this side's settings.
     SettingsAck,
+    /// A frame of an unknown type, which has to be ignored.
     Unknown,
 }
 
@@ -181,8 +249,11 @@ impl Reader {
 /// Facts of the `HEADERS` frame that begins a header block.
 #[derive(Clone, Copy, Debug)]
 pub struct BlockStart {
+    /// The stream's identifier, never 0.
     pub stream: u32,
+    /// No body follows the block.
     pub ends_stream: bool,
+    /// The frame's priority names its own stream, which is a stream error.
     pub depends_on_itself: bool,
 }
 

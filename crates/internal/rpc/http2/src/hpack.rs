@@ -24,9 +24,12 @@ const INVALID: Violation = Violation::new(ErrorCode::Compression, "a header bloc
 /// `SETTINGS_HEADER_TABLE_SIZE` expects the next header block to confirm a size within its limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EncoderTable {
+    /// The peer allows the protocol's initial size, so there is nothing to confirm.
     #[default]
     Initial,
+    /// The peer has lowered its limit, so the next block begins with a size update to 0.
     MustShrink,
+    /// That update is sent, and satisfies every later limit.
     Zero,
 }
 

@@ -10,9 +10,13 @@ use crate::{
 /// The values of one frame that a session has to act on.
 #[derive(Debug, Default)]
 pub struct PeerSettings {
+    /// `SETTINGS_INITIAL_WINDOW_SIZE`, if the frame has it.
     pub initial_window: Option<u32>,
+    /// `SETTINGS_MAX_CONCURRENT_STREAMS`, if the frame has it.
     pub streams_max: Option<u32>,
+    /// `SETTINGS_MAX_HEADER_LIST_SIZE`, if the frame has it.
     pub header_bytes_max: Option<u32>,
+    /// The frame turns on [`setting::MARKS_REFUSALS`](crate::frame::setting::MARKS_REFUSALS).
     pub marks_refusals: bool,
 }
 

@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc};
 /// Failure of one stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamError {
+    /// The cause.
     pub failure: Failure,
     /// The request has not left, or the server has said that it has not processed it (RFC 9113, 8.7).
     pub is_unprocessed: bool,
@@ -17,7 +18,12 @@ pub enum Failure {
     /// The server's `GOAWAY` excludes the stream.
     GoAway(Arc<GoAway>),
     /// The byte stream has ended, or has failed with `cause`.
-    Disconnected { go_away: Option<Arc<GoAway>>, cause: Option<Arc<str>> },
+    Disconnected {
+        /// The server's `GOAWAY`, if one came before.
+        go_away: Option<Arc<GoAway>>,
+        /// The text of the I/O error; `None` for an orderly end.
+        cause: Option<Arc<str>>,
+    },
     /// The server has violated HTTP/2, or has exceeded a limit of the connection.
     Violation(&'static str),
     /// The server has violated HTTP/2 on this stream alone.

@@ -14,6 +14,7 @@ const RELEASED: StreamError = StreamError { failure: Failure::Cancelled, is_unpr
 /// The next part of a response's body.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Piece {
+    /// Bytes of the body, without regard to the boundaries of messages.
     Data(Bytes),
     /// The response is complete, with these trailers.
     End(Option<HeaderMap>),

@@ -38,7 +38,9 @@ pub struct Reader {
 /// The bytes of one read. There are none at the end of the stream.
 #[derive(Debug)]
 pub enum Input<'a> {
+    /// Bytes in the caller's read buffer, which the next read overwrites.
     Borrowed(&'a [u8]),
+    /// Bytes in a buffer whose parts may be kept without a copy.
     Shared(Bytes),
 }
 
