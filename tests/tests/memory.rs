@@ -8,7 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_netrpc::server::{HELD_BYTES_MAX, Limits, OUTPUT_BYTES_STOP_READING};
+use proconsul_netrpc::{
+    internal::OUTPUT_BYTES_STOP_READING,
+    server::{HELD_BYTES_MAX, Limits},
+};
 use proconsul_server::{Config, Server};
 use proconsul_tests::golden::yamux::frame;
 use proconsul_yamux::BACKLOG_BYTES_MAX;

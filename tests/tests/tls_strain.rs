@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_netrpc::server::{Limits, OUTPUT_BYTES_STOP_READING};
+use proconsul_netrpc::{internal::OUTPUT_BYTES_STOP_READING, server::Limits};
 use proconsul_server::Config;
 use proconsul_testkit::report_time;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -1,7 +1,7 @@
 //! Rules sorted for look-ups.
 use std::{cmp::Ordering, sync::Arc};
 
-use proconsul_types::fold::fold;
+use proconsul_types::internal::fold::fold;
 
 use crate::{Resource, Rule};
 

@@ -2,7 +2,7 @@
 use std::collections::HashSet;
 
 use proconsul_hcl::{Form, Item, Name, Position, Value, Written};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use crate::{Level, Resource, Rule, ignored, rule::Rank};
 

@@ -1,7 +1,7 @@
 //! Resources, levels and rules.
 use std::fmt;
 
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 /// Kind of thing that rules protect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

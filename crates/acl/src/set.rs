@@ -1,7 +1,7 @@
 //! Decisions of several policies. Source: Consul 1.21.4, `acl`.
 use std::sync::Arc;
 
-use proconsul_types::fold::fold;
+use proconsul_types::internal::fold::fold;
 
 use crate::{
     Level, Policy, Resource, Rule,

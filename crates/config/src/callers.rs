@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use proconsul_layers::{LimitMode, RequestRates};
 use proconsul_state::acl::ANONYMOUS_ACCESSOR;
 use proconsul_telemetry::AuditSink;
-use proconsul_types::is_uuid;
+use proconsul_types::internal::is_uuid;
 
 use super::{
     duration,

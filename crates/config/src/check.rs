@@ -1,7 +1,7 @@
 //! Checks a file's content by the table of keys, and sets the values.
 use std::{path::Path, sync::Arc};
 
-use proconsul_types::key_text::hide_keys;
+use proconsul_types::internal::key_text::hide_keys;
 
 use super::{
     definitions,

@@ -1,7 +1,7 @@
 //! Errors and warnings about configuration files.
 use std::{fmt, io, path::PathBuf, sync::Arc};
 
-use proconsul_types::key_text::hide_keys;
+use proconsul_types::internal::key_text::hide_keys;
 
 /// Most problems of a file that are listed; the rest is only counted.
 pub(crate) const PROBLEMS_SHOWN_MAX: usize = 20;

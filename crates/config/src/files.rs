@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::error::{ConfigError, Place, PlacedProblem};
 

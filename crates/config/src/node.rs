@@ -7,7 +7,7 @@ use std::{
 
 use proconsul_server::RESTART_GRACE_MAX;
 use proconsul_structs::Token;
-use proconsul_types::is_uuid;
+use proconsul_types::internal::is_uuid;
 
 use super::{
     duration,

@@ -261,7 +261,7 @@ fn store<T>(to: &mut Settings, field: Field<T>, value: T) {
 pub(super) fn file(to: &mut Settings, value: &Value, field: Field<String>) -> Result<(), String> {
     let file = text(value);
     // PEM text instead of a file name is a common mistake. It is not shown, as it may be a private key.
-    if proconsul_types::key_text::is_file_content(file.as_ref()) {
+    if proconsul_types::internal::key_text::is_file_content(file.as_ref()) {
         return Err("holds PEM text: it must be the name of a file that holds it".to_owned());
     }
     store(to, field, file.to_owned());

@@ -21,7 +21,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_mux::listen;
+use proconsul_mux::internal::listen;
 use tokio::{
     net::UdpSocket,
     sync::{Notify, mpsc, oneshot, watch},

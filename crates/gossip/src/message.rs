@@ -6,7 +6,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use proconsul_msgpack::{DecodeError, Decoder, Wire, decoding_leniently, encode_into};
+use proconsul_msgpack::{DecodeError, Decoder, Wire, encode_into, internal::decoding_leniently};
 use serde::Serialize;
 
 /// Type byte of a message.

@@ -8,10 +8,10 @@ use proconsul_types::{Outcome, Rejected};
 use tokio::time::{Sleep, sleep_until};
 use tonic::{Code, Status, body::Body};
 
-use crate::Mark;
+use crate::mark::Mark;
 
 /// Answer of a service that did not refuse the call: complete, or a stream of messages.
-pub struct Answer {
+pub(crate) struct Answer {
     pub(crate) response: Response<Body>,
     /// True when the service may send any number of messages.
     pub(crate) streams: bool,
@@ -94,15 +94,9 @@ impl StreamEnd {
 }
 
 /// Refusal of a call by a layer or a service, as the response that goes to the client.
-pub struct Refusal(pub(crate) Box<Response<Body>>);
+pub(crate) struct Refusal(pub(crate) Box<Response<Body>>);
 
 impl Refusal {
-    /// Returns the status with which a layer refuses a call.
-    #[doc(hidden)]
-    pub fn status_of(rejected: Rejected) -> Status {
-        status_of(rejected)
-    }
-
     pub(crate) fn new(status: &Status) -> Self {
         Self(Box::new(status.clone().into_http()))
     }
@@ -110,12 +104,12 @@ impl Refusal {
 
 impl From<Rejected> for Refusal {
     fn from(rejected: Rejected) -> Self {
-        Self(Box::new(Mark::Aborted.on(status_of(rejected).into_http())))
+        Self(Box::new(Mark::Aborted.on(status_of_rejection(rejected).into_http())))
     }
 }
 
 /// Translates the refusal of a layer into a status with the text of Consul or grpc-go.
-fn status_of(rejected: Rejected) -> Status {
+pub fn status_of_rejection(rejected: Rejected) -> Status {
     match rejected {
         Rejected::Panicked => Status::internal("grpc: panic serving request"),
         Rejected::RateLimited => Status::resource_exhausted(rejected.to_string()),

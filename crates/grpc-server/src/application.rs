@@ -1,7 +1,7 @@
 //! The services of a program other than Consul, and what its whole server shares.
 use std::sync::Arc;
 
-use proconsul_layers::RequestMemory;
+use proconsul_layers::internal::RequestMemory;
 use tokio::sync::watch;
 
 use crate::{GrpcServerSettings, Handler};
@@ -9,7 +9,7 @@ use crate::{GrpcServerSettings, Handler};
 /// Takes a service and a method, and returns true if its calls stay in their connection's task.
 pub type IsInline = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
 
-/// The argument of [`Surface::for_application`](crate::Surface::for_application).
+/// The argument of [`for_application`](crate::surface::SurfaceExt::for_application).
 #[derive(Default)]
 #[allow(missing_debug_implementations, reason = "handlers have nothing to show")]
 pub struct Application {

@@ -28,7 +28,7 @@ pub struct Peer {
 }
 
 /// Call of a known method.
-pub struct GrpcCall {
+pub(crate) struct GrpcCall {
     pub(crate) info: CallInfo,
     pub(crate) row: &'static GrpcRow,
     /// Boxed, because each layer moves the call.

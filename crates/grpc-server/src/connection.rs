@@ -35,7 +35,7 @@ pub struct Connection {
     calls: Mutex<Slab<CallRecord>>,
     /// A [`Stop`] as its number. The lock of a task's [`Wakeups`] orders a change before the task's next round.
     stop: AtomicU8,
-    /// See [`close_if_unused`](Self::close_if_unused). It is ordered as `stop` is.
+    /// See [`ConnectionExt::close_if_unused`]. It is ordered as `stop` is.
     closes_if_unused: AtomicBool,
     is_used: AtomicBool,
     /// Tasks that serve the connection; normally one.
@@ -81,19 +81,6 @@ impl Connection {
     /// Asks the connection to end.
     pub fn stop(&self, how: Stop) {
         self.stop.store(how as u8, Relaxed);
-        self.interrupt();
-    }
-
-    /// Returns true once the client has opened a stream.
-    #[doc(hidden)]
-    pub fn is_used(&self) -> bool {
-        self.is_used.load(Relaxed)
-    }
-
-    /// Asks the connection to send a final `GOAWAY` and to close, unless it [is used](Self::is_used) by then.
-    #[doc(hidden)]
-    pub fn close_if_unused(&self) {
-        self.closes_if_unused.store(true, Relaxed);
         self.interrupt();
     }
 
@@ -181,6 +168,26 @@ impl Connection {
 
     pub(crate) fn unlist_call(&self, key: usize) {
         self.calls.lock().try_remove(key);
+    }
+}
+
+/// The methods of a [`Connection`] for the admission of new connections.
+pub trait ConnectionExt {
+    /// Returns true once the client has opened a stream.
+    fn is_used(&self) -> bool;
+
+    /// Asks the connection to send a final `GOAWAY` and to close, unless it [is used](Self::is_used) by then.
+    fn close_if_unused(&self);
+}
+
+impl ConnectionExt for Connection {
+    fn is_used(&self) -> bool {
+        self.is_used.load(Relaxed)
+    }
+
+    fn close_if_unused(&self) {
+        self.closes_if_unused.store(true, Relaxed);
+        self.interrupt();
     }
 }
 

@@ -15,7 +15,8 @@ use tonic::{Status, body::Body, codegen::BoxFuture};
 use tower_service::Service;
 
 use crate::{
-    Answer, GrpcCall, Refusal,
+    answer::{Answer, Refusal},
+    call::GrpcCall,
     go_status::in_gos_words,
     long_status,
     own_task::{TaskResponse, in_own_task},

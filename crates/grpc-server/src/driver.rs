@@ -22,7 +22,7 @@ use std::{
 
 use proconsul_budget::{Account, connection_turn_is_over, standby::offer_turn};
 use proconsul_http2::socket::{Input, Reader, Writer, with_read_buffer};
-use proconsul_layers::{MemoryCharge, MemoryRefusal, RequestMemory, WindowGrowth};
+use proconsul_layers::internal::{MemoryCharge, MemoryRefusal, RequestMemory, WindowGrowth};
 use proconsul_types::Stop;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -219,7 +219,9 @@ impl Driver {
             let has_expired = self.session.poll_timeout().is_some_and(|at| self.timer.poll(at.into(), cx));
             if has_expired {
                 self.calls.shrink();
-                self.session.handle_timeout(Instant::now().into_std())?;
+                self.session
+                    .handle_timeout(Instant::now().into_std())
+                    .map_err(|_| ConnectionError::KeepaliveTimeout)?;
             }
             self.calls.take_wakeups(&mut self.session);
             self.calls.pace_messages(&mut self.session, cx);
@@ -335,7 +337,7 @@ impl Driver {
             MemoryRefusal::Full.count(refusals.full);
             MemoryRefusal::Headers.count(refusals.headers);
         }
-        self.unprocessed = bytes[taken?..].to_vec();
+        self.unprocessed = bytes[taken.map_err(ConnectionError::of_violation)?..].to_vec();
         Poll::Ready(Ok(bytes.len()))
     }
 

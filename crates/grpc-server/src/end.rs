@@ -1,7 +1,7 @@
 //! Reasons for the end of a connection.
 use std::{error::Error, fmt, io};
 
-use crate::http2::{KeepaliveTimeout, Violation};
+use crate::http2::Violation;
 
 /// Reason why [`Connection::run`](crate::Connection::run) closed a connection that its client did not close.
 #[derive(Debug)]
@@ -39,16 +39,8 @@ impl From<io::Error> for ConnectionError {
     }
 }
 
-#[doc(hidden)]
-impl From<Violation> for ConnectionError {
-    fn from(violation: Violation) -> Self {
+impl ConnectionError {
+    pub(crate) fn of_violation(violation: Violation) -> Self {
         if violation == Violation::TOO_MANY_PINGS { Self::TooManyPings } else { Self::Protocol(violation.reason) }
-    }
-}
-
-#[doc(hidden)]
-impl From<KeepaliveTimeout> for ConnectionError {
-    fn from(_: KeepaliveTimeout) -> Self {
-        Self::KeepaliveTimeout
     }
 }

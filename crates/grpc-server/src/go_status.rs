@@ -10,7 +10,6 @@ use tonic::{Code, Status};
 pub const UNREADABLE: &str = "proto:\u{a0}cannot parse invalid wire-format data";
 
 /// Status for an unknown service.
-#[doc(hidden)]
 pub fn unknown_service(service: &str) -> Status {
     Status::unimplemented(format!("unknown service {service}"))
 }
@@ -22,7 +21,7 @@ pub(crate) fn unknown_method(service: &str, method: &str) -> Status {
 
 /// Status for a path without a service and a method.
 pub(crate) fn malformed_method(path: &str) -> Status {
-    Status::unimplemented(format!("malformed method name: {}", proconsul_types::GoQuoted(path)))
+    Status::unimplemented(format!("malformed method name: {}", proconsul_types::internal::GoQuoted(path)))
 }
 
 /// Translates a status that `tonic` made before it called the service. `None`: the status is another, and stays.
@@ -48,7 +47,7 @@ pub fn in_gos_words(status: &Status, row: &GrpcRow) -> Option<Status> {
             let encoding = text.strip_prefix("Content is compressed with `")?.split('`').next()?;
             let text = format!(
                 "grpc: Decompressor is not installed for grpc-encoding {}",
-                proconsul_types::GoQuoted(encoding)
+                proconsul_types::internal::GoQuoted(encoding)
             );
             Some(Status::unimplemented(text))
         }

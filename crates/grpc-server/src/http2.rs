@@ -1,6 +1,6 @@
 //! The server's side of HTTP/2 as a pure core: bytes and an instant go in, events and bytes come out.
 //!
-//! Start at [`Session`]. It is public for the fuzz target only, and no stable interface. Not here: sockets, clocks, tasks and gRPC.
+//! Start at [`Session`]. Not here: sockets, clocks, tasks and gRPC.
 //! Source: RFC 9113 and RFC 7541.
 mod field_cache; // parsed fields of earlier requests
 mod limits; // limits on what a client can order

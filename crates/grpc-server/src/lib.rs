@@ -8,8 +8,7 @@ mod dispatch; // the service behind the layers
 mod driver; // the task of a connection
 mod end; // reasons for the end of a connection
 pub mod go_status; // statuses with grpc-go's texts
-#[doc(hidden)]
-pub mod http2; // HTTP/2 as a pure core
+mod http2; // HTTP/2 as a pure core
 mod long_status; // shortens a status that repeats a large request
 mod mark; // metadata that says who has made a status
 mod measured; // metrics by method and status
@@ -28,34 +27,25 @@ mod traced; // the trace of a call
 mod unfinished; // bound on unfinished messages
 mod whole_service; // rows for services without a table
 
-pub use answer::{Answer, Refusal};
 #[doc(hidden)]
-pub use application::{Application, IsInline};
+pub mod internal;
+
 pub use builtin::BUILTIN_METHODS;
-pub use call::{GrpcCall, Handler, Peer};
+pub use call::{Handler, Peer};
 pub use connection::{CallDescription, Connection, EXTERNAL_KEEPALIVE_TIMEOUT, KEEPALIVE_TIMEOUT};
 pub use end::ConnectionError;
-#[doc(inline)]
 pub use http2::{
     CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, CLIENT_PING_STRIKES_MAX, HEADER_LIST_BYTES_MAX, KEEPALIVE_INTERVAL,
     PENDING_RESETS_MAX,
 };
-#[doc(hidden)]
-pub use mark::Mark;
 pub use message_buffer::PASSED_ON_BYTES_MAX;
 pub use method_filter::MethodFilter;
 pub use plain_http::HttpRoute;
-#[doc(hidden)]
-pub use plain_http::{HttpOrigin, with_http_semantics};
 #[cfg(feature = "reflection")]
 pub use reflection::reflection;
-#[doc(hidden)]
-pub use request_headers::{is_grpc_web, split_path};
 pub use settings::GrpcServerSettings;
 pub use surface::{
     EXTERNAL_MESSAGE_BYTES_MAX, EXTERNAL_STREAMS_MAX, INTERNAL_MESSAGE_BYTES_MAX, INTERNAL_STREAMS_MAX, Surface,
 };
-#[doc(hidden)]
-pub use traced::code_name;
 pub use unfinished::UNFINISHED_BYTES_MAX;
 pub use whole_service::whole_service;

@@ -19,11 +19,11 @@ use bytes::Bytes;
 use http::{HeaderMap, Response, StatusCode, Uri};
 use http_body::{Frame, SizeHint};
 use proconsul_http2::fields;
-use proconsul_layers::{CallTimer, MetricsByMethod, RpcType, server_span, set_server_status};
-use proconsul_trace::Span;
+use proconsul_layers::internal::{CallTimer, MetricsByMethod, RpcType, server_span, set_server_status};
+use proconsul_trace::{Span, internal::SpanExt as _};
 use tonic::{Code, Status, body::Body};
 
-use crate::{GrpcCall, Mark};
+use crate::{call::GrpcCall, mark::Mark};
 
 /// The measurement of one call. Dropping it records the call as `CANCELLED`, unless it has a status.
 ///

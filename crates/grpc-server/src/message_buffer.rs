@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http_body::{Body as _, Frame, SizeHint};
 use proconsul_budget::{LARGE_REQUEST_BYTES, poll_move_to_pool, spend_on_bytes};
-use proconsul_types::GRPC_PREFIX_BYTES;
+use proconsul_types::internal::GRPC_PREFIX_BYTES;
 use tonic::{Status, body::Body};
 
 use crate::{

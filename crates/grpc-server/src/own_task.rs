@@ -28,7 +28,7 @@ use http::{Request, Response, response::Parts};
 use http_body::{Body as _, Frame};
 use parking_lot::{Mutex, MutexGuard};
 use proconsul_budget::standby::HeldTurn;
-use proconsul_layers::Standby;
+use proconsul_layers::internal::Standby;
 use proconsul_trace::Span;
 use tokio::{
     sync::watch,

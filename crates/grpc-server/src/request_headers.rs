@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, Method, StatusCode, Version, header, request::Parts};
 use proconsul_http2::fields;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use tonic::{Code, Status, body::Body};
 
 use crate::{rules::Rules, timeout};

@@ -3,7 +3,7 @@
 /// The behaviours of a surface that no setting changes.
 #[derive(Debug)]
 pub(crate) struct Rules {
-    /// Statuses that no handler has made carry a [`Mark`](crate::Mark), and the server announces that in its settings.
+    /// Statuses that no handler has made carry a [`Mark`](crate::mark::Mark), and the server announces that in its settings.
     pub(crate) marks_statuses: bool,
     /// The statuses that tonic makes get grpc-go's texts.
     pub(crate) has_go_texts: bool,

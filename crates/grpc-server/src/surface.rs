@@ -5,21 +5,24 @@ use foldhash::HashMap;
 use http::{Request, Response, request::Parts};
 use metrics::Counter;
 use proconsul_layers::{
-    MetricsByMethod, RequestLimits, RequestMemory, RequestRates, RpcType, SlowCalls, Stack, Standby, Trace, TraceLayer,
-    stack,
+    RequestLimits, RequestRates, SlowCalls,
+    internal::{MetricsByMethod, RequestMemory, RpcType, Stack, Standby, Trace, TraceLayer, stack},
 };
-use proconsul_types::{CallInfo, ColdSort, GrpcListener, GrpcRow, metric};
+use proconsul_types::{CallInfo, GrpcListener, GrpcRow, internal::ColdSort, metric};
 use tokio::{sync::watch, time::Instant};
 use tonic::{Status, body::Body, server::NamedService};
 use tower_layer::Layer;
 use tower_service::Service;
 
 use crate::{
-    Answer, Application, BUILTIN_METHODS, GrpcCall, GrpcServerSettings, Handler, IsInline, Mark, MethodFilter, Peer,
-    Refusal,
+    BUILTIN_METHODS, GrpcServerSettings, Handler, MethodFilter, Peer,
+    answer::{Answer, Refusal},
+    application::{Application, IsInline},
+    call::GrpcCall,
     dispatch::Dispatch,
     driver::read_in_task,
     go_status::{malformed_method, unknown_method, unknown_service},
+    mark::Mark,
     measured::Measured,
     message_buffer::BufferedBody,
     own_task::TaskTicket,
@@ -145,31 +148,6 @@ impl Surface {
         Self::with_methods(rows, listener, Arc::default(), no_rate_limits())
     }
 
-    /// Creates a surface with the services of a program other than Consul. `rules.rs` lists how it differs from Consul's.
-    #[doc(hidden)]
-    pub fn for_application(listener: GrpcListener, application: Application) -> Self {
-        let Application { services, unknown, plain_http, settings, memory, is_inline, tasks } = application;
-        let first_rows = [whole_service("http"), whole_service("unknown")];
-        let method = |index: u16, handler| Method { row: first_rows[usize::from(index)], index, handler };
-        let own_rows = services.iter().filter(|(name, _)| !is_builtin(name)).map(|(name, _)| whole_service(name));
-        let rows = first_rows.into_iter().chain(own_rows).chain(&BUILTIN_METHODS).collect();
-        let surface = Self {
-            plain_http: plain_http.map(|handler| method(0, handler)),
-            unknown: unknown.map(|handler| method(1, handler)),
-            settings: Arc::new(settings.on(listener).within_memory(memory.bytes_max())),
-            server: Some(ApplicationServer {
-                memory,
-                is_inline,
-                tasks,
-                standby: Standby::default(),
-                metrics: Arc::new(MetricsByMethod::of_server()),
-            }),
-            // A call's span belongs to its measurement, which knows the final status.
-            ..Self::traced_by(TraceLayer::without_spans(), rows, listener, Arc::default(), no_rate_limits())
-        };
-        services.into_iter().fold(surface, |surface, (name, handler)| surface.with_named(name, handler))
-    }
-
     /// Returns the bound on the request bytes of an application's server.
     pub(crate) fn memory(&self) -> Option<&Arc<RequestMemory>> {
         self.server.as_ref().map(|server| &server.memory)
@@ -270,12 +248,6 @@ impl Surface {
         if is_plain_http { with_http_status(*response) } else { *response }
     }
 
-    /// Returns true for a request that belongs to the gRPC services, and not to plain HTTP.
-    #[doc(hidden)]
-    pub fn is_call(&self, head: &Parts) -> bool {
-        request_headers::is_for_grpc(head) || self.is_preflight(head)
-    }
-
     /// Returns true for a browser's CORS preflight of a gRPC-Web call, to which a layer of the service responds.
     fn is_preflight(&self, head: &Parts) -> bool {
         head.method == http::Method::OPTIONS
@@ -303,54 +275,6 @@ impl Surface {
         let method = self.find(head.uri.path()).or_else(|status| self.unknown.as_ref().ok_or(status));
         let method = method.and_then(|method| filter.check(method.row).map(|()| method));
         Ok((method.map_err(|status| refused(status.into_http()))?, timeout))
-    }
-
-    /// Serves a unary call of this process without a connection. It passes the same checks and layers as a call on a port.
-    #[doc(hidden)]
-    pub async fn call_locally(
-        &self,
-        request: Request<Body>,
-        peer: SocketAddr,
-        filter: impl MethodFilter,
-    ) -> Response<Body> {
-        let (parts, body) = request.into_parts();
-        let call = match self.begin(parts, body, peer, &filter) {
-            Ok(call) => call,
-            Err(response) => return *response,
-        };
-        match self.layers().call(call).await {
-            Ok(answer) => answer.response,
-            Err(refusal) => *refusal.0,
-        }
-    }
-
-    /// Serves a [call](Self::is_call) that has come over HTTP/1. It passes the same checks, limits and layers as a call over HTTP/2.
-    #[doc(hidden)]
-    pub async fn call_over_http1(
-        &self,
-        head: Parts,
-        body: Body,
-        peer: SocketAddr,
-        filter: &dyn MethodFilter,
-    ) -> Response<Body> {
-        let mut body = match self.memory() {
-            Some(memory) => BufferedBody::wrap(read_in_task(body, memory), &head, self, &Arc::default()),
-            // Consul's ports have no calls over HTTP/1.
-            None => body,
-        };
-        let mut measured = self.measure(&head, &mut body);
-        let (mut response, end) = match self.begin(head, body, peer, filter) {
-            Ok(mut call) => {
-                measured.begin_span(&mut call);
-                self.layers().call(call).await.map_or_else(|refusal| (*refusal.0, None), Answer::into_parts)
-            }
-            Err(response) => (*response, None),
-        };
-        measured.head(&response);
-        measured.end(None);
-        end.into_iter().for_each(|end| end.finish(None));
-        Mark::write(None, response.headers_mut());
-        response
     }
 
     /// Begins to measure a call of an application's server. Plain HTTP and a browser's preflight are no calls.
@@ -402,6 +326,105 @@ impl Surface {
     /// Returns the layers through which calls are answered. A connection keeps its clone, so that no call pays for cloning them.
     pub(crate) fn layers(&self) -> Layers {
         self.stack.clone()
+    }
+}
+
+/// The methods of a [`Surface`] for proconsul's own servers.
+pub trait SurfaceExt {
+    /// Creates a surface with the services of a program other than Consul. `rules.rs` lists how it differs from Consul's.
+    fn for_application(listener: GrpcListener, application: Application) -> Self;
+
+    /// Returns true for a request that belongs to the gRPC services, and not to plain HTTP.
+    fn is_call(&self, head: &Parts) -> bool;
+
+    /// Serves a unary call of this process without a connection. It passes the same checks and layers as a call on a port.
+    fn call_locally(
+        &self,
+        request: Request<Body>,
+        peer: SocketAddr,
+        filter: impl MethodFilter,
+    ) -> impl Future<Output = Response<Body>> + Send;
+
+    /// Serves a [call](Self::is_call) that has come over HTTP/1. It passes the same checks, limits and layers as a call over HTTP/2.
+    fn call_over_http1(
+        &self,
+        head: Parts,
+        body: Body,
+        peer: SocketAddr,
+        filter: &dyn MethodFilter,
+    ) -> impl Future<Output = Response<Body>> + Send;
+}
+
+impl SurfaceExt for Surface {
+    fn for_application(listener: GrpcListener, application: Application) -> Self {
+        let Application { services, unknown, plain_http, settings, memory, is_inline, tasks } = application;
+        let first_rows = [whole_service("http"), whole_service("unknown")];
+        let method = |index: u16, handler| Method { row: first_rows[usize::from(index)], index, handler };
+        let own_rows = services.iter().filter(|(name, _)| !is_builtin(name)).map(|(name, _)| whole_service(name));
+        let rows = first_rows.into_iter().chain(own_rows).chain(&BUILTIN_METHODS).collect();
+        let surface = Self {
+            plain_http: plain_http.map(|handler| method(0, handler)),
+            unknown: unknown.map(|handler| method(1, handler)),
+            settings: Arc::new(settings.on(listener).within_memory(memory.bytes_max())),
+            server: Some(ApplicationServer {
+                memory,
+                is_inline,
+                tasks,
+                standby: Standby::default(),
+                metrics: Arc::new(MetricsByMethod::of_server()),
+            }),
+            // A call's span belongs to its measurement, which knows the final status.
+            ..Self::traced_by(TraceLayer::without_spans(), rows, listener, Arc::default(), no_rate_limits())
+        };
+        services.into_iter().fold(surface, |surface, (name, handler)| surface.with_named(name, handler))
+    }
+
+    fn is_call(&self, head: &Parts) -> bool {
+        request_headers::is_for_grpc(head) || self.is_preflight(head)
+    }
+
+    async fn call_locally(
+        &self,
+        request: Request<Body>,
+        peer: SocketAddr,
+        filter: impl MethodFilter,
+    ) -> Response<Body> {
+        let (parts, body) = request.into_parts();
+        let call = match self.begin(parts, body, peer, &filter) {
+            Ok(call) => call,
+            Err(response) => return *response,
+        };
+        match self.layers().call(call).await {
+            Ok(answer) => answer.response,
+            Err(refusal) => *refusal.0,
+        }
+    }
+
+    async fn call_over_http1(
+        &self,
+        head: Parts,
+        body: Body,
+        peer: SocketAddr,
+        filter: &dyn MethodFilter,
+    ) -> Response<Body> {
+        let mut body = match self.memory() {
+            Some(memory) => BufferedBody::wrap(read_in_task(body, memory), &head, self, &Arc::default()),
+            // Consul's ports have no calls over HTTP/1.
+            None => body,
+        };
+        let mut measured = self.measure(&head, &mut body);
+        let (mut response, end) = match self.begin(head, body, peer, filter) {
+            Ok(mut call) => {
+                measured.begin_span(&mut call);
+                self.layers().call(call).await.map_or_else(|refusal| (*refusal.0, None), Answer::into_parts)
+            }
+            Err(response) => (*response, None),
+        };
+        measured.head(&response);
+        measured.end(None);
+        end.into_iter().for_each(|end| end.finish(None));
+        Mark::write(None, response.headers_mut());
+        response
     }
 }
 

@@ -1,7 +1,7 @@
 //! Header `grpc-timeout`.
 use std::time::Duration;
 
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 /// Decodes a timeout: up to eight digits and a unit.
 ///

@@ -8,11 +8,17 @@ use std::{
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use proconsul_http2::fields;
-use proconsul_trace::{BAGGAGE_KEY, Carrier, ErrorType, HOPS_KEY, Hops, STATE_KEY, TraceParent};
+use proconsul_trace::{
+    ErrorType, TraceParent,
+    internal::{BAGGAGE_KEY, Carrier, ContextExt as _, HOPS_KEY, Hops, STATE_KEY},
+};
 use tonic::{Code, Status};
 use tower_service::Service;
 
-use crate::{Answer, GrpcCall, Refusal};
+use crate::{
+    answer::{Answer, Refusal},
+    call::GrpcCall,
+};
 
 /// Longest method name in a span. A service without a table takes any name.
 const METHOD_BYTES_MAX: usize = 256;

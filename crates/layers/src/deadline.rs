@@ -21,7 +21,7 @@ const ALARM_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Ends a call that carries a deadline with [`Rejected::Late`] when it passes, and never starts one that is late already.
 /// A call without a deadline costs nothing here. A parked call enforces its deadline itself.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct DeadlineLayer;
+pub(crate) struct DeadlineLayer;
 
 impl<S> Layer<S> for DeadlineLayer {
     type Service = Deadline<S>;

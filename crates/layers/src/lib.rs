@@ -1,11 +1,11 @@
 //! Tower layers in front of every RPC handler: trace, panic, metrics, limits, deadline.
 //!
 //! They read a call's facts ([`proconsul_types::Call`]) and refuse it with a [`proconsul_types::Rejected`], so net/rpc and
-//! gRPC share them; each edge turns a refusal into its protocol's error. The order is part of the design and is built
-//! in one place, [`stack`]. [`CallerLimits`] has the buckets for a layer that knows who calls. Not here: tokens, which each method checks
-//! itself.
+//! gRPC share them; each edge turns a refusal into its protocol's error. The order is part of the design, and `stack.rs` builds it.
+//! Other programs use [`CatchPanicLayer`], and set rates with [`RequestLimits`] and [`CallerRates`]. Not here: tokens, which each method
+//! checks itself.
 //!
-//! Each layer also works alone. Here a handler's panic becomes the refusal of its call:
+//! Here a handler's panic becomes the refusal of its call:
 //!
 //! ```
 //! use std::{future::Ready, task::{Context, Poll}, time::Instant};
@@ -52,25 +52,9 @@ mod standby; // wakes an idle worker while a handler blocks
 mod trace; // the span of each call
 
 #[doc(hidden)]
-pub use call_metrics::{CallTimer, MethodMetrics, MetricsByMethod};
-pub use caller_limits::{CALLER_BUCKETS_MAX, CallerLimits, CallerRates, Charge};
+pub mod internal;
+
+pub use caller_limits::{CALLER_BUCKETS_MAX, CallerRates};
 pub use catch_panic::{CatchPanic, CatchPanicFuture, CatchPanicLayer};
-pub use deadline::{Deadline, DeadlineFuture, DeadlineLayer};
-pub use limits::{Limits, LimitsFuture, LimitsLayer};
-pub use measure::{Measure, MeasureFuture, MeasureLayer, RpcType};
 pub use request_limits::{LimitMode, REQUEST_BURST_SECONDS, RequestLimits, RequestRates};
-#[doc(hidden)]
-pub use request_memory::{
-    ConnectionMemory, MemoryCharge, MemoryRefusal, MessageProgress, Pace, PartialMessages, RequestMemory, Reservation,
-    WindowGrowth,
-};
-pub use slow_calls::{SLOW_CALLS_CLEANUP_INTERVAL, SLOW_CALLS_MAX, SLOW_CALLS_WINDOW, SlowCall, SlowCalls};
-pub use stack::{Stack, StackLayer, stack};
-#[doc(hidden)]
-pub use standby::Standby;
-pub use trace::{Trace, TraceFuture, TraceLayer};
-#[doc(hidden)]
-pub use {
-    call_metrics::status_name,
-    trace::{server_span, set_server_status},
-};
+pub use slow_calls::{SLOW_CALLS_MAX, SLOW_CALLS_WINDOW, SlowCall, SlowCalls};

@@ -11,18 +11,18 @@ use proconsul_types::{Call, CallInfo, MethodRow, Rejected, metric};
 use tower_layer::Layer;
 use tower_service::Service;
 
-use crate::{LimitMode, RequestLimits, RpcType, request_limits::Exceeded};
+use crate::{LimitMode, RequestLimits, measure::RpcType, request_limits::Exceeded};
 
 /// Counts every call against the [`RequestLimits`] of its server, by its method's class, and refuses excess calls when the limits
 /// are enforced. Each excess call counts in [`metric::RPC_RATE_LIMIT_EXCEEDED`].
 #[derive(Clone)]
-pub struct LimitsLayer {
+pub(crate) struct LimitsLayer {
     shared: Arc<Shared>,
 }
 
 impl LimitsLayer {
     /// Makes a layer for `methods` methods; `method_index` is below that number.
-    pub fn new(methods: usize, rpc_type: RpcType, limits: Arc<RequestLimits>) -> Self {
+    pub(crate) fn new(methods: usize, rpc_type: RpcType, limits: Arc<RequestLimits>) -> Self {
         let exceeded = (0..methods).map(|_| OnceLock::new()).collect();
         Self { shared: Arc::new(Shared { rpc_type, limits, exceeded }) }
     }

@@ -39,24 +39,14 @@ impl RpcType {
 /// Records [`metric::RPC_SERVER_CALL`] for every call that gets an answer, and [`metric::RPC_REQUEST`] if it came by net/rpc. Keeps the
 /// slowest calls.
 #[derive(Clone)]
-pub struct MeasureLayer {
+pub(crate) struct MeasureLayer {
     handles: Arc<Handles>,
 }
 
 impl MeasureLayer {
     /// Makes a layer for `methods` methods; `method_index` is below that number. Metrics go to the recorder that is installed
-    /// now, and the slowest calls to `slow`.
-    pub fn new(methods: usize, rpc_type: RpcType, slow: Arc<SlowCalls>) -> Self {
-        Self::with_role(methods, rpc_type, slow, None)
-    }
-
-    /// As [`new`](Self::new). `role` knows whether this server leads; without it, it always does.
-    pub(crate) fn with_role(
-        methods: usize,
-        rpc_type: RpcType,
-        slow: Arc<SlowCalls>,
-        role: Option<Arc<RequestLimits>>,
-    ) -> Self {
+    /// now, and the slowest calls to `slow`. `role` knows whether this server leads.
+    pub(crate) fn new(methods: usize, rpc_type: RpcType, slow: Arc<SlowCalls>, role: Arc<RequestLimits>) -> Self {
         let requests = match rpc_type {
             RpcType::NetRpc => metrics::counter!(metric::RPC_REQUEST.name),
             RpcType::Grpc | RpcType::Internal => Counter::noop(),
@@ -79,7 +69,7 @@ struct Handles {
     rpc_type: RpcType,
     requests: Counter,
     handles: Vec<[OnceLock<[Histogram; 2]>; 2]>,
-    role: Option<Arc<RequestLimits>>,
+    role: Arc<RequestLimits>,
     slow: Arc<SlowCalls>,
 }
 
@@ -87,7 +77,7 @@ impl Handles {
     fn record(&self, index: u16, method: &'static MethodRow, took: Duration, ok: bool) {
         self.requests.increment(1);
         let Some(slot) = self.handles.get(usize::from(index)) else { return };
-        let leads = self.role.as_ref().is_none_or(|role| role.leads());
+        let leads = self.role.leads();
         let pair = slot[usize::from(leads)]
             .get_or_init(|| ["false", "true"].map(|errored| self.handle(method, errored, leads)));
         pair[usize::from(!ok)].record(took.as_secs_f64() * 1e3);

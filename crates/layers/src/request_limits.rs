@@ -163,14 +163,6 @@ impl<C: Clock + Clone> RequestLimits<C> {
         self.enabled.store(counts, Relaxed);
     }
 
-    /// Takes back the count of a call that a narrower limit has refused, so that it costs the other callers nothing.
-    #[doc(hidden)]
-    pub fn give_back(&self, operation: Operation) {
-        if let Some(Bucket::Counted { returned, burst, .. }) = self.now.load().of(operation) {
-            let _full = returned.fetch_update(Relaxed, Relaxed, |calls| (calls < burst.get()).then(|| calls + 1));
-        }
-    }
-
     /// Counts a call. Returns the limit that it exceeds, if any.
     #[inline]
     pub(crate) fn count(&self, operation: Operation) -> Option<Exceeded> {
@@ -189,6 +181,20 @@ impl<C: Clock + Clone> RequestLimits<C> {
         }
         let only_leader_may = exceeded.operation == Operation::Write && (self.leads)();
         Some(if only_leader_may { Rejected::RateLimitedAtLeader } else { Rejected::RateLimited })
+    }
+}
+
+/// The methods of [`RequestLimits`] for a server that also limits each caller.
+pub trait RequestLimitsExt {
+    /// Takes back the count of a call that a narrower limit has refused, so that it costs the other callers nothing.
+    fn give_back(&self, operation: Operation);
+}
+
+impl<C: Clock + Clone> RequestLimitsExt for RequestLimits<C> {
+    fn give_back(&self, operation: Operation) {
+        if let Some(Bucket::Counted { returned, burst, .. }) = self.now.load().of(operation) {
+            let _full = returned.fetch_update(Relaxed, Relaxed, |calls| (calls < burst.get()).then(|| calls + 1));
+        }
     }
 }
 

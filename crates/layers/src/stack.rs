@@ -4,8 +4,10 @@ use std::sync::Arc;
 use tower_layer::Layer;
 
 use crate::{
-    CatchPanic, CatchPanicLayer, Deadline, DeadlineLayer, Limits, LimitsLayer, Measure, MeasureLayer, RequestLimits,
-    RpcType, SlowCalls,
+    CatchPanic, CatchPanicLayer, RequestLimits, SlowCalls,
+    deadline::{Deadline, DeadlineLayer},
+    limits::{Limits, LimitsLayer},
+    measure::{Measure, MeasureLayer, RpcType},
 };
 
 /// Every layer in front of a handler `S`.
@@ -38,7 +40,7 @@ impl StackLayer {
     pub fn new(methods: usize, rpc_type: RpcType, slow: Arc<SlowCalls>, limits: Arc<RequestLimits>) -> Self {
         Self {
             limits: LimitsLayer::new(methods, rpc_type, Arc::clone(&limits)),
-            measure: MeasureLayer::with_role(methods, rpc_type, slow, Some(limits)),
+            measure: MeasureLayer::new(methods, rpc_type, slow, limits),
         }
     }
 }

@@ -5,12 +5,15 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use proconsul_trace::{Carrier, ErrorType, Span};
-use proconsul_types::{Call, Category, MethodRow, Outcome, status::is_server_fault};
+use proconsul_trace::{
+    ErrorType, Span,
+    internal::{Carrier, ContextExt as _},
+};
+use proconsul_types::{Call, Category, MethodRow, Outcome, internal::status::is_server_fault};
 use tower_layer::Layer;
 use tower_service::Service;
 
-use crate::{RpcType, call_metrics::status_name};
+use crate::{call_metrics::status_name, measure::RpcType};
 
 /// Runs each call inside a [`Span::server`] that continues the caller's trace. Put it in front of the [`stack`](crate::stack), so that
 /// refused calls have spans too. While the process has no tracer, a call without a `traceparent` costs two loads.
@@ -24,7 +27,6 @@ impl TraceLayer {
     }
 
     /// Makes a layer that only enters a call's context, for a server that begins and ends the [span](server_span) itself.
-    #[doc(hidden)]
     pub fn without_spans() -> Self {
         Self(None)
     }

@@ -5,7 +5,7 @@ mod routes; // the routes of a router, and the requests that they match
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use proconsul_router::internal::{RouteAction, SplitGroup, SplitHeaders};
-use proconsul_types::intention::is_inbound_callout;
+use proconsul_types::internal::intention::is_inbound_callout;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -8,7 +8,7 @@ use std::{
 };
 
 use proconsul_ca::SpiffeId;
-use proconsul_tls::{Pool, provider};
+use proconsul_tls::{internal::Pool, provider};
 use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     sign::CertifiedKey,

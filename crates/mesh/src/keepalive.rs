@@ -1,7 +1,7 @@
 //! The keepalives by which a client notices a dead host within 30 s.
 use std::{io, time::Duration};
 
-use proconsul_mux::driver::send_promptly;
+use proconsul_mux::internal::send_promptly;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 

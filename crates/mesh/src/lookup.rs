@@ -8,11 +8,8 @@ use std::sync::Arc;
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture};
 use parking_lot::Mutex;
-use proconsul_rpc::{
-    Certificates, Client, ClientBuilder, GrpcClientSettings,
-    internal::{CertificatesExt, ClientBuilderExt},
-};
-use proconsul_tls::Usage;
+use proconsul_rpc::{Certificates, Client, ClientBuilder, GrpcClientSettings, internal::{CertificatesExt, ClientBuilderExt}};
+use proconsul_tls::internal::Usage;
 
 pub(crate) use self::routing::{Endpoint, Routing};
 use self::{names::ServerNames, upstream::Selection};

@@ -17,7 +17,7 @@ use hyper_util::{
     rt::TokioIo,
 };
 use proconsul_router::internal::SplitExt;
-use proconsul_tls::io_in_words;
+use proconsul_tls::internal::io_in_words;
 use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},

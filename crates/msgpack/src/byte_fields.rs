@@ -8,8 +8,8 @@ use bytes::Bytes;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 use serde::ser::{Serialize, Serializer};
 
-use crate::base64::{self, Base64};
 use crate::buffered::{reads_text, writes_text};
+use crate::internal::base64::{self, Base64};
 use crate::shared::share;
 
 /// Writes a byte string; as base64 in human-readable formats, as Go's JSON does.

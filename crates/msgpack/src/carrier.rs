@@ -19,7 +19,7 @@ pub(crate) const CARRIER: &str = "proconsul_msgpack::Carrier";
 /// A structure with a field marked `#[wire(carrier)]`: a [`GoStr`] to which the structure's unknown fields are attached.
 ///
 /// They go wherever that string is moved or cloned to, and the structure that has it as its carrier writes them back. Assigning
-/// another string drops them; [`GoStr::set_text`] does not. They do not count for `==`: see [`same_unknown_fields`].
+/// another string drops them; [`GoStr::set_text`] does not. They do not count for `==`.
 ///
 /// ```
 /// use proconsul_msgpack::{Carrier, GoStr, Wire, from_slice, to_vec};

@@ -135,7 +135,7 @@ impl<'de> Decoder<'de> {
     }
 
     /// Returns true if the value that was decoded last had an unknown field that is neither nil nor the empty string. Fields in a
-    /// [`Rest`](crate::Rest) and in raw values do not count. [`find_unknown`](crate::find_unknown) lists the fields.
+    /// [`Rest`](crate::Rest) and in raw values do not count.
     pub fn saw_unknown_fields(&self) -> bool {
         self.de.unknown > 0
     }

@@ -4,7 +4,6 @@
 //! see are [`DecodeError::wire_text`]. Other crates have the frames of net/rpc, Consul's structures and JSON.
 #![doc = include_str!("../README.md")]
 
-pub mod base64; // byte strings in human-readable formats
 mod buffered; // values in serde's buffer, as under `flatten`
 mod byte_fields; // byte string and text fields, for the derive
 mod carrier; // structures that keep unknown fields in one of their strings
@@ -22,19 +21,21 @@ mod shape; // descriptions of types on the wire
 mod shared; // byte strings that share the buffer they were read from
 mod skip; // skips values
 mod sparse; // removes default values from encoded structures
-pub mod text; // the error texts that peers see
+mod text; // the error texts that peers see
 mod time; // Go's time
 mod unknown; // unknown fields at any depth
 mod value; // values of any type
+
+#[doc(hidden)]
+pub mod internal;
 
 // The derive names the crate; its own tests use the derive.
 #[cfg(test)]
 extern crate self as proconsul_msgpack;
 
-pub use carrier::{Carrier, same_unknown_fields};
-pub use de::leniency::decoding_leniently;
-pub use de::memory::{REQUEST_MEMORY_BYTES_MAX, decoding_message, decoding_request, decoding_within, expanding_up_to};
-pub use de::{DEPTH_MAX, Decoder, EXPANSION_BYTES_MAX, EXPANSION_FREE, RAW_VALUE, from_slice};
+pub use carrier::Carrier;
+pub use de::memory::REQUEST_MEMORY_BYTES_MAX;
+pub use de::{DEPTH_MAX, Decoder, EXPANSION_BYTES_MAX, EXPANSION_FREE, from_slice};
 pub use error::{DecodeError, EncodeError, Kind};
 pub use go_str::GoStr;
 #[cfg(feature = "derive")]
@@ -45,22 +46,6 @@ pub use ser::{encode_into, to_vec};
 pub use shape::{Arm, FieldShape, Layout, NumberSet, OneOf, Shape, Shaped, StructShape, WordSet};
 pub use shared::{SHARED_BYTES_MIN, from_bytes};
 pub use skip::SKIP_DEPTH_MAX;
-pub use sparse::{without_defaults, without_defaults_and};
 pub use time::{Offset, Time, TimeError};
-pub use unknown::{UnknownField, UnknownFields, find_unknown};
+pub use unknown::UnknownFields;
 pub use value::Value;
-
-/// For the derive's code only; not part of the interface.
-#[doc(hidden)]
-pub mod __private {
-    pub use serde;
-
-    pub use crate::GoStr;
-    pub use crate::byte_fields::{NilAsDefault, ReadBytes, ReadText, WriteBytes, is_default};
-    pub use crate::carrier::{Carrier, ReadKnown, read_carrier, write_carrier};
-    pub use crate::fields::{
-        Fields, Keys, Order, Precompiled, ReadFields, ReadNext, codec_addresses, read_struct, write_sorted,
-    };
-    pub use crate::rest::{KeepsRest, Rest, read_with_rest, write_with_rest};
-    pub use crate::shape::{Shape, Shaped, StructShape};
-}

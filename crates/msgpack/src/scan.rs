@@ -67,7 +67,6 @@ impl Scanner {
     }
 
     /// Creates a scanner that follows the MessagePack specification where Go's decoder does not: a map's key may be from -32 to -1.
-    #[doc(hidden)]
     pub fn standard() -> Self {
         Self { is_standard: true, ..Self::new() }
     }
@@ -78,7 +77,6 @@ impl Scanner {
     }
 
     /// Returns the bytes that the string or the extension which is being scanned still lacks. The peer only claims that number.
-    #[doc(hidden)]
     pub fn announced_bytes(&self) -> u64 {
         self.pass
     }

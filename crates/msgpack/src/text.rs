@@ -9,15 +9,15 @@ use crate::error::DecodeError;
 use crate::time::TimeError;
 
 /// The connection ended before a value, or between two parts of one.
-pub const EOF: &str = "EOF";
+const EOF: &str = "EOF";
 /// The connection ended inside a number, a string or a length.
-pub const UNEXPECTED_EOF: &str = "unexpected EOF";
+const UNEXPECTED_EOF: &str = "unexpected EOF";
 /// A time of no bytes.
-pub const TIME_NO_DATA: &str = "Time.UnmarshalBinary: no data";
+const TIME_NO_DATA: &str = "Time.UnmarshalBinary: no data";
 /// A time whose first byte is neither 1 nor 2.
-pub const TIME_VERSION: &str = "Time.UnmarshalBinary: unsupported version";
+const TIME_VERSION: &str = "Time.UnmarshalBinary: unsupported version";
 /// A time with too few or too many bytes.
-pub const TIME_LENGTH: &str = "Time.UnmarshalBinary: invalid length";
+const TIME_LENGTH: &str = "Time.UnmarshalBinary: invalid length";
 
 pub(crate) fn of(error: &DecodeError) -> Cow<'_, str> {
     use DecodeError::*;

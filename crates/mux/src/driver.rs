@@ -47,40 +47,41 @@
 //!     Ok(())
 //! }
 //! ```
-mod accept; // accept loop
-mod admission; // the bound on all connections of an application
+pub(crate) mod accept; // accept loop
+pub(crate) mod admission; // the bound on all connections of an application
 mod auto_flush; // flushes a buffering stream by itself
 mod brief_yield; // a yield that a blocked worker cannot prolong
-mod consul_rules; // the rules of the server port and the gRPC ports
-mod detect; // reads the first bytes and decides on them
+mod client_counts; // connections of each client
+pub(crate) mod consul_rules; // the rules of the server port and the gRPC ports
+pub(crate) mod detect; // reads the first bytes and decides on them
 pub mod dial; // client side: dials a route on a server's port
 mod dispatch; // detects a connection's route and calls its handler
-mod entry; // facts about one live connection
+pub(crate) mod entry; // facts about one live connection
 #[cfg(feature = "tls")]
 mod handshake_queue; // keeps a flood of handshakes from delaying calls
 mod history; // last closed connections of each peer, with reasons
 mod hold; // keeps a connection on a route without a handler
 #[cfg(feature = "tls")]
-mod in_words; // TLS errors with cause and remedy as text
-mod lingering_close; // lingering close: the client can read why it is refused
-mod log; // limits repeated log lines to one a minute
+pub(crate) mod in_words; // TLS errors with cause and remedy as text
+pub(crate) mod lingering_close; // lingering close: the client can read why it is refused
+pub(crate) mod log; // limits repeated log lines to one a minute
 mod own; // protocols of the embedder
 #[cfg(all(feature = "tls", feature = "tonic"))]
-mod peer_certs; // the value behind tonic's `Request::peer_certs`
+pub(crate) mod peer_certs; // the value behind tonic's `Request::peer_certs`
 pub(crate) mod port; // a port with the user's routes
-mod registry; // registry of live and recently closed connections
+pub(crate) mod registry; // registry of live and recently closed connections
 #[cfg(feature = "tls")]
 mod reloads; // closes the connections that reloaded TLS settings would refuse
-mod reserve; // Raft's share of the port
+pub(crate) mod reserve; // Raft's share of the port
 mod rewind; // replays bytes that were read ahead
-mod rules; // what a listener gives to the accept loop
+pub(crate) mod rules; // what a listener gives to the accept loop
 mod socket; // socket whose responses carry the acknowledgements
-mod stream; // connection type for handlers, plain or TLS
+pub(crate) mod stream; // connection type for handlers, plain or TLS
 #[cfg(feature = "tls")]
-mod tls; // TLS handshakes and the reasons of failed ones
+pub(crate) mod tls; // TLS handshakes and the reasons of failed ones
 #[cfg(feature = "tls")]
-mod tls_stream; // TLS connection that holds no buffer while idle
-mod transport; // a TCP socket, or any other byte stream
+pub(crate) mod tls_stream; // TLS connection that holds no buffer while idle
+pub(crate) mod transport; // a TCP socket, or any other byte stream
 #[cfg(not(feature = "tls"))]
 mod without_tls; // stand-ins for the types of TLS
 
@@ -97,35 +98,13 @@ pub use accept::{Listener, serve};
 pub use admission::UNFINISHED_HANDSHAKES_MAX;
 pub use entry::{DETECTING, Entry, NOTE_BYTES_MAX, TlsFacts};
 pub use history::{CLOSES_PER_PEER_MAX, Closed, PEERS_REMEMBERED_MAX};
-#[cfg(feature = "tls")]
-pub use in_words::InWords;
-pub use lingering_close::{LINGERING_CLOSE_BYTES_MAX, LINGERING_CLOSE_MAX};
-pub use log::Quiet;
 pub use own::OwnProtocol;
-#[cfg(all(feature = "tls", feature = "tonic"))]
-pub use peer_certs::tls_connect_info;
 #[cfg(feature = "tls")]
 pub use proconsul_tls::{PeerCertificate, Tls};
 pub use registry::{Registry, RouteCounts};
-pub use reserve::{RESERVED_CONNECTIONS_PER_SERVER, Reserve};
-pub use rewind::Rewind;
 pub use stream::Stream;
 #[cfg(not(feature = "tls"))]
 pub use without_tls::{PeerCertificate, Tls};
-#[doc(hidden)]
-pub use {
-    accept::{configure_tcp, send_promptly, serve_from},
-    admission::{Admission, Admit, Multiplexed, MultiplexedConnections},
-    auto_flush::AutoFlush,
-    consul_rules::ConsulRules,
-    detect::{Choice, begins_http1},
-    lingering_close::close as close_lingering,
-    rules::PortRules,
-    transport::Transport,
-};
-#[cfg(feature = "tls")]
-#[doc(hidden)]
-pub use {tls::servable, tls_stream::connect_tls};
 
 use crate::{CONNECTIONS_PER_CLIENT_MAX, Reason, Route, Row};
 

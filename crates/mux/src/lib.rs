@@ -3,10 +3,6 @@ pub mod diagram; // the table as SVG and as a flowchart
 mod foreign_protocol; // recognizes protocols meant for another port
 #[cfg(feature = "tls")]
 mod hello; // checks the first bytes of a TLS handshake
-mod limit; // limit of connections per client
-#[cfg(feature = "listen")]
-#[doc(hidden)]
-pub mod listen; // binds the sockets of every port of a node
 mod preamble; // type byte that a client writes first
 mod reason; // reasons for closing a connection, with advice for operators
 mod routes; // the route table
@@ -17,6 +13,9 @@ mod verdict; // decides on a first byte or an ALPN name
 #[cfg(feature = "driver")]
 pub mod driver;
 
+#[doc(hidden)]
+pub mod internal;
+
 #[cfg(feature = "tls")]
 pub use driver::port::PortTls;
 #[cfg(feature = "driver")]
@@ -25,16 +24,14 @@ pub use driver::{
     port::{Connection, Incoming, Match, Port, RouteError, Source},
 };
 pub use foreign_protocol::{FOREIGN_PROTOCOL_BYTES, ForeignProtocol};
-pub use limit::{CONNECTIONS_PER_CLIENT_MAX, ClientCounts};
 pub use preamble::preamble;
 pub use reason::{Reason, Stage};
-pub use routes::{
-    GRPC_PORT, GRPC_TLS_PORT, H2, HTTP2_PREFACE, LAST_TYPE_BYTE, Needs, PORTS, ROUTES, ROW_COUNT, Route, Row, TLS_BYTE,
-    Then, TlsPolicy, alpn_names, row_of, row_of_alpn, row_of_byte, rows,
-};
+pub use routes::{GRPC_PORT, GRPC_TLS_PORT, Needs, PORTS, ROUTES, Route, Row, Then, TlsPolicy, alpn_names};
 pub use table::{TableRow, table};
-pub use unserved::{Unserved, WAN_PACKET_BYTES_MAX, WAN_PACKET_IDLE_MAX, WAN_STREAM_IDLE_MAX};
 pub use verdict::{Posture, Verdict, by_alpn, by_first_byte, by_first_bytes};
 // What the API names of other crates, so that a program needs none of them in its manifest.
 #[cfg(feature = "tls")]
 pub use {proconsul_tls as tls, tokio_rustls::rustls};
+
+/// Default of `limits.rpc_max_conns_per_client`.
+pub const CONNECTIONS_PER_CLIENT_MAX: usize = 100;

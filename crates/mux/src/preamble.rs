@@ -1,5 +1,5 @@
 //! Type byte that a client writes first.
-use crate::{Route, row_of};
+use crate::{Route, routes::row_of};
 
 /// Returns the byte that a client writes first to choose `route`; `None` when the route is reached by its ALPN name only. Write
 /// it with the first bytes of the route's protocol, or turn Nagle's algorithm off before.

@@ -124,10 +124,11 @@ pub const GRPC_PORT: Row = row(None, None, "grpc_port", Needs::Nothing, Then::Se
 pub const GRPC_TLS_PORT: Row = row(None, None, "grpc_tls_port", Needs::Tls, Then::Serve(Route::ExternalGrpc));
 
 /// Number of rows in [`rows`].
-pub const ROW_COUNT: usize = ROUTES.len() + PORTS.len();
+#[cfg(feature = "driver")]
+pub(crate) const ROW_COUNT: usize = ROUTES.len() + PORTS.len();
 
 /// Returns all rows: first [`ROUTES`], then [`PORTS`].
-pub fn rows() -> impl Iterator<Item = &'static Row> {
+pub(crate) fn rows() -> impl Iterator<Item = &'static Row> {
     ROUTES.iter().chain(PORTS)
 }
 

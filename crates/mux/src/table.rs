@@ -1,5 +1,5 @@
 //! The route table as text, for `proconsul routes` and the diagram.
-use crate::{LAST_TYPE_BYTE, Needs, ROUTES, Row, Then, TlsPolicy};
+use crate::{Needs, ROUTES, Row, Then, TlsPolicy, routes::LAST_TYPE_BYTE};
 
 /// A row of [`ROUTES`] as text.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Behaviour of a route without a handler: until the peer makes a request, it sees the same as from Consul.
 use std::time::Duration;
 
-use crate::{HTTP2_PREFACE, Route, Then};
+use crate::{Route, Then, routes::HTTP2_PREFACE};
 
 /// Highest type of a Raft message, which is its first byte.
 const RAFT_TYPE_LAST: u8 = 4;
@@ -10,12 +10,12 @@ const RAFT_TYPE_LAST: u8 = 4;
 const TLS_RECORD_HEADER_BYTES: usize = 5;
 
 /// Longest packet of gossip between datacenters. Consul's bound.
-pub const WAN_PACKET_BYTES_MAX: u32 = 4 * 1024 * 1024;
+pub(crate) const WAN_PACKET_BYTES_MAX: u32 = 4 * 1024 * 1024;
 /// Longest silence on a connection of such packets. Consul's bound.
-pub const WAN_PACKET_IDLE_MAX: Duration = Duration::from_secs(120);
+pub(crate) const WAN_PACKET_IDLE_MAX: Duration = Duration::from_secs(120);
 
 /// Longest silence on a stream of gossip between datacenters. It is memberlist's timeout for WAN gossip.
-pub const WAN_STREAM_IDLE_MAX: Duration = Duration::from_secs(30);
+pub(crate) const WAN_STREAM_IDLE_MAX: Duration = Duration::from_secs(30);
 
 /// A connection on a route without a handler.
 #[derive(Clone, Debug)]

@@ -1,5 +1,8 @@
 //! Decides on a first byte or an ALPN name.
-use crate::{ForeignProtocol, HTTP2_PREFACE, LAST_TYPE_BYTE, Reason, Route, Then, TlsPolicy, row_of_alpn, row_of_byte};
+use crate::{
+    ForeignProtocol, Reason, Route, Then, TlsPolicy,
+    routes::{HTTP2_PREFACE, LAST_TYPE_BYTE, row_of_alpn, row_of_byte},
+};
 
 /// Facts that the listener knows about a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -112,7 +112,6 @@ pub trait SendAnswer: Send + Sync {
 
     /// Returns this crate's own connection, which takes more than answers.
     #[cfg(feature = "tokio")]
-    #[doc(hidden)]
     fn as_connection(&self) -> Option<&crate::server::Connection> {
         None
     }
@@ -126,15 +125,15 @@ pub struct ReplyTo {
 }
 
 impl ReplyTo {
-    /// Creates the destination for the call number `slot` of `connection`.
-    pub fn new(connection: Arc<dyn SendAnswer>, slot: u64) -> Self {
-        Self { connection, slot }
-    }
-
     /// Sends the answer: one encoded value, or a fault.
     pub fn send(self, answer: Result<Bytes, Fault>) {
         self.connection.send(self.slot, answer);
     }
+}
+
+/// Creates the destination for the call number `slot` of `connection`.
+pub fn reply_to(connection: Arc<dyn SendAnswer>, slot: u64) -> ReplyTo {
+    ReplyTo { connection, slot }
 }
 
 impl fmt::Debug for ReplyTo {

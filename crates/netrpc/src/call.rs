@@ -4,7 +4,7 @@ use std::{cell::RefCell, net::SocketAddr, sync::Arc};
 use proconsul_msgpack::GoStr;
 use proconsul_types::{CallInfo, Secret};
 
-use crate::{Form, Metadata, header::Additions};
+use crate::{extras::Form, header::Additions, metadata::Metadata};
 
 thread_local! {
     /// The context of the call that a server is passing to its service.
@@ -16,7 +16,7 @@ pub(crate) struct CallContext {
     pub(crate) additions: Option<Box<Additions>>,
     /// The reservation with which the request has arrived while its server's memory was tight.
     #[cfg(feature = "tokio")]
-    pub(crate) admission: Option<crate::server::Admission>,
+    pub(crate) admission: Option<crate::server::memory::Admission>,
     /// The remote address of the call's connection.
     pub(crate) peer: SocketAddr,
 }
@@ -99,7 +99,7 @@ impl Call<'_> {
     #[cfg(feature = "tokio")]
     #[doc(hidden)]
     #[inline]
-    pub fn take_admission(&self) -> Option<crate::server::Admission> {
+    pub fn take_admission(&self) -> Option<crate::server::memory::Admission> {
         with_context(|context| context.admission.take())
     }
 }
@@ -112,7 +112,7 @@ impl proconsul_types::Call for Call<'_> {
 
 /// A server enters the caller's context while it passes the call to its service.
 #[cfg(feature = "tokio")]
-impl proconsul_trace::Carrier for Call<'_> {
+impl proconsul_trace::internal::Carrier for Call<'_> {
     #[inline]
     fn trace_context(&self) -> Option<proconsul_trace::Context> {
         proconsul_trace::Context::current()
@@ -122,6 +122,6 @@ impl proconsul_trace::Carrier for Call<'_> {
 #[cfg(feature = "tokio")]
 impl proconsul_trace::ErrorType for crate::Fault {
     fn error_type(&self) -> &'static str {
-        proconsul_trace::error_type(&self.text)
+        proconsul_trace::internal::error_type(&self.text)
     }
 }

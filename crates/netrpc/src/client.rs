@@ -1,8 +1,9 @@
 //! Calls methods of a server over any byte stream: a whole connection (type byte 0) or a yamux stream (byte 4).
-mod call_stream; // stream of a session that carries one call after another
-mod idle_streams; // streams that wait for their next call
+pub(crate) mod call_stream; // stream of a session that carries one call after another
+pub(crate) mod idle_streams; // streams that wait for their next call
 mod large_reply; // buffers of large replies
 mod multiplexed; // concurrent calls on one connection
+pub(crate) mod request; // a request with every key of its header
 mod upload; // large requests, which a server may stop reading
 
 use std::{
@@ -18,21 +19,18 @@ use std::{
 
 use bytes::{Buf, Bytes, BytesMut};
 use proconsul_msgpack::{DecodeError, EncodeError, GoStr, Scan, Scanner, Value};
+use proconsul_trace::internal::ContextExt as _;
 use proconsul_types::{RequestSeq, Secret};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 pub use self::multiplexed::MultiplexedClient;
-#[doc(hidden)]
-pub use self::{
-    call_stream::CallStream,
-    idle_streams::{IdleStreams, StreamLease},
-};
+use self::request::{RequestBody, RequestParts, Responded};
 use crate::{
-    Form, HEADER_BYTES_MAX, Metadata, Payload, ResponseHeader,
+    HEADER_BYTES_MAX,
+    extras::Payload,
     header::{
-        ExtendedResponse, ResponseFlags, TokenUse, Written, read_confirming_response, read_usual_response,
-        write_header_with_additions,
+        ExtendedResponse, ResponseFlags, ResponseHeader, TokenUse, read_confirming_response, read_usual_response,
     },
     kept_token::Support,
 };
@@ -71,129 +69,6 @@ pub struct Client<IO> {
     /// The token of the previous request, if the server has confirmed that it keeps it.
     kept_token: Option<Arc<Secret>>,
     support: Support,
-}
-
-/// A whole response.
-#[doc(hidden)]
-#[derive(Debug)]
-pub struct Responded {
-    /// The text of an error; empty for a reply.
-    pub error: GoStr,
-    /// The reply, or the body of the error.
-    pub body: Bytes,
-    /// The header says that no handler has run.
-    pub is_refusal: bool,
-}
-
-/// A request, apart from its number.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug)]
-pub struct RequestParts<'a> {
-    /// `Service.Method`.
-    pub method: &'a str,
-    /// The argument.
-    pub body: RequestBody<'a>,
-    /// The [parts](crate::Payloads::continuation) that follow the tail of a payload.
-    pub continuation: &'a [Payload],
-    /// Time that the caller waits.
-    pub timeout: Option<Duration>,
-    /// Address of the program that made the call, if it is forwarded for another.
-    pub caller: Option<SocketAddr>,
-    /// Takes the place of the stream's token.
-    pub token: Option<&'a Arc<Secret>>,
-    /// `Metadata`.
-    pub metadata: &'a Metadata,
-    /// `Arguments` and `Streams`.
-    pub form: Form,
-    /// The server is a user's service, so `Metadata` gets the baggage of the current trace.
-    pub passes_baggage: bool,
-}
-
-impl<'a> RequestParts<'a> {
-    /// Returns a request whose header has only the method, and the form of a payload.
-    #[inline]
-    pub fn new(method: &'a str, body: RequestBody<'a>) -> Self {
-        let form = if let RequestBody::Payload(payload) = body { payload.form } else { Form::default() };
-        Self {
-            method,
-            body,
-            continuation: &[],
-            timeout: None,
-            caller: None,
-            token: None,
-            metadata: Metadata::NONE,
-            form,
-            passes_baggage: false,
-        }
-    }
-
-    /// Appends the header, with the trace that the current task works for.
-    fn write_header(&self, out: &mut Vec<u8>, seq: RequestSeq, token: Option<&[u8]>, token_use: TokenUse) {
-        let trace = proconsul_trace::Context::current();
-        let additions = Written {
-            caller: self.caller,
-            token,
-            token_use,
-            traceparent: trace.as_ref().map(|trace| trace.parent().to_bytes()),
-            tracestate: trace.as_ref().and_then(|trace| trace.state()),
-            wants_hops: trace.as_ref().is_some_and(|trace| trace.hops().is_some()),
-            metadata: Some(self.metadata),
-            form: self.form,
-        };
-        // The caller's own baggage wins, and inherited baggage must not make the header too long for the server.
-        if let Some(baggage) =
-            trace.as_ref().and_then(|trace| trace.baggage_to_forward()).filter(|_| self.passes_baggage)
-            && self.metadata.values(proconsul_trace::BAGGAGE_KEY).next().is_none()
-        {
-            let (start, mut metadata) = (out.len(), self.metadata.clone());
-            metadata.push(proconsul_trace::BAGGAGE_KEY, baggage);
-            let additions = Written { metadata: Some(&metadata), ..additions };
-            write_header_with_additions(out, self.method, seq, self.timeout, additions);
-            if out.len() - start <= HEADER_BYTES_MAX {
-                return;
-            }
-            out.truncate(start);
-        }
-        write_header_with_additions(out, self.method, seq, self.timeout, additions);
-    }
-}
-
-/// The body of a request.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug)]
-pub enum RequestBody<'a> {
-    /// One encoded value.
-    Plain(&'a [u8]),
-    /// The same in several parts, with its [`Form`].
-    Payload(&'a Payload),
-}
-
-impl<'a> RequestBody<'a> {
-    /// Returns the body if it is in one piece.
-    fn whole(self) -> Option<&'a [u8]> {
-        match self {
-            Self::Plain(body) => Some(body),
-            Self::Payload(payload) => payload.tail.is_none().then_some(&payload.start),
-        }
-    }
-
-    /// Writes `header`, and then the body from where it is. Each shared part ends a write, so that a yamux stream can borrow it.
-    async fn write_behind(
-        self,
-        mut header: &[u8],
-        continuation: &[Payload],
-        io: &mut (impl AsyncWrite + Unpin),
-    ) -> io::Result<()> {
-        let payload = match self {
-            Self::Plain(body) => return io.write_all_buf(&mut Buf::chain(header, body)).await,
-            Self::Payload(payload) => payload,
-        };
-        for Payload { start, tail, .. } in std::iter::once(payload).chain(continuation) {
-            let (own, shared) = (&start[..], tail.as_deref().unwrap_or_default());
-            io.write_all_buf(&mut Buf::chain(std::mem::take(&mut header), own).chain(shared)).await?;
-        }
-        Ok(())
-    }
 }
 
 /// Reason why a call has no reply.
@@ -253,9 +128,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
     }
 
     /// Reads with `read`, for a stream that can hand over its own buffer.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn reading_with(self, read: Read<IO>) -> Self {
+    fn reading_with(self, read: Read<IO>) -> Self {
         Self { read, ..self }
     }
 
@@ -301,8 +174,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
     }
 
     /// Sends a request, and waits for its response. An error of the server is a response here.
-    #[doc(hidden)]
-    pub async fn send(&mut self, parts: &RequestParts<'_>) -> Result<Responded, CallError> {
+    async fn send(&mut self, parts: &RequestParts<'_>) -> Result<Responded, CallError> {
         if self.broken {
             return Err(CallError::Broken);
         }
@@ -452,7 +324,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::write_response_header;
+    use crate::header::write_response_header;
 
     #[test]
     fn a_client_holds_no_buffer_while_it_waits_nor_after_the_response() {

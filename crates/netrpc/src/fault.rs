@@ -1,6 +1,10 @@
 //! An error that is sent to the caller.
 use proconsul_msgpack::{DecodeError, EncodeError, GoStr};
 
+/// Beginning of the text with which the dispatch of a service other than Consul's refuses a call. Its response is marked as `NotRun`, so
+/// that dispatch must keep its handlers from beginning their errors so.
+pub const REFUSED_PREFIX: &str = "rpc: refused: ";
+
 /// Next step for the stream after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Then {
@@ -22,11 +26,6 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// Beginning of the text with which the dispatch of a service other than Consul's refuses a call. Its response is marked as `NotRun`, so
-    /// that dispatch must keep its handlers from beginning their errors so.
-    #[doc(hidden)]
-    pub const REFUSED: &str = "rpc: refused: ";
-
     /// Creates an error that a method answers with; the stream goes on.
     pub fn answer(text: impl Into<GoStr>) -> Self {
         Self { text: text.into(), then: Then::KeepOpen }

@@ -4,7 +4,10 @@ use std::{borrow::Cow, collections::BTreeMap, fmt, net::SocketAddr, sync::Arc, t
 use proconsul_msgpack::{DecodeError, Decoder, GoStr, Value, Wire};
 use proconsul_types::{RequestSeq, Secret};
 
-use crate::{Arity, Form, Metadata};
+use crate::{
+    extras::{Arity, Form},
+    metadata::Metadata,
+};
 
 /// Largest request header that is read. The longest method name of the protocol has 38 bytes; the rest is room for unknown
 /// fields, and for unknown method names, which are repeated in the error.
@@ -48,7 +51,7 @@ struct NamedFields {
     tracestate: Value,
     /// True if the caller wants the spans of its call in the response's header.
     hops: Value,
-    /// See [`Extras`](crate::Extras).
+    /// A map of strings, which only services other than Consul's read.
     metadata: Value,
     arguments: Value,
     streams: Value,
@@ -60,7 +63,7 @@ fn typed<T: serde::de::DeserializeOwned>(value: &Value) -> Option<T> {
         return None;
     }
     let encoded = proconsul_msgpack::to_vec(value).ok()?;
-    proconsul_msgpack::decoding_leniently(|| proconsul_msgpack::from_slice(&encoded)).ok()
+    proconsul_msgpack::internal::decoding_leniently(|| proconsul_msgpack::from_slice(&encoded)).ok()
 }
 
 /// Length of a W3C `traceparent` in version 0.

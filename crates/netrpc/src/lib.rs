@@ -19,23 +19,18 @@ pub mod client;
 #[cfg(feature = "tokio")]
 pub mod server;
 
-pub use answer::{Answer, Encode, HandlerFuture, Park, Parked, Reply, ReplyTo, SendAnswer, encoded};
+#[doc(hidden)]
+pub mod internal;
+
+pub use answer::{Answer, Encode, HandlerFuture, Park, Parked, Reply, ReplyTo, encoded};
 pub use call::Call;
-#[doc(hidden)]
-pub use extras::{Arity, Form, Payload, Payloads};
 pub use fault::{Fault, Then};
-pub use header::{
-    HEADER_BYTES_MAX, RequestHeader, ResponseHeader, read_request_header, write_error, write_request_header,
-    write_response_header,
-};
+pub use header::HEADER_BYTES_MAX;
 pub use intake::{BODY_BYTES_MAX, Intake, ODD_BODY_BYTES_MAX, Step};
-#[doc(hidden)]
-pub use metadata::Metadata;
 pub use methods::{MethodTable, Unknown};
 pub use registry::{
     Answering, Dispatch, Handler, PROBE_MEMORY_BYTES_MAX, Registry, Waiting, answering, decode, probe, waiting,
 };
-pub use shared_body::lending;
 #[cfg(feature = "tokio")]
 pub use {
     client::{CallError, Client, MultiplexedClient},

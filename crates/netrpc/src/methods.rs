@@ -11,7 +11,7 @@ pub struct MethodTable {
     rows: &'static [MethodRow],
     by_name: HashMap<&'static [u8], u16, RandomState>,
     services: HashSet<&'static [u8], RandomState>,
-    /// See [`Registry::for_own_services`](crate::Registry::for_own_services).
+    /// See [`for_own_services`](crate::registry::RegistryExt::for_own_services).
     pub(crate) own_body_bytes_max: Option<usize>,
     /// Every name leads to the first row, and the service tells the methods apart.
     pub(crate) takes_any_name: bool,

@@ -6,7 +6,10 @@ use std::{
     task::{Context, Poll},
 };
 
-use proconsul_msgpack::{DecodeError, GoStr, decoding_request, decoding_within, from_slice};
+use proconsul_msgpack::{
+    DecodeError, GoStr, from_slice,
+    internal::{decoding_request, decoding_within},
+};
 use proconsul_types::{CallInfo, Listener, MethodRow};
 use serde::de::DeserializeOwned;
 
@@ -53,14 +56,6 @@ impl Registry {
         registry
     }
 
-    /// Prepares for services other than Consul's: a body is any standard MessagePack value of up to `body_bytes_max`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn for_own_services(mut self, body_bytes_max: usize) -> Self {
-        self.methods.own_body_bytes_max = Some(body_bytes_max);
-        self
-    }
-
     /// Sets the handler of the row number `index`. A second one replaces the first. An index past the table is ignored, because
     /// nothing could call it.
     pub fn insert(&mut self, index: u16, handler: impl Handler + 'static) -> &mut Self {
@@ -95,6 +90,20 @@ impl Registry {
     /// The decoder's error for the bytes so far.
     pub fn probe(&self, index: u16, partial: &[u8]) -> Result<(), DecodeError> {
         self.handler(index).map_or(Ok(()), |handler| handler.probe(partial))
+    }
+}
+
+/// The methods of a [`Registry`] for `proconsul-rpc`.
+pub trait RegistryExt {
+    /// Prepares for services other than Consul's: a body is any standard MessagePack value of up to `body_bytes_max`.
+    #[must_use]
+    fn for_own_services(self, body_bytes_max: usize) -> Self;
+}
+
+impl RegistryExt for Registry {
+    fn for_own_services(mut self, body_bytes_max: usize) -> Self {
+        self.methods.own_body_bytes_max = Some(body_bytes_max);
+        self
     }
 }
 

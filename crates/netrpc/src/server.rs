@@ -7,21 +7,22 @@ mod buffers; // per-thread read and write buffers
 mod builder; // handlers by name, and their layers
 mod call_tasks; // runs each call of a built server in a task
 mod calls; // pending calls of one connection
-mod connection; // shared handle of a connection: wake, answer, stop, describe
-mod describe; // description of a connection: its streams and pending calls
-mod duplex; // a call that keeps its stream after its response
+pub(crate) mod connection; // shared handle of a connection: wake, answer, stop, describe
+pub(crate) mod describe; // description of a connection: its streams and pending calls
+pub(crate) mod duplex; // a call that keeps its stream after its response
 mod extensions; // values that are attached to a request
 mod go_away; // go-away of a session, and the wait until its peer knows
+pub(crate) mod hooks; // the bound on memory, and observers of refusals and resets
 mod large_answers; // limits large answers, so that small calls are not delayed
 mod late_encoding; // encodes a long reply on the pool
-mod lingering_close; // lingering close: the peer can read all that was written to it
+pub(crate) mod lingering_close; // lingering close: the peer can read all that was written to it
 mod lookahead; // reads on before requests begin, to find their cancellations
-mod memory; // the bound on the request bytes of a whole server
-mod output; // bytes that the peer has not taken yet
+pub(crate) mod memory; // the bound on the request bytes of a whole server
+pub(crate) mod output; // bytes that the peer has not taken yet
 mod request; // a call as handlers and layers see it
-mod reset; // reports of streams reset for the memory that they hold
+pub(crate) mod reset; // reports of streams reset for the memory that they hold
 mod serving; // a connection of a built server, with its graceful stop
-mod session; // many streams over yamux: type byte 4
+pub(crate) mod session; // many streams over yamux: type byte 4
 mod single; // one stream: type byte 0
 mod spans; // tracing spans of a call
 mod stream; // state of one stream
@@ -41,20 +42,10 @@ use std::{
 pub use builder::{BoxError, Handlers, MethodHandler, ServerBuilder};
 pub use call_tasks::CallTasks;
 pub use connection::Connection;
-pub use describe::{ASKING_MAX, CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, StreamDescription};
-#[doc(hidden)]
-pub use duplex::Duplex;
-pub use go_away::GO_AWAY_ANSWER_MAX;
-pub use large_answers::LARGE_BYTES_PER_TURN;
-pub use lingering_close::LINGERING_CLOSE_MAX;
-#[doc(hidden)]
-pub use memory::{AccountStream, Admission, Flow, MemoryAccount, MessageKind, OpenAccount, Unfinished};
-pub use output::{OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING};
 use proconsul_types::MethodRow;
 pub use proconsul_types::Stop;
 pub use request::Request;
 use reset::ResetObserver;
-pub use reset::{ResetCause, StreamReset};
 pub use serving::Serving;
 pub use session::{BACKLOG_BYTES_STOP_SERVING, HELD_BYTES_MAX, SessionServer};
 pub use single::{CONCURRENT_CALLS_MAX, SingleServer};
@@ -62,6 +53,7 @@ use tokio::task::coop;
 use tower_service::Service;
 pub use waiting::WAITING_BYTES_MAX;
 
+use self::memory::OpenAccount;
 use crate::{Answer, Call, Fault, MethodTable, Registry};
 
 /// Returns the time of tokio's clock, which tests can move.
@@ -197,29 +189,6 @@ impl<S> Server<S> {
     #[must_use]
     pub fn with_limits(self, change: impl FnOnce(&Limits) -> Limits) -> Self {
         Self { limits: Arc::new(change(&self.limits).with_room_for_responses()), ..self }
-    }
-
-    /// Bounds the request bytes that all connections together hold.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_memory(self, open_account: OpenAccount) -> Self {
-        Self { memory: Some(open_account), ..self }
-    }
-
-    /// Calls `observe` with every stream that a session resets to free memory for its others. `observe` runs within the
-    /// connection's turn and must not wait.
-    #[must_use]
-    pub fn on_stream_reset(mut self, observe: impl Fn(&Connection, &StreamReset) + Send + Sync + 'static) -> Self {
-        self.resets = ResetObserver(Some(Arc::new(observe)));
-        self
-    }
-
-    /// Calls `observe` for every request that is refused before the service, with the index of its method and the error's text. An
-    /// unknown method has no index.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn on_refusal(self, observe: impl Fn(Option<u16>, &[u8]) + Send + Sync + 'static) -> Self {
-        Self { refusals: Some(Arc::new(observe)), ..self }
     }
 
     /// Returns the methods that the listener offers.

@@ -9,7 +9,7 @@ use proconsul_backend::{
 use proconsul_config::Loaded;
 use proconsul_gossip::{Pool, Status};
 use proconsul_structs::Token;
-use proconsul_types::backoff::RetryBackoff;
+use proconsul_types::internal::backoff::RetryBackoff;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until},

@@ -18,7 +18,7 @@ use opentelemetry_http::{HttpClient, HttpError};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode;
 use proconsul_http_client::{Connection, Stream, drive};
-use proconsul_layers::status_name;
+use proconsul_layers::internal::status_name;
 use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{

@@ -52,7 +52,7 @@ impl Cli {
 /// A key's PEM begins with dashes, so clap quotes it as an unknown flag.
 fn without_keys(error: clap::Error) -> clap::Error {
     let text = error.to_string();
-    if proconsul_types::key_text::hide_keys(&text) == text {
+    if proconsul_types::internal::key_text::hide_keys(&text) == text {
         return error;
     }
     clap::Error::raw(error.kind(), "a private key was given as an argument: write it to a file, and name that file\n")

@@ -190,7 +190,7 @@ fn settings(arguments: &Arguments, config: Option<&Config>) -> (Files, Expected)
     let domain = domain.trim_end_matches('.');
     let expected = Expected {
         datacenter: arguments.dc.clone().or_else(|| config.map(|config| config.datacenter.clone())),
-        domain: if domain.is_empty() { proconsul_tls::names::DOMAIN.to_owned() } else { domain.to_owned() },
+        domain: if domain.is_empty() { proconsul_tls::internal::names::DOMAIN.to_owned() } else { domain.to_owned() },
         node: arguments.node.clone(),
         verify_incoming: policy.map(|policy| policy.verify_incoming),
         as_server: arguments.as_server,

@@ -16,8 +16,8 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use proconsul_mux::{
     Route,
-    driver::{Quiet, dial::Via},
-    row_of,
+    driver::dial::Via,
+    internal::{Quiet, row_of},
 };
 use proconsul_tls::{Outgoing, Policy, Settings, Tls};
 use serde_json::json;

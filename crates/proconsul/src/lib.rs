@@ -9,7 +9,7 @@
 /// an error may quote any argument or variable.
 macro_rules! eprintln {
     ($($format:tt)*) => {
-        $crate::telemetry::Log::write_raw(&proconsul_types::key_text::hide_keys(&(format!($($format)*) + "\n")))
+        $crate::telemetry::Log::write_raw(&proconsul_types::internal::key_text::hide_keys(&(format!($($format)*) + "\n")))
     };
 }
 

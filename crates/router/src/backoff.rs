@@ -1,7 +1,7 @@
 //! Pauses that grow from failure to failure.
 use std::time::Duration;
 
-use proconsul_types::backoff::pause_after;
+use proconsul_types::internal::backoff::pause_after;
 
 /// Exponential backoff with jitter. The pause doubles with each failure, up to `most`. A random part of up to half of the pause is
 /// subtracted, so that clients which fail together do not retry together.

@@ -2,7 +2,7 @@
 #[cfg(feature = "driver")]
 pub use proconsul_mux::driver::dial::SERVICE_DIAL_TIMEOUT;
 #[cfg(feature = "driver")]
-pub use proconsul_netrpc::Metadata;
+pub use proconsul_netrpc::internal::Metadata;
 
 #[cfg(feature = "tls")]
 pub use crate::pool::{Gateways, dial_through_from};

@@ -7,7 +7,7 @@ mod headers; // the header changes of a split or a route
 use std::{fmt::Debug, sync::Arc, time::Duration};
 
 #[cfg(feature = "driver")]
-use proconsul_netrpc::Metadata;
+use proconsul_netrpc::internal::Metadata;
 
 #[cfg(feature = "grpc")]
 pub use self::headers::HeaderChanges;

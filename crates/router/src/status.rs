@@ -142,7 +142,7 @@ impl<'a> FinalStatus<'a> {
 /// assert!(!is_server_fault(&FinalStatus::new("/shop.Shop/Price", Code::NotFound)));
 /// ```
 pub fn is_server_fault(status: &FinalStatus<'_>) -> bool {
-    proconsul_types::status::is_server_fault(status.code as usize, status.is_refusal)
+    proconsul_types::internal::status::is_server_fault(status.code as usize, status.is_refusal)
 }
 
 #[cfg(test)]

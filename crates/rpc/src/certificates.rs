@@ -5,8 +5,9 @@ mod rechecks; // when files and the peers of open connections are checked again
 use std::{fmt, net::SocketAddr, path::PathBuf, sync::Arc};
 
 use proconsul_tls::{
-    Automatic, Policy, VerifiedPeer,
+    Automatic, Policy,
     create::{self, CaRequest, CertRequest, Kind, Pair},
+    internal::VerifiedPeer,
 };
 use tokio_rustls::rustls::{self, ClientConfig, ServerConfig};
 
@@ -230,7 +231,7 @@ impl Certificates {
     /// ```
     #[must_use]
     pub fn server_name(self, datacenter: impl Into<String>, domain: impl Into<String>) -> Self {
-        self.domain_name(proconsul_tls::names::server_name(&datacenter.into(), &domain.into()))
+        self.domain_name(proconsul_tls::internal::names::server_name(&datacenter.into(), &domain.into()))
     }
 
     /// Lets clients connect to any listener without a certificate. If a client does present a certificate, one of the CAs must have signed

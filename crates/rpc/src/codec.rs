@@ -9,7 +9,10 @@ use proconsul_compact::{
     Budget, ELEMENT_BYTES, Gaps, Offers, Outcome, byte_strings, encode_verified, encode_with_gaps, has_two_forms,
     have_same_contents, is_compact,
 };
-use proconsul_msgpack::{DecodeError, EncodeError, REQUEST_MEMORY_BYTES_MAX, decoding_message, expanding_up_to};
+use proconsul_msgpack::{
+    DecodeError, EncodeError, REQUEST_MEMORY_BYTES_MAX,
+    internal::{decoding_message, expanding_up_to},
+};
 use proconsul_netrpc::client::REPLY_BYTES_MAX;
 use serde::{Serialize, de::DeserializeOwned};
 

@@ -1,7 +1,7 @@
 //! What a handler or a layer knows about its call.
 use std::{any::Any, fmt, net::SocketAddr, sync::Arc};
 
-use proconsul_netrpc::Metadata;
+use proconsul_netrpc::internal::Metadata;
 use proconsul_types::Secret;
 use tokio::time::Instant;
 

@@ -17,7 +17,7 @@ use crate::{
 /// Beginning of every error of the RPC system itself, in Go's net/rpc too.
 const SYSTEM_PREFIX: &str = "rpc: ";
 
-const REFUSED: &str = Fault::REFUSED;
+const REFUSED: &str = proconsul_netrpc::internal::REFUSED_PREFIX;
 
 /// Returns the error of a call that has not reached its handler.
 pub(crate) fn refused(why: impl Display) -> Fault {

@@ -8,7 +8,7 @@ mod signature; // what a server and a client both know about a method
 use std::{fmt, future::Future, sync::Arc};
 
 use proconsul_msgpack::EncodeError;
-use proconsul_netrpc::{Arity, Encode};
+use proconsul_netrpc::{Encode, internal::Arity};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{DeserializeOwned, IgnoredAny},

@@ -5,7 +5,7 @@ use opentelemetry::{
     baggage::BaggageExt,
     trace::{SpanContext, TraceContextExt, TraceFlags},
 };
-use proconsul_trace::{Bridge, Context, TraceParent};
+use proconsul_trace::{Context, TraceParent, internal::Bridge};
 
 /// Puts calls and your OpenTelemetry spans, such as spans from `tracing-opentelemetry`, into the same trace. Call it once, at the start of
 /// `main`.

@@ -27,7 +27,10 @@ use proconsul_mux::{
     diagram,
     driver::{Entry, Registry},
 };
-use proconsul_netrpc::server::{Connection, Description};
+use proconsul_netrpc::{
+    internal::{ConnectionExt as _, Description},
+    server::Connection,
+};
 use proconsul_os::{SAVE_WAIT_MAX, Saver, is_disk_fault};
 use proconsul_raft::{
     Raft,
@@ -35,7 +38,7 @@ use proconsul_raft::{
 };
 use proconsul_router::Router;
 use proconsul_services::Services;
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use tokio::{
     sync::watch,
     task::JoinSet,

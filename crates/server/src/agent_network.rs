@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use proconsul_gossip::Pool;
 use proconsul_proto::pbconfig;
 use proconsul_services::auto_config::Network;
-use proconsul_tls::{MinVersion, Tls};
+use proconsul_tls::{MinVersion, Tls, internal::TlsExt as _};
 
 use crate::PoolConfig;
 

@@ -10,7 +10,8 @@ use futures_util::FutureExt;
 use proconsul_admin::{OwnSocket, bind_unix};
 use proconsul_mux::{
     GRPC_PORT, GRPC_TLS_PORT, Row,
-    driver::{ConsulRules, Listener, Registry, Settings, Transport, serve, serve_from},
+    driver::{Listener, Registry, Settings, serve},
+    internal::{ConsulRules, Transport, serve_from},
 };
 use proconsul_tls::Tls;
 use tokio::{net::UnixListener, sync::watch, task::JoinSet};

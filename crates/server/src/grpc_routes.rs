@@ -8,13 +8,14 @@ use std::{
 use http::{Request, Response};
 use proconsul_admin::Proxies;
 use proconsul_connections::{GRPC_HANDSHAKE_TIMEOUT, OpenConnections, serve_grpc};
-use proconsul_grpc::{Connection, Handler, Reach, Surface, Surfaces, XdsRoute};
+use proconsul_grpc::{Connection, Handler, Reach, Surface, SurfaceExt as _, Surfaces, XdsRoute};
 use proconsul_mux::{
     Reason, Route,
     driver::{Accepted, Entry, Serve},
 };
-use proconsul_netrpc::server::{
-    CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, Stop, StreamDescription,
+use proconsul_netrpc::{
+    internal::{CallDescription, CallState, Description, STREAMS_DESCRIBED_MAX, StreamDescription},
+    server::Stop,
 };
 use proconsul_types::RequestSeq;
 use tonic::body::Body;

@@ -6,8 +6,8 @@ use proconsul_services::{
     Services,
     connect::{self, AgentTls, Serial, ServerLeaf, StoredCa},
 };
-use proconsul_tls::{Tls, create::Pair};
-use proconsul_types::backoff::RetryBackoff;
+use proconsul_tls::{Tls, create::Pair, internal::TlsExt as _};
+use proconsul_types::internal::backoff::RetryBackoff;
 use tokio::time::timeout;
 
 use crate::gossip::CatalogOrigin;

@@ -3,7 +3,8 @@ use std::sync::{Arc, LazyLock};
 
 use proconsul_backend::token_usage::{HoldTokens, TokenUsage};
 use proconsul_layers::{
-    RequestLimits, RpcType, SLOW_CALLS_CLEANUP_INTERVAL, SlowCalls, Stack, Trace, TraceLayer, stack,
+    RequestLimits, SlowCalls,
+    internal::{RpcType, SLOW_CALLS_CLEANUP_INTERVAL, Stack, Trace, TraceLayer, stack},
 };
 use proconsul_netrpc::{
     Registry,

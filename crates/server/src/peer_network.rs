@@ -15,7 +15,8 @@ use proconsul_client::grpc::{GrpcChannel, GrpcOptions};
 use proconsul_grpc::{Handler, PeerNetwork};
 use proconsul_mux::{
     Route,
-    driver::dial::{Cause, DialError, Step, connect_from},
+    driver::dial::{Cause, DialError, Step},
+    internal::connect_from,
 };
 use proconsul_router::{Dialler, Io};
 use proconsul_tls::Dial;

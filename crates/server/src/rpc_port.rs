@@ -14,6 +14,7 @@ use proconsul_mux::{
 };
 use proconsul_netrpc::{
     Answer, Fault,
+    internal::ServerExt as _,
     server::{Connection, End, RpcService, Server, SessionServer, SingleServer, Stop},
 };
 use tracing::Instrument;

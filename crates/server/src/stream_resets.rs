@@ -3,7 +3,10 @@ use std::{collections::VecDeque, time::Instant};
 
 use parking_lot::Mutex;
 use proconsul_admin::view::ResetView;
-use proconsul_netrpc::server::{Connection, ResetCause, StreamReset};
+use proconsul_netrpc::{
+    internal::{ResetCause, StreamReset},
+    server::Connection,
+};
 use proconsul_types::metric;
 
 use crate::admin::millis;

@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use proconsul_msgpack::GoStr;
-use proconsul_types::fold;
+use proconsul_types::internal::fold;
 
 use crate::{
     List, Map,

@@ -29,7 +29,7 @@ mod sequence; // config entries in the messages that carry them
 mod write; // the wire to JSON
 mod zero; // zero values, for fields that are left out
 
-use proconsul_msgpack::{DecodeError, Decoder, Shape, Shaped, decoding_leniently, from_slice, to_vec};
+use proconsul_msgpack::{DecodeError, Decoder, Shape, Shaped, from_slice, internal::decoding_leniently, to_vec};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{self, DeserializeOwned},

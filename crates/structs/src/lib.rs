@@ -69,10 +69,10 @@ pub type List<T> = Option<Vec<T>>;
 /// A Go map: `None` is nil (`c0` on the wire), which is not the same as an empty one (`80`). Written in order of key bytes.
 pub type Map<V> = Option<BTreeMap<GoStr, V>>;
 
-/// Folds a name to lower case, as Consul compares the names of nodes, services and checks. See [`proconsul_types::fold::fold`].
+/// Folds a name to lower case, as Consul compares the names of nodes, services and checks.
 #[doc(hidden)]
 #[inline]
 pub fn folded(name: &[u8]) -> GoStr {
     // Peer names are usually empty.
-    if name.is_empty() { GoStr::EMPTY } else { GoStr::from(&*proconsul_types::fold::fold(name)) }
+    if name.is_empty() { GoStr::EMPTY } else { GoStr::from(&*proconsul_types::internal::fold::fold(name)) }
 }

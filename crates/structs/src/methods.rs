@@ -26,7 +26,7 @@ pub mod status; // leader, peers, liveness
 pub mod txn; // operations together
 
 use proconsul_msgpack::Shape;
-use proconsul_types::{MethodRow, same_text};
+use proconsul_types::{MethodRow, internal::same_text};
 
 use crate::internal::{KeyringOp, KeyringRequest};
 
@@ -144,7 +144,7 @@ macro_rules! methods {
                 const NAME: &'static str = <Self as super::Method>::ROW.name;
                 // A keyring operation changes the gossip keys, which are not in the state store.
                 const IS_READ_ONLY: bool = <Self as super::Method>::ROW.changes_nothing()
-                    && !proconsul_types::same_text(Self::NAME, "Internal.KeyringOperation");
+                    && !proconsul_types::internal::same_text(Self::NAME, "Internal.KeyringOperation");
             }
         )*
     };

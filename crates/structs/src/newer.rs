@@ -7,7 +7,9 @@
 pub mod entry_fields; // fields of config entries
 
 use proconsul_msgpack::{
-    Carrier, GoStr, Shape, Shaped, UnknownField, Value, Verbatim, find_unknown, from_slice, to_vec,
+    Carrier, GoStr, Shape, Shaped, Value, Verbatim, from_slice,
+    internal::{UnknownField, find_unknown},
+    to_vec,
 };
 use proconsul_types::WireText;
 use serde::de::DeserializeOwned;

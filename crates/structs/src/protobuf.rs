@@ -5,7 +5,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use proconsul_msgpack::{RAW_VALUE, Wire};
+use proconsul_msgpack::{Wire, internal::RAW_VALUE};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{Error, Visitor},

@@ -3,7 +3,7 @@ use std::fmt::{self, Write as _};
 
 use metrics::Key;
 use proconsul_types::{
-    ColdSort,
+    internal::ColdSort,
     metric::{self, Unit},
 };
 

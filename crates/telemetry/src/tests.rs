@@ -1,7 +1,7 @@
 use std::{collections::BTreeSet, sync::Arc, thread, time::Duration};
 
 use metrics::{CounterFn, GaugeFn, HistogramFn, Key, Recorder, with_local_recorder};
-use proconsul_layers::{RequestMemory, WindowGrowth};
+use proconsul_layers::internal::{RequestMemory, WindowGrowth};
 use proconsul_netrpc::client::{CallError, Client};
 use proconsul_server::{Config, GossipConfig, LimitMode, PortAt, RequestRates, Server};
 use proconsul_types::metric::{self, Kind};

@@ -1,7 +1,7 @@
 //! A certificate held in memory: generated at start, or supplied by the program that manages certificates.
 use std::{fmt, time::SystemTime};
 
-use proconsul_types::key_text::hide_keys;
+use proconsul_types::internal::key_text::hide_keys;
 
 use crate::create::{self, CaRequest, CertRequest, CreateError, Kind, Pair};
 
@@ -44,7 +44,6 @@ impl Automatic {
     pub const DAYS: u32 = 3650;
 
     /// Adds a CA that is given as DER.
-    #[doc(hidden)]
     pub fn add_ca(&mut self, der: &[u8]) {
         self.cas.push(create::keys::pem(crate::files::CERTIFICATE, der));
     }
@@ -56,7 +55,7 @@ impl Automatic {
     /// The name is not valid in a certificate.
     pub fn generate(dc: &str, domain: &str, node: &str) -> Result<Self, CreateError> {
         #[allow(clippy::disallowed_methods, reason = "the certificate is valid from its creation")]
-        let (now, domain) = (SystemTime::now(), crate::names::plain(domain).to_owned());
+        let (now, domain) = (SystemTime::now(), crate::internal::names::plain(domain).to_owned());
         let ca = create::ca(&CaRequest { domain: domain.clone(), days: Self::DAYS, now, ..CaRequest::default() })?;
         let request = CertRequest {
             kind: Kind::Server { node: Some(node.to_owned()).filter(|node| !node.is_empty()) },

@@ -1,7 +1,7 @@
 //! One generation of rustls configurations, built from files and settings. All are built before the first is used.
 use std::sync::Arc;
 
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use rustls::{ServerConfig, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 

@@ -4,7 +4,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proconsul_types::{ColdSort, key_text::is_file_content};
+use proconsul_types::internal::{ColdSort, key_text::is_file_content};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::CertificateDer;
 

@@ -8,7 +8,7 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use crate::{MinVersion, Pool, error::Fault, error_text::in_words, provider, resumed, verify::Clients};
+use crate::{MinVersion, error::Fault, error_text::in_words, pool::Pool, provider, resumed, verify::Clients};
 
 /// Kinds of incoming connections, each with its own rustls configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

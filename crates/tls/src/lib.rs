@@ -19,7 +19,6 @@ mod explain; // explains why a file has no certificate or key
 mod files; // reads the PEM files of a policy
 mod incoming; // rustls configurations of listeners
 mod limits; // validity dates and usages of certificates
-pub mod names; // names in servers' certificates
 mod outgoing; // rustls configurations of dials
 mod pair; // a chain and the key of its leaf
 mod peer; // facts of a certificate, for operators
@@ -37,24 +36,20 @@ mod verify; // certificate verifiers for rustls
 #[cfg(feature = "tokio")]
 pub mod watch; // reloads when files change
 
+#[doc(hidden)]
+pub mod internal;
+
 pub use {
     automatic::Automatic,
     curves::{Curve, EcdhCurves, UnknownCurve},
     error::{DialError, Fault, LoadError, NotAServer, Place},
-    error_text::{alert_name, in_words, io_in_words, tls_error},
+    error_text::in_words,
     expiry::{Expiry, ExpiryThresholds},
-    files::{read_certificates, read_pair},
     incoming::Incoming,
-    limits::Usage,
     outgoing::{Dial, Outgoing},
-    pair::BadPair,
     peer::{NotACertificate, PeerCertificate},
-    pool::Pool,
     provider::{TICKET_SECS_MAX, cipher_suites, provider},
     resumed::decline_expired_sessions,
     settings::{BadMinVersion, MinVersion, Policy, Settings},
     tls::Tls,
-    verify::{proves_tls12, proves_tls13},
 };
-#[doc(hidden)]
-pub use {policies::check_certificate, recheck::VerifiedPeer, target::TargetVerifier, verify::ServerVerifier};

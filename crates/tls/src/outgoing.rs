@@ -13,7 +13,7 @@ use crate::{
     MinVersion,
     error::{DialError, Fault},
     error_text::in_words,
-    names,
+    internal::names,
     pool::Pool,
     provider,
     verify::ServerVerifier,
@@ -47,21 +47,18 @@ pub struct Dial {
     pub name: ServerName<'static>,
 }
 
-impl Dial {
-    /// Creates a dial that encrypts, and verifies nothing. It is for the first request of a client agent that has `auto_encrypt` and
-    /// no CA, which learns the CAs from the reply.
-    ///
-    /// # Errors
-    /// The provider of cryptography lacks the protocol versions.
-    #[doc(hidden)]
-    pub fn unverified(min: MinVersion, server: std::net::IpAddr) -> Result<Self, rustls::Error> {
-        let config = ClientConfig::builder_with_provider(Arc::clone(provider()))
-            .with_protocol_versions(provider::versions(min))?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(ServerVerifier::AcceptAny))
-            .with_no_client_auth();
-        Ok(Self { config: Arc::new(config), name: ServerName::IpAddress(server.into()) })
-    }
+/// Creates a dial that encrypts, and verifies nothing. It is for the first request of a client agent that has `auto_encrypt` and
+/// no CA, which learns the CAs from the reply.
+///
+/// # Errors
+/// The provider of cryptography lacks the protocol versions.
+pub fn unverified_dial(min: MinVersion, server: std::net::IpAddr) -> Result<Dial, rustls::Error> {
+    let config = ClientConfig::builder_with_provider(Arc::clone(provider()))
+        .with_protocol_versions(provider::versions(min))?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(ServerVerifier::AcceptAny))
+        .with_no_client_auth();
+    Ok(Dial { config: Arc::new(config), name: ServerName::IpAddress(server.into()) })
 }
 
 /// The configurations of one generation.

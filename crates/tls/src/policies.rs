@@ -157,7 +157,6 @@ fn count(content: &[u8]) -> Option<u32> {
 ///
 /// # Panics
 /// The form in which webpki gets a certificate has other policies than the certificate.
-#[doc(hidden)]
 pub fn check_certificate(der: &[u8]) {
     let certificate = der.into();
     let shown = crate::presented::Presented::intermediate(&certificate).der;

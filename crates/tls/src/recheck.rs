@@ -4,7 +4,11 @@ use std::time::Duration;
 use rustls::{CertificateError, CommonState, Error, NamedGroup, SupportedCipherSuite, crypto::CryptoProvider};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::{Incoming, MinVersion, NotAServer, Tls, Usage, limits::Dates, pool::has_name};
+use crate::{
+    Incoming, MinVersion, NotAServer, Tls,
+    limits::{Dates, Usage},
+    pool::has_name,
+};
 
 /// What a handshake has accepted: the peer's certificates, and the algorithms.
 #[derive(Debug)]
@@ -84,13 +88,42 @@ impl VerifiedPeer {
     }
 }
 
-#[doc(hidden)]
-impl Tls {
+/// The methods of [`Tls`] that verify the peer of an open connection again.
+pub trait RecheckExt {
     /// Checks a client that has asked for `server_name` as a handshake of this kind would at the time `now`.
     ///
     /// # Errors
     /// The error of that handshake.
-    pub fn recheck_client(
+    fn recheck_client(
+        &self,
+        how: Incoming,
+        server_name: Option<&str>,
+        client: &VerifiedPeer,
+        now: UnixTime,
+    ) -> Result<(), Error>;
+
+    /// Checks a server that was dialled as `name`, after a type byte or else `by_alpn`, as a new dial would at the time `now`. If that
+    /// dial would be in clear, it would refuse no server.
+    ///
+    /// # Errors
+    /// The error of that dial.
+    fn recheck_server(
+        &self,
+        name: &ServerName<'_>,
+        by_alpn: bool,
+        server: &VerifiedPeer,
+        now: UnixTime,
+    ) -> Result<(), Error>;
+
+    /// As [`Tls::authorize_server`], for an open connection. An expiry since its handshake does not count.
+    ///
+    /// # Errors
+    /// As there.
+    fn reauthorize_server(&self, client: &VerifiedPeer) -> Result<(), NotAServer>;
+}
+
+impl RecheckExt for Tls {
+    fn recheck_client(
         &self,
         how: Incoming,
         server_name: Option<&str>,
@@ -115,12 +148,7 @@ impl Tls {
         }
     }
 
-    /// Checks a server that was dialled as `name`, after a type byte or else `by_alpn`, as a new dial would at the time `now`. If that
-    /// dial would be in clear, it would refuse no server.
-    ///
-    /// # Errors
-    /// The error of that dial.
-    pub fn recheck_server(
+    fn recheck_server(
         &self,
         name: &ServerName<'_>,
         by_alpn: bool,
@@ -141,11 +169,7 @@ impl Tls {
         }
     }
 
-    /// As [`Tls::authorize_server`], for an open connection. An expiry since its handshake does not count.
-    ///
-    /// # Errors
-    /// As there.
-    pub fn reauthorize_server(&self, client: &VerifiedPeer) -> Result<(), NotAServer> {
+    fn reauthorize_server(&self, client: &VerifiedPeer) -> Result<(), NotAServer> {
         let configs = self.current();
         client.despite_expiry(|time| configs.authorize(&client.chain, time))
     }

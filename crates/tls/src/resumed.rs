@@ -11,7 +11,10 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
 
-use crate::{Pool, Usage, limits::Dates};
+use crate::{
+    limits::{Dates, Usage},
+    pool::Pool,
+};
 
 /// Makes `config` answer with a full handshake when a client offers a session in which one of its certificates has expired.
 ///

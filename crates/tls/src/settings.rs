@@ -1,9 +1,9 @@
 //! The `tls` stanza: one policy per listener.
 use std::{fmt, path::PathBuf};
 
-use proconsul_types::key_text::shown_path;
+use proconsul_types::internal::key_text::shown_path;
 
-use crate::names;
+use crate::internal::names;
 
 /// The `tls` stanza, with `defaults` already merged into each listener's policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

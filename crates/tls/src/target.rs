@@ -6,9 +6,9 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::{
-    PeerCertificate, Pool, ServerVerifier,
-    pool::covers,
-    verify::{proves_tls12, proves_tls13, refused},
+    PeerCertificate,
+    pool::{Pool, covers},
+    verify::{ServerVerifier, proves_tls12, proves_tls13, refused},
 };
 
 /// Verifies a target's certificate where [`ServerVerifier`] cannot follow Go.
@@ -32,7 +32,7 @@ impl ServerCertVerifier for TargetVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Self::ChainAndText(pool, name) = self {
-            pool.verify(leaf, intermediates, crate::Usage::Server, now)?;
+            pool.verify(leaf, intermediates, crate::limits::Usage::Server, now)?;
             if !covers(leaf, name) {
                 let names = PeerCertificate::parse(leaf).map(|facts| facts.names).unwrap_or_default();
                 return Err(refused(format!("it is not valid for {name:?}, but for {names:?}")));

@@ -100,38 +100,12 @@ impl Tls {
         self.make(|configs| (configs.source.settings.clone(), automatic)).map(drop)
     }
 
-    /// Replaces the roots of the service mesh, as PEM. Clients may present their certificates; servers may not.
-    ///
-    /// # Errors
-    /// Invalid PEM; the old configurations stay in use then.
-    pub fn set_mesh_roots(&self, roots: Vec<String>) -> Result<(), LoadError> {
-        self.change(|source| source.mesh.roots = roots)
-    }
-
-    /// Replaces the server's leaf of the service mesh. The gRPC port presents it in place of the automatic certificate, and to
-    /// every client that dials `peering_name`: see [`Tls::incoming_peering`].
-    ///
-    /// # Errors
-    /// Invalid PEM, or a key of another certificate; the old configurations stay in use then.
-    pub fn set_mesh_leaf(&self, peering_name: &str, leaf: Pair) -> Result<(), LoadError> {
-        self.change(|Source { mesh, .. }| (mesh.peering_name, mesh.leaf) = (peering_name.to_owned(), Some(leaf)))
-    }
-
     /// Replaces `tls_ecdh_curves`. They stay through reloads and updates.
     ///
     /// # Errors
     /// The provider refuses them; the old configurations stay in use then.
     pub fn set_ecdh_curves(&self, curves: EcdhCurves) -> Result<(), LoadError> {
         self.change(|source| source.curves = curves)
-    }
-
-    /// Lets clients connect without a certificate from now on, and still verifies one that is shown. No port of a node uses it.
-    ///
-    /// # Errors
-    /// The provider fails; the old configurations stay in use then.
-    #[doc(hidden)]
-    pub fn admit_anonymous_clients(&self) -> Result<(), LoadError> {
-        self.change(|source| source.admits_anonymous_clients = true)
     }
 
     /// Replaces the thresholds at which the watch of the files logs an expiry.
@@ -196,7 +170,6 @@ impl Tls {
     /// A change of the automatic certificate or of the mesh's roots is not reported. After the restore of another cluster's snapshot,
     /// agents need their open connections to get certificates of the new roots.
     #[cfg(feature = "tokio")]
-    #[doc(hidden)]
     pub fn reloads(&self) -> tokio::sync::watch::Receiver<()> {
         self.0.reloads.subscribe()
     }
@@ -226,17 +199,6 @@ impl Tls {
     /// [`Incoming::Alpn`], without CAs to verify clients.
     pub fn incoming(&self, how: Incoming) -> Option<Arc<ServerConfig>> {
         self.0.current.load().incoming(how).cloned()
-    }
-
-    /// Returns the configuration that replaces [`Incoming::Grpc`] for a client that dials the peering name; `None` for any other
-    /// name. It asks for no client certificate, as peers prove themselves by secrets.
-    pub fn incoming_peering(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>> {
-        self.0.current.load().peering_for(server_name).cloned()
-    }
-
-    /// Returns each CA of `tls.internal_rpc`'s files, as PEM.
-    pub fn manual_ca_pems(&self) -> Vec<String> {
-        self.0.current.load().source.internal_rpc.cas.iter().flatten().map(|der| pem(CERTIFICATE, der)).collect()
     }
 
     /// Returns the configuration to dial `to`; `None` if `verify_outgoing` is off and the dial is plain.
@@ -277,5 +239,56 @@ impl Tls {
     /// Returns the settings in use, including options that are implied by others.
     pub fn settings(&self) -> Settings {
         self.0.current.load().source.settings.clone()
+    }
+}
+
+/// The methods of [`Tls`] for proconsul's own listeners.
+pub trait TlsExt {
+    /// Replaces the roots of the service mesh, as PEM. Clients may present their certificates; servers may not.
+    ///
+    /// # Errors
+    /// Invalid PEM; the old configurations stay in use then.
+    fn set_mesh_roots(&self, roots: Vec<String>) -> Result<(), LoadError>;
+
+    /// Replaces the server's leaf of the service mesh. The gRPC port presents it in place of the automatic certificate, and to
+    /// every client that dials `peering_name`: see [`incoming_peering`](Self::incoming_peering).
+    ///
+    /// # Errors
+    /// Invalid PEM, or a key of another certificate; the old configurations stay in use then.
+    fn set_mesh_leaf(&self, peering_name: &str, leaf: Pair) -> Result<(), LoadError>;
+
+    /// Lets clients connect without a certificate from now on, and still verifies one that is shown. No port of a node uses it.
+    ///
+    /// # Errors
+    /// The provider fails; the old configurations stay in use then.
+    fn admit_anonymous_clients(&self) -> Result<(), LoadError>;
+
+    /// Returns the configuration that replaces [`Incoming::Grpc`] for a client that dials the peering name; `None` for any other
+    /// name. It asks for no client certificate, as peers prove themselves by secrets.
+    fn incoming_peering(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>>;
+
+    /// Returns each CA of `tls.internal_rpc`'s files, as PEM.
+    fn manual_ca_pems(&self) -> Vec<String>;
+}
+
+impl TlsExt for Tls {
+    fn set_mesh_roots(&self, roots: Vec<String>) -> Result<(), LoadError> {
+        self.change(|source| source.mesh.roots = roots)
+    }
+
+    fn set_mesh_leaf(&self, peering_name: &str, leaf: Pair) -> Result<(), LoadError> {
+        self.change(|Source { mesh, .. }| (mesh.peering_name, mesh.leaf) = (peering_name.to_owned(), Some(leaf)))
+    }
+
+    fn admit_anonymous_clients(&self) -> Result<(), LoadError> {
+        self.change(|source| source.admits_anonymous_clients = true)
+    }
+
+    fn incoming_peering(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>> {
+        self.0.current.load().peering_for(server_name).cloned()
+    }
+
+    fn manual_ca_pems(&self) -> Vec<String> {
+        self.0.current.load().source.internal_rpc.cas.iter().flatten().map(|der| pem(CERTIFICATE, der)).collect()
     }
 }

@@ -8,7 +8,9 @@ use std::{
 };
 
 use crate::{
-    Bridge, Hops, TraceParent, Tracer,
+    TraceParent, Tracer,
+    bridge::Bridge,
+    hops::Hops,
     state::{BAGGAGE, STATE},
 };
 
@@ -44,7 +46,7 @@ pub(crate) struct RecordedCall {
     pub(crate) spans_left: AtomicU32,
     /// The tracer gets the spans. Otherwise they are recorded only for a caller that wants the hops.
     pub(crate) is_exported: bool,
-    /// The arguments of [`Context::set_call_status`].
+    /// The arguments of [`ContextExt::set_call_status`].
     pub(crate) status: OnceLock<(&'static str, bool)>,
 }
 
@@ -89,11 +91,6 @@ impl Context {
         self.baggage().filter(|_| Tracer::installed().is_some() || Bridge::installed().is_some())
     }
 
-    /// Begins a trace at a client that wants the [`Hops`] of its calls.
-    pub fn collecting_hops() -> Self {
-        Self::remote(TraceParent { is_sampled: true, ..TraceParent::random() }, true)
-    }
-
     /// Returns the context that this thread has entered last.
     #[inline]
     pub fn current() -> Option<Self> {
@@ -115,35 +112,63 @@ impl Context {
         }
     }
 
-    /// Returns the collector of the current call, if its caller wants the hops.
-    #[inline]
-    pub fn current_hops() -> Option<Arc<Hops>> {
-        CURRENT.with_borrow(|current| current.as_ref()?.hops.clone())
-    }
-
     /// Returns the header for the next process.
     pub fn parent(&self) -> TraceParent {
         self.parent
-    }
-
-    /// Returns the collector, if the caller wants the hops.
-    pub fn hops(&self) -> Option<&Arc<Hops>> {
-        self.hops.as_ref()
-    }
-
-    /// Gives the server's span of this call its status, as [`Span::set_status`](crate::Span::set_status) does. Only the
-    /// first status counts. A stream's task so reports its end, although it does not own that span.
-    #[doc(hidden)]
-    pub fn set_call_status(&self, code: &'static str, is_error: bool) {
-        if let Some(call) = &self.call {
-            call.status.get_or_init(|| (code, is_error));
-        }
     }
 
     /// Makes this the current context until the guard is dropped.
     pub fn enter(self) -> Entered {
         let _bridged = Bridge::installed().map(|bridge| (bridge.enter)(&self));
         Entered { outer: CURRENT.replace(Some(self)), _bridged, _thread: PhantomData }
+    }
+}
+
+/// The methods of a [`Context`] for proconsul's own listeners and clients.
+pub trait ContextExt: Sized {
+    /// Begins a trace at a client that wants the [`Hops`] of its calls.
+    fn collecting_hops() -> Self;
+
+    /// Returns the collector of the current call, if its caller wants the hops.
+    fn current_hops() -> Option<Arc<Hops>>;
+
+    /// Returns the collector, if the caller wants the hops.
+    fn hops(&self) -> Option<&Arc<Hops>>;
+
+    /// Gives the server's span of this call its status, as [`Span::set_status`](crate::Span::set_status) does. Only the
+    /// first status counts. A stream's task so reports its end, although it does not own that span.
+    fn set_call_status(&self, code: &'static str, is_error: bool);
+}
+
+impl ContextExt for Context {
+    fn collecting_hops() -> Self {
+        Self::remote(TraceParent { is_sampled: true, ..TraceParent::random() }, true)
+    }
+
+    #[inline]
+    fn current_hops() -> Option<Arc<Hops>> {
+        CURRENT.with_borrow(|current| current.as_ref()?.hops.clone())
+    }
+
+    fn hops(&self) -> Option<&Arc<Hops>> {
+        self.hops.as_ref()
+    }
+
+    fn set_call_status(&self, code: &'static str, is_error: bool) {
+        if let Some(call) = &self.call {
+            call.status.get_or_init(|| (code, is_error));
+        }
+    }
+}
+
+/// A request that may be part of its caller's trace.
+pub trait Carrier {
+    /// Returns the caller's context, if the request has a valid one.
+    fn trace_context(&self) -> Option<Context>;
+
+    /// Returns the full name of the method, if the method table does not have it.
+    fn method_name(&self) -> Option<&str> {
+        None
     }
 }
 

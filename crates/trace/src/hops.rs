@@ -14,7 +14,7 @@ use crate::{Kind, Record, Value};
 pub const HOPS_KEY: &str = "x-proconsul-hops";
 
 /// Largest text of hops in a response. Spans beyond it are left out.
-pub const HOPS_BYTES_MAX: usize = 12 * 1024;
+pub(crate) const HOPS_BYTES_MAX: usize = 12 * 1024;
 
 /// The spans of one call in this process and in the processes behind it.
 #[derive(Debug, Default)]
@@ -125,7 +125,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{Context, SPANS_PER_CALL_MAX, Span};
+    use crate::{Context, SPANS_PER_CALL_MAX, Span, context::ContextExt as _};
 
     /// Runs a call with this many steps, and returns its collector.
     fn call(steps: u32) -> std::sync::Arc<Hops> {

@@ -24,25 +24,14 @@ mod state; // the headers `tracestate` and `baggage`
 mod tracer; // sampling, and the destination of spans
 
 #[doc(hidden)]
-pub use bridge::Bridge;
+pub mod internal;
+
 pub use context::{Context, Entered};
-pub use hops::{HOPS_BYTES_MAX, HOPS_KEY, Hops};
 pub use parent::TraceParent;
-pub use record::{Kind, Record, Value, error_type};
+pub use record::{Kind, Record, Value};
 pub use span::{Fallible, Instrumented, SPANS_PER_CALL_MAX, Span};
-pub use state::{BAGGAGE_BYTES_MAX, BAGGAGE_KEY, STATE_BYTES_MAX, STATE_KEY};
+pub use state::{BAGGAGE_BYTES_MAX, STATE_BYTES_MAX};
 pub use tracer::{Sampler, Sink, TRACES_PER_SECOND_DEFAULT, Tracer};
-
-/// A request that may be part of its caller's trace.
-pub trait Carrier {
-    /// Returns the caller's context, if the request has a valid one.
-    fn trace_context(&self) -> Option<Context>;
-
-    /// Returns the full name of the method, if the method table does not have it.
-    fn method_name(&self) -> Option<&str> {
-        None
-    }
-}
 
 /// An error, as a span shows it.
 pub trait ErrorType {

@@ -161,18 +161,6 @@ impl Span {
         }
     }
 
-    /// Renames the span of a call whose method the server does not know, so that callers cannot invent span names. As
-    /// OpenTelemetry's conventions require, the caller's text moves to the attribute `rpc.method_original`.
-    #[doc(hidden)]
-    pub fn set_unknown_method(&mut self) {
-        let Some(Open { record, .. }) = self.open() else { return };
-        if let Some((key, _)) = record.attributes.iter_mut().find(|(key, _)| *key == "rpc.method") {
-            *key = "rpc.method_original";
-        }
-        record.attributes.push(("rpc.method", "_OTHER".into()));
-        record.name = "_OTHER".into();
-    }
-
     /// Returns the span's place in its trace, unless the span is nothing.
     #[inline]
     pub fn context(&self) -> Option<&Context> {
@@ -201,6 +189,24 @@ impl Span {
     #[inline]
     fn open(&mut self) -> Option<&mut Open> {
         self.0.as_mut()?.open.as_deref_mut()
+    }
+}
+
+/// The methods of a [`Span`] for proconsul's own listeners.
+pub trait SpanExt {
+    /// Renames the span of a call whose method the server does not know, so that callers cannot invent span names. As
+    /// OpenTelemetry's conventions require, the caller's text moves to the attribute `rpc.method_original`.
+    fn set_unknown_method(&mut self);
+}
+
+impl SpanExt for Span {
+    fn set_unknown_method(&mut self) {
+        let Some(Open { record, .. }) = self.open() else { return };
+        if let Some((key, _)) = record.attributes.iter_mut().find(|(key, _)| *key == "rpc.method") {
+            *key = "rpc.method_original";
+        }
+        record.attributes.push(("rpc.method", "_OTHER".into()));
+        record.name = "_OTHER".into();
     }
 }
 

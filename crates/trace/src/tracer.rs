@@ -5,7 +5,7 @@ use std::{
     time::Instant,
 };
 
-use proconsul_types::TokenBucket;
+use proconsul_types::internal::TokenBucket;
 
 use crate::{Record, TraceParent};
 

@@ -1,6 +1,6 @@
 //! One row of the method table for a gRPC method, and the parts that it is put together from.
 
-use crate::{AnsweredBy, Category, Listener, MethodRow, Operation, Options, same_text};
+use crate::{AnsweredBy, Category, Listener, MethodRow, Operation, Options, const_text::same_text};
 
 /// Length of the prefix of a gRPC message: a compression flag, and the message's length in four bytes.
 pub const GRPC_PREFIX_BYTES: usize = 5;

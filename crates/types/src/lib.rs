@@ -5,40 +5,29 @@
 //! [`metric`] is the table of metrics. Not here: the table of methods itself and the structures they carry, which are in
 //! `proconsul-structs`.
 mod advice; // advice for a caller whose call failed
-#[doc(hidden)]
-pub mod backoff; // pauses between retries
 mod call; // facts of one call: method, caller, times
 mod cold_sort; // sorts that share one copy of the algorithm
 mod const_text; // text that is compared while compiling
-pub mod fold; // letter case of names
 mod grpc_method; // one row of the method table for gRPC
-#[doc(hidden)]
-pub mod intention; // the rules of intentions that agents and applications share
-#[doc(hidden)]
-pub mod key_text; // finds private keys in texts that are about to be printed
 mod method; // one row of the method table, and the closed sets in it
 pub mod metric; // the table of metrics
 pub mod nearest; // suggestions for misspelt names
 mod outcome; // the end of a call, for layers in front of a handler
-#[doc(hidden)]
-pub mod quick_set; // the cases that long tests run outside CI
 mod rejected; // refusals by a layer in front of a handler
 mod request_seq; // the number of a request
 mod rpc_method; // a net/rpc method as a type
 mod secret; // texts that must never be printed
-#[doc(hidden)]
-pub mod status; // what the statuses of gRPC and HTTP mean for metrics and spans
 mod stop; // the urgency of a request to end a connection
 mod token_bucket; // the limiter of `limits.rpc_rate`
 mod uuid; // the text form of a UUID
 mod wire_text; // the table of error texts that are protocol
 
+#[doc(hidden)]
+pub mod internal;
+
 pub use advice::Advice;
 pub use call::{Call, CallInfo};
-#[doc(hidden)]
-pub use cold_sort::ColdSort;
-pub use const_text::same_text;
-pub use grpc_method::{GRPC_PREFIX_BYTES, GrpcDuty, GrpcFacts, GrpcListener, GrpcMethod, GrpcRow};
+pub use grpc_method::{GrpcDuty, GrpcFacts, GrpcListener, GrpcMethod, GrpcRow};
 pub use method::{AnsweredBy, Category, Listener, MethodRow, Operation, Options};
 pub use outcome::Outcome;
 pub use rejected::Rejected;
@@ -46,8 +35,4 @@ pub use request_seq::RequestSeq;
 pub use rpc_method::RpcMethod;
 pub use secret::Secret;
 pub use stop::Stop;
-#[doc(hidden)]
-pub use token_bucket::TokenBucket;
-#[doc(hidden)]
-pub use uuid::is_uuid;
-pub use wire_text::{GoQuoted, GoQuotedChar, Phrase, WIRE_TEXTS, WireText};
+pub use wire_text::{Phrase, WIRE_TEXTS, WireText};

@@ -81,13 +81,6 @@ pub fn find(name: &str) -> Option<&'static Metric> {
     METRICS.iter().copied().find(|metric| metric.name == name)
 }
 
-/// Returns the value of the label `http.request.method`. As in OpenTelemetry, all unknown methods share `_OTHER`.
-#[doc(hidden)]
-pub fn http_method_label(method: &str) -> &'static str {
-    const KNOWN: [&str; 9] = ["GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS", "CONNECT", "TRACE"];
-    KNOWN.into_iter().find(|known| *known == method).unwrap_or("_OTHER")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

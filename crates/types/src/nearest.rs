@@ -1,7 +1,7 @@
 //! Suggestions for a misspelt name: the known name that is nearest.
 
 /// Names are compared up to this many characters.
-pub const COMPARED_CHARS_MAX: usize = 64;
+const COMPARED_CHARS_MAX: usize = 64;
 
 /// Maximum number of wrong letters in `name` with which a known name may still have been meant.
 pub fn meant_up_to(name: &str) -> usize {

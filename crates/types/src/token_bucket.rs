@@ -26,7 +26,6 @@ impl TokenBucket {
     }
 
     /// Undoes a successful [`take`](Self::take).
-    #[doc(hidden)]
     pub fn give_back(&mut self) {
         self.tokens = (self.tokens + 1.0).min(self.burst);
     }

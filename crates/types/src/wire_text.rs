@@ -7,7 +7,7 @@
 
 use std::{borrow::Cow, fmt};
 
-use crate::Advice;
+use crate::{Advice, internal::token_limit};
 
 /// An error as it stands in the header of an answer: never empty, since an empty one means that there was none.
 ///
@@ -407,27 +407,6 @@ impl WireText {
         Self(Cow::Owned(format!("{count} occurred:\n\t{}\n\n", lines.join("\n\t"))))
     }
 
-    /// Follows Consul's error of a rate limit if the exceeded rate is the token's, and not the server's.
-    #[doc(hidden)]
-    pub const TOKEN_LIMIT_SUFFIX: &str = " (limits.token_limits)";
-
-    /// Returns the error of a call whose token has exceeded its rate. Go peers take it for the error `rejected`.
-    #[doc(hidden)]
-    pub fn token_limit(rejected: crate::Rejected) -> Self {
-        Self::other(format!("{rejected}{}", Self::TOKEN_LIMIT_SUFFIX))
-    }
-
-    /// Returns true for a [`token_limit`](Self::token_limit), also after it was forwarded. The whole text must match, because other
-    /// errors quote names that a user chose.
-    #[doc(hidden)]
-    pub fn is_token_limit(text: &[u8]) -> bool {
-        let Some(mut text) = text.strip_suffix(Self::TOKEN_LIMIT_SUFFIX.as_bytes()) else { return false };
-        while let Some(original) = text.strip_prefix(b"rpc error making call: ") {
-            text = original;
-        }
-        [Self::RATE_LIMITED, Self::RATE_LIMITED_AT_LEADER].iter().any(|known| known.0.as_bytes() == text)
-    }
-
     /// The text as it goes on the wire.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -437,7 +416,7 @@ impl WireText {
     /// that passed the answer on put words in front.
     pub fn advice(&self) -> Advice {
         // A retry would only keep the caller's connection busy, which callers with other tokens may need.
-        if self.0.ends_with(Self::TOKEN_LIMIT_SUFFIX) {
+        if self.0.ends_with(token_limit::SUFFIX) {
             return Advice::Report;
         }
         let known = WIRE_TEXTS.iter().find(|row| row.advice.may_retry() && self.0.contains(row.template));

@@ -4,17 +4,20 @@
 //! [`OUTPUT_BYTES_MAX`] bytes are queued.
 
 mod batch;
-mod control;
+pub(crate) mod control;
 mod read_buffer;
 mod rest;
 mod shared;
-mod stream;
+pub(crate) mod stream;
 
-use crate::config::{Code, Config, Side};
 use crate::error::SessionError;
 use crate::frame::HEADER_BYTES;
 use crate::session::{NextRead, earliest};
 use crate::stall::Stall;
+use crate::{
+    config::{Code, Config, Side},
+    session::writes::WritesExt as _,
+};
 use batch::Batch;
 use bytes::BufMut;
 pub use control::{Control, Incoming, PingError};

@@ -2,7 +2,7 @@
 //!
 //! [`Session`] is the whole protocol without I/O: bytes and an `Instant` in, events and output bytes out. It builds with
 //! `--no-default-features` and has no socket, task or clock. The driver (feature `tokio`, on by default) adds those. Start at
-//! [`Session::receive`]; the states of a stream are the table in [`on_flag`].
+//! [`Session::receive`]; [`StreamState`] lists the states of a stream.
 //!
 //! Not here: TLS, the byte that selects yamux on Consul's server port, net/rpc.
 #![cfg_attr(feature = "tokio", doc = include_str!("../README.md"))]
@@ -18,19 +18,16 @@ mod stall; // write timeout of a connection
 mod stream; // state of one stream
 mod window; // flow control
 
+#[doc(hidden)]
+pub mod internal;
+
 pub use config::*;
 #[cfg(feature = "tokio")]
 pub use driver::{
     Connection, ConnectionError, Control, Driver, Incoming, OUTPUT_BYTES_MAX, OUTPUT_WRITERS_MAX, PingError, Stream,
 };
-#[cfg(feature = "tokio")]
-#[doc(hidden)]
-pub use driver::{ReadBuffer, ReplyBuffer};
 pub use error::{FrameError, OpenError, SessionError};
-pub use frame::{Flags, HEADER_BYTES, Header, Kind};
-#[doc(hidden)]
-pub use session::NextRead;
 pub use session::{Event, FrameStart, PingId, Session, StreamKey, Written};
 pub use stall::Stall;
-pub use stream::{Flag, StreamId, StreamState, Violation, on_flag};
-pub use window::{INITIAL_WINDOW_BYTES, RecvWindow, SendWindow, WindowExceeded};
+pub use stream::{Flag, StreamId, StreamState, Violation};
+pub use window::INITIAL_WINDOW_BYTES;

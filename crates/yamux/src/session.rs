@@ -4,14 +4,14 @@
 //! progress of the connection ([`writes`]), keepalive and timeouts ([`timers`]), proconsul's own flags ([`additions`]),
 //! the sizes of receive windows ([`growth`]).
 
-mod additions;
-mod growth;
-mod in_place; // large frames that are read into their messages
+pub(crate) mod additions;
+pub(crate) mod growth;
+pub(crate) mod in_place; // large frames that are read into their messages
 mod open;
 mod receive;
-mod send;
+pub(crate) mod send;
 mod timers;
-mod writes;
+pub(crate) mod writes;
 
 use crate::backlog::Backlog;
 use crate::config::{Code, Config, Side};
@@ -83,7 +83,7 @@ pub struct Session<T> {
     windows: ReceiveWindows,
     /// Received bytes of all streams that have not been consumed. The sum saturates, far beyond the windows' budget.
     unread_bytes: u32,
-    /// See [`defer_large_writes`](Self::defer_large_writes).
+    /// See [`defer_large_writes`](send::BatchingExt::defer_large_writes).
     defers_large_writes: bool,
     over: Option<SessionError>,
     /// Bytes in all streams' backlogs.
@@ -245,6 +245,12 @@ impl<T> Session<T> {
     /// Returns true if the peer sent a go-away: it takes no more streams.
     pub fn is_remote_gone(&self) -> bool {
         self.remote_gone
+    }
+
+    /// Returns true if this side sent a go-away: it takes no more streams.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn is_local_gone(&self) -> bool {
+        self.local_gone
     }
 
     /// Returns the number of bytes that wait to be written to the connection.

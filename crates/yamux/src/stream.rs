@@ -37,7 +37,8 @@ pub enum StreamState {
 
 impl StreamState {
     /// Every state, for tables.
-    pub const ALL: [Self; 7] = [
+    #[cfg(test)]
+    const ALL: [Self; 7] = [
         Self::SynSent,
         Self::SynReceived,
         Self::Established,
@@ -82,10 +83,11 @@ pub enum Flag {
 
 impl Flag {
     /// All flags, in the order in which they take effect when one frame carries several.
-    pub const ALL: [Self; 4] = [Self::Syn, Self::Ack, Self::Fin, Self::Rst];
+    #[cfg(test)]
+    const ALL: [Self; 4] = [Self::Syn, Self::Ack, Self::Fin, Self::Rst];
 
     /// Returns the flag's bit.
-    pub fn bit(self) -> Flags {
+    pub(crate) fn bit(self) -> Flags {
         match self {
             Self::Syn => Flags::SYN,
             Self::Ack => Flags::ACK,
@@ -112,7 +114,7 @@ pub struct Violation {
 ///
 /// # Errors
 /// The flag is a violation, which ends the session.
-pub fn on_flag(state: StreamState, flag: Flag) -> Result<StreamState, Violation> {
+pub(crate) fn on_flag(state: StreamState, flag: Flag) -> Result<StreamState, Violation> {
     use {Flag::*, StreamState::*};
     Ok(match (state, flag) {
         (_, Syn) => return Err(Violation { state, flag }),

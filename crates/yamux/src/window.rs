@@ -7,33 +7,33 @@ pub const INITIAL_WINDOW_BYTES: u32 = 256 * 1024;
 
 /// Error: the peer sent more data than its window allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WindowExceeded {
+pub(crate) struct WindowExceeded {
     /// Bytes that the window allowed.
-    pub granted: u32,
+    pub(crate) granted: u32,
 }
 
 /// Bytes that this side may still send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SendWindow(u32);
+pub(crate) struct SendWindow(u32);
 
 impl SendWindow {
     /// Creates the window of a new stream.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(INITIAL_WINDOW_BYTES)
     }
 
     /// Returns the bytes that may be sent now.
-    pub fn available(self) -> u32 {
+    pub(crate) fn available(self) -> u32 {
         self.0
     }
 
     /// Adds `delta` bytes that the peer grants. Saturates at 4 GiB.
-    pub fn grant(&mut self, delta: u32) {
+    pub(crate) fn grant(&mut self, delta: u32) {
         self.0 = self.0.saturating_add(delta);
     }
 
     /// Reserves up to `wanted` bytes of the window, and returns their number.
-    pub fn take(&mut self, wanted: usize) -> usize {
+    pub(crate) fn take(&mut self, wanted: usize) -> usize {
         let taken = u32::try_from(wanted).unwrap_or(u32::MAX).min(self.0);
         self.0 -= taken;
         taken as usize
@@ -50,14 +50,14 @@ impl Default for SendWindow {
 ///
 /// `granted + held` exceeds the stream's full window only by what was granted ahead, until the peer has used that up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RecvWindow {
+pub(crate) struct RecvWindow {
     granted: u32,
     held: u32,
 }
 
 impl RecvWindow {
     /// Creates the window of a new stream, whose first frame announces the full window.
-    pub fn new(full: u32) -> Self {
+    pub(crate) fn new(full: u32) -> Self {
         Self { granted: full, held: 0 }
     }
 
@@ -65,14 +65,14 @@ impl RecvWindow {
     ///
     /// # Errors
     /// The frame is longer than the window; nothing is taken then.
-    pub fn take(&mut self, length: u32) -> Result<(), WindowExceeded> {
+    pub(crate) fn take(&mut self, length: u32) -> Result<(), WindowExceeded> {
         self.granted = self.granted.checked_sub(length).ok_or(WindowExceeded { granted: self.granted })?;
         self.held += length;
         Ok(())
     }
 
     /// Records that the reader has used up `bytes` received bytes.
-    pub fn consumed(&mut self, bytes: usize) {
+    pub(crate) fn consumed(&mut self, bytes: usize) {
         self.held = self.held.saturating_sub(u32::try_from(bytes).unwrap_or(u32::MAX));
     }
 
@@ -107,7 +107,7 @@ impl RecvWindow {
     }
 
     /// Returns the window update to send, if it is at least half of the `full` window. Smaller updates are not worth a frame.
-    pub fn update_due(&mut self, full: u32) -> Option<u32> {
+    pub(crate) fn update_due(&mut self, full: u32) -> Option<u32> {
         let delta = full.saturating_sub(self.held).saturating_sub(self.granted);
         if delta < full / 2 {
             return None;

@@ -2,7 +2,10 @@
 use std::sync::LazyLock;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use proconsul_tls::{PeerCertificate, Pool, Usage};
+use proconsul_tls::{
+    PeerCertificate,
+    internal::{Pool, Usage},
+};
 use rustls_pki_types::{CertificateDer, UnixTime};
 
 /// CA that Consul created. Its private key is not available, so [`SIGNED`] are its only certificates.
@@ -19,7 +22,7 @@ static POOL: LazyLock<Pool> = LazyLock::new(|| Pool::from_pem(CA.as_bytes()).exp
 /// Parsed names and texts are bounded and hold no control characters. The certificate is valid under a CA only if that CA signed it,
 /// and a second verification gives the same result. Loading it as a CA itself does not panic.
 pub fn certificate(data: &[u8]) {
-    proconsul_tls::check_certificate(data);
+    proconsul_tls::internal::check_certificate(data);
     if let Ok(facts) = PeerCertificate::parse(data) {
         assert!(facts.names.len() <= PeerCertificate::NAMES_MAX);
         for text in facts.names.iter().chain(&facts.common_name).chain([&facts.issuer, &facts.serial]) {

@@ -1,7 +1,7 @@
 //! Route detection from the first bytes of a connection.
 use proconsul_mux::{
-    ForeignProtocol, HTTP2_PREFACE, Posture, ROUTES, Row, Then, Unserved, Verdict, by_alpn, by_first_byte,
-    by_first_bytes,
+    ForeignProtocol, Posture, ROUTES, Row, Then, Verdict, by_alpn, by_first_byte, by_first_bytes,
+    internal::{HTTP2_PREFACE, Unserved},
 };
 
 use super::pieces::pieces;

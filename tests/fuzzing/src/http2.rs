@@ -2,7 +2,7 @@
 use std::time::{Duration, Instant};
 
 use proconsul_grpc_server::GrpcServerSettings;
-use proconsul_grpc_server::http2::{Event, PREFACE, Session, Violation};
+use proconsul_grpc_server::internal::{Event, PREFACE, Session, Violation};
 
 use super::pieces::pieces;
 

@@ -1,5 +1,5 @@
 //! MessagePack values and requests.
-use proconsul_msgpack::{Decoder, Scan, Scanner, Value, decoding_leniently, to_vec};
+use proconsul_msgpack::{Decoder, Scan, Scanner, Value, internal::decoding_leniently, to_vec};
 use proconsul_structs::{Method, methods as m};
 use serde::{Serialize, de::DeserializeOwned};
 

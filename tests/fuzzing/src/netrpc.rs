@@ -2,7 +2,10 @@
 use std::sync::LazyLock;
 
 use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{Intake, MethodTable, Step, read_request_header, write_request_header};
+use proconsul_netrpc::{
+    Intake, MethodTable, Step,
+    internal::{read_request_header, write_request_header},
+};
 use proconsul_structs::{METHODS, Method, methods as m};
 use proconsul_types::Listener;
 use serde::de::DeserializeOwned;

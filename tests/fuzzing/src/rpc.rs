@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_compact::{Budget, Parts, decode, decode_verified};
-use proconsul_netrpc::Arity;
+use proconsul_netrpc::internal::Arity;
 use proconsul_rpc::{
     Schema,
     internal::{Codec, Frames, adapt, split_query},

@@ -1,5 +1,5 @@
 //! Structures of the wire protocol, decoded by their type and by their shape.
-use proconsul_msgpack::{Shape, find_unknown};
+use proconsul_msgpack::{Shape, internal::find_unknown};
 use proconsul_structs::{
     json::{Form, Json},
     registry::{self, TypeRow},

@@ -1,5 +1,5 @@
 //! The W3C headers `traceparent`, `tracestate` and `baggage`.
-use proconsul_trace::{BAGGAGE_BYTES_MAX, Context, STATE_BYTES_MAX, TraceParent};
+use proconsul_trace::{BAGGAGE_BYTES_MAX, Context, STATE_BYTES_MAX, TraceParent, internal::ContextExt as _};
 
 /// Input: the value of any of these headers.
 ///

@@ -213,7 +213,7 @@ async fn an_answer_comes_after_our_half_close_with_go_peers() {
     let session = server.session(Config::default()).await;
     let mut stream = session.open().await.expect("the first stream");
     let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Status.Ping", proconsul_types::RequestSeq(7), None);
+    proconsul_netrpc::internal::write_request_header(&mut request, "Status.Ping", proconsul_types::RequestSeq(7), None);
     request.push(0x80);
     stream.write_all(&request).await.expect("it takes the request");
     stream.shutdown().await.expect("our half closes");

@@ -5,7 +5,7 @@ use std::{path::Path, time::Duration};
 use proconsul_mux::{
     Route, alpn_names,
     driver::dial::{DialError, Dialled, Via, dial},
-    row_of,
+    internal::row_of,
 };
 use proconsul_netrpc::client::Client;
 use proconsul_tls::{MinVersion, Outgoing, Policy, Settings, Tls};

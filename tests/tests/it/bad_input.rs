@@ -7,7 +7,7 @@ use std::{
 
 use proconsul_server::{Config, Server};
 use proconsul_tests::golden::yamux::frame;
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -177,7 +177,7 @@ async fn a_request_cut_off_anywhere_is_the_end_of_its_stream_only() {
 /// A header for this method.
 fn header(method: &str) -> Vec<u8> {
     let mut out = Vec::new();
-    proconsul_netrpc::write_request_header(&mut out, method, proconsul_types::RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(&mut out, method, proconsul_types::RequestSeq(1), None);
     out
 }
 

@@ -14,7 +14,7 @@ use proconsul_structs::{
     json::{self, Form},
     registry,
 };
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use serde_json::{Map, Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_mux::HTTP2_PREFACE;
+use proconsul_mux::internal::HTTP2_PREFACE;
 use proconsul_server::{Server, StartError};
 use proconsul_tls::{Dial, Outgoing, Policy, Tls};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};

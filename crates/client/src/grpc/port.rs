@@ -4,10 +4,8 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use proconsul_mux::{
     Route,
-    driver::{
-        InWords,
-        dial::{Cause, DialError, Step, connect_from},
-    },
+    driver::dial::{Cause, DialError, Step},
+    internal::{InWords, connect_from},
 };
 use proconsul_tls::Dial;
 use tokio_rustls::TlsConnector;

@@ -10,7 +10,7 @@ use proconsul_client::{
         session::{Session as Record, SessionOp, SessionRequest},
     },
 };
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},

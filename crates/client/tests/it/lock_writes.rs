@@ -13,7 +13,7 @@ use proconsul_client::{
     Client, DialError, Dialler, Io, LOCK_DELAY, LockError, Options, Route, Session, SessionOptions,
     structs::{catalog::RegisterRequest, methods::catalog},
 };
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::{Cluster, Link, LinkState};

@@ -9,7 +9,7 @@ use proconsul_client::{
         methods::kvs,
     },
 };
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::fake_cluster::{FakeCluster, Fault, World};

@@ -95,7 +95,7 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
         };
         match accepted {
             Ok((stream, from)) => {
-                drop(tokio::spawn(serve(Arc::clone(&shared), stream, proconsul_mux::listen::canonical(from))))
+                drop(tokio::spawn(serve(Arc::clone(&shared), stream, proconsul_mux::internal::listen::canonical(from))))
             }
             Err(error) => {
                 tracing::debug!(%error, pool = shared.label, "no gossip stream was accepted");

@@ -2,7 +2,7 @@
 use std::{sync::Arc, time::Instant};
 
 pub use proconsul_members::{Member, Status, Tags};
-use proconsul_msgpack::{decoding_leniently, encode_into, from_slice};
+use proconsul_msgpack::{encode_into, from_slice, internal::decoding_leniently};
 
 use crate::node::{META_BYTES_MAX, Node};
 

@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use foldhash::HashMap;
-use proconsul_layers::{ConnectionMemory, PartialMessages};
+use proconsul_layers::internal::{ConnectionMemory, PartialMessages};
 use proconsul_types::GrpcRow;
 use tonic::{Code, body::Body};
 use tower_service::Service;
@@ -24,8 +24,10 @@ use super::{
     wakeups::{CallWaker, Wakeups},
 };
 use crate::{
-    Connection, GrpcCall, Mark, Surface,
+    Connection, Surface,
+    call::GrpcCall,
     http2::{ErrorCode, Event, NewRequest, Session},
+    mark::Mark,
     measured::Measured,
     message_buffer::BufferedBody,
     surface::Layers,

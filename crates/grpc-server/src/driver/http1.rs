@@ -12,7 +12,7 @@ use std::{
 
 use http_body::Body as _;
 use proconsul_http2::Chunks;
-use proconsul_layers::{MemoryCharge, PartialMessages, RequestMemory};
+use proconsul_layers::internal::{MemoryCharge, PartialMessages, RequestMemory};
 use tonic::body::Body;
 
 use super::{

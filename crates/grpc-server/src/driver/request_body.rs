@@ -13,7 +13,9 @@ use bytes::Bytes;
 use http_body::Frame;
 use parking_lot::{Mutex, MutexGuard};
 use proconsul_http2::Chunks;
-use proconsul_layers::{ConnectionMemory, MemoryCharge, MessageProgress, Pace, PartialMessages, RequestMemory};
+use proconsul_layers::internal::{
+    ConnectionMemory, MemoryCharge, MessageProgress, Pace, PartialMessages, RequestMemory,
+};
 use tonic::Status;
 
 use super::Wakeups;

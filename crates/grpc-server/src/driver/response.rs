@@ -10,9 +10,9 @@ use http_body::Body as _;
 use tonic::{Code, Status, body::Body};
 
 use crate::{
-    Mark,
     answer::StreamEnd,
     http2::{ErrorCode, Session},
+    mark::Mark,
     measured::Measured,
 };
 

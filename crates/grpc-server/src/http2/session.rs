@@ -98,10 +98,13 @@ pub struct Session {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct NewRequest {
+    /// The identifier of the request's stream.
     pub stream: u32,
+    /// The method, path and headers.
     pub head: Parts,
     /// Bytes of the body so far. They count as unread until they are [released](Session::release).
     pub body: Chunks,
+    /// The client has ended its half of the stream, so `body` is the whole body.
     pub is_complete: bool,
     /// Memory of the head.
     pub(crate) header_bytes: usize,
@@ -112,9 +115,19 @@ pub struct NewRequest {
 #[non_exhaustive]
 pub enum Event<'a> {
     /// More of the request's body. The bytes count as unread until they are [released](Session::release).
-    Data { stream: u32, bytes: &'a [u8], is_last: bool },
+    Data {
+        /// The stream's identifier.
+        stream: u32,
+        /// The data, without padding.
+        bytes: &'a [u8],
+        /// The body ends with these bytes.
+        is_last: bool,
+    },
     /// The stream is closed: the client has reset it, or has caused a stream error.
-    Reset { stream: u32 },
+    Reset {
+        /// The stream's identifier.
+        stream: u32,
+    },
 }
 
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use metrics::{Histogram, Label};
 use parking_lot::RwLock;
 use proconsul_trace::Span;
 use proconsul_types::{
-    metric::{HTTP_SERVER_REQUEST_DURATION as DURATION, http_method_label},
-    status::{http_error_type, http_span_name},
+    internal::status::{http_error_type, http_method_label, http_span_name},
+    metric::HTTP_SERVER_REQUEST_DURATION as DURATION,
 };
 use tokio::time::Instant;
 

@@ -14,7 +14,7 @@ use proconsul_http_client::{
     Stream,
     agent::{ADDRESS_DEFAULT, Endpoint, SettingNames, TlsSettings},
 };
-use proconsul_tls::{Dial, io_in_words};
+use proconsul_tls::{Dial, internal::io_in_words};
 use tokio::{net::TcpStream, task::spawn_blocking};
 use tokio_rustls::TlsConnector;
 
@@ -125,7 +125,7 @@ impl Settings {
         config.alpn_protocols = alpn.iter().map(|name| name.as_bytes().to_vec()).collect();
         match TlsConnector::from(Arc::new(config)).connect(name, io).await {
             Ok(io) => Ok(Box::new(io)),
-            Err(error) if proconsul_tls::tls_error(&error).is_none() => Err(closed_at_once(&error)),
+            Err(error) if proconsul_tls::internal::tls_error(&error).is_none() => Err(closed_at_once(&error)),
             Err(error) => Err(io::Error::other(format!(
                 "TLS: {} (see CONSUL_CACERT, CONSUL_TLS_SERVER_NAME and CONSUL_CLIENT_CERT)",
                 io_in_words(&error)

@@ -4,8 +4,8 @@ use metrics::Label;
 use proconsul_router::internal::propagate_trace;
 use proconsul_rpc::trace::Span;
 use proconsul_types::{
+    internal::status::{http_error_type, http_span_name},
     metric,
-    status::{http_error_type, http_span_name},
 };
 use tokio::time::Instant;
 
@@ -23,7 +23,7 @@ pub(super) struct Measurement {
 impl Measurement {
     /// Begins to record a request, and puts the current trace into its headers.
     pub(super) fn begin<B>(request: &mut Request<B>, service: String) -> Self {
-        let method = metric::http_method_label(request.method().as_str());
+        let method = proconsul_types::internal::status::http_method_label(request.method().as_str());
         let span = Span::client(|| http_span_name(method).into());
         if let Some(baggage) = propagate_trace(&span, request.headers_mut(), false) {
             request.extensions_mut().insert(baggage);

@@ -4,7 +4,7 @@
 use std::{fmt, sync::Arc, time::UNIX_EPOCH};
 
 use proconsul_rpc::{BuildError, Certificates, internal::CertificatesExt};
-use proconsul_tls::{Usage, VerifiedPeer, proves_tls12, proves_tls13, provider};
+use proconsul_tls::{internal::{Usage, VerifiedPeer, proves_tls12, proves_tls13}, provider};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError, ServerConfig,
     SignatureScheme,
@@ -215,7 +215,7 @@ impl ServerCertVerifier for ExpectedService {
 
 #[cfg(test)]
 mod tests {
-    use proconsul_tls::Pool;
+    use proconsul_tls::internal::Pool;
     use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, SanType};
     use tokio::sync::watch;
 

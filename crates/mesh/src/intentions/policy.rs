@@ -3,7 +3,7 @@
 //! The servers select and order the intentions, and [`Source`] and [`Effect`] are the rules of the agent's `connect/authorize`. The agent
 //! leaves layer 7 permissions to Envoy, so only those are evaluated by this crate.
 use proconsul_rpc::guard::CallHead;
-use proconsul_types::intention::{Effect, Source};
+use proconsul_types::internal::intention::{Effect, Source};
 use serde::Deserialize;
 
 use super::{

@@ -10,7 +10,7 @@ mod under_load; // the HTTP client, while entries and instances change
 
 use std::{env, ops::Range, time::Duration};
 
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use serde_json::json;
 
 use self::{inbound::Inbound, outbound::Outbound};

@@ -12,7 +12,7 @@ use http_body_util::BodyExt;
 use hyper::{HeaderMap, Request, Response};
 use proconsul_mesh::{Instance, Mesh};
 use proconsul_rpc::{Client, Context, OwnProtocol, Result, Server, ServerBuilder, Streaming, Watched};
-use proconsul_tls::{ServerVerifier, provider};
+use proconsul_tls::{internal::ServerVerifier, provider};
 use rustls::{
     ClientConfig, ConfigBuilder,
     client::WantsClientCert,

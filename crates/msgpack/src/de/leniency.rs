@@ -22,7 +22,6 @@ thread_local! {
 
 /// Runs `decode` with the rules of a `Wire` structure for all types. It is for the parts of Consul's messages that stand outside any
 /// structure, such as a member's tags.
-#[doc(hidden)]
 #[inline]
 pub fn decoding_leniently<T>(decode: impl FnOnce() -> T) -> T {
     let _restore = Scoped::set(&IS_LENIENT, ());

@@ -39,7 +39,6 @@ pub fn decoding_request<T>(decode: impl FnOnce() -> T) -> T {
 ///
 /// # Errors
 /// [`DecodeError::TooLarge`] at that limit, also if a structure has turned it into a text; otherwise the error of `decode`.
-#[doc(hidden)]
 pub fn decoding_within(bytes_max: usize, decode: &dyn Fn() -> Result<(), DecodeError>) -> Result<(), DecodeError> {
     let _restore = Scoped::set(&LEFT, bytes_max);
     decode().map_err(|error| if LEFT.get() == Some(0) { DecodeError::TooLarge } else { error })
@@ -47,7 +46,6 @@ pub fn decoding_within(bytes_max: usize, decode: &dyn Fn() -> Result<(), DecodeE
 
 /// Runs `decode` as [`decoding_request`] does, with a limit of `bytes_max`, which does not count the elements of lists that own no
 /// allocation, such as numbers. [`EXPANSION_FREE`](crate::EXPANSION_FREE) bounds their memory. A map counts only its entries.
-#[doc(hidden)]
 #[inline]
 pub fn decoding_message<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
     let _restore = (Scoped::set(&LEFT, bytes_max), Scoped::set(&PLAIN_IS_FREE, ()));
@@ -55,7 +53,6 @@ pub fn decoding_message<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
 }
 
 /// Runs `decode` with a limit of `bytes_max` in place of a lower [`EXPANSION_BYTES_MAX`].
-#[doc(hidden)]
 #[inline]
 pub fn expanding_up_to<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
     let _restore = Scoped::set(&EXPANSION_MAX, bytes_max);

@@ -22,18 +22,11 @@ const DECODED_DEPTH_MAX: u16 = 160;
 const ENCODED: Value = Value::F32(f32::MAX);
 
 thread_local! {
-    /// Number of values that are open; `None` outside [`Value::decoding_stored`].
+    /// Number of values that are open; `None` outside [`decoding_stored`].
     static DEPTH: Cell<Option<u16>> = const { Cell::new(None) };
 }
 
 impl Value {
-    /// Runs `decode` on data that must not be refused for its size, such as a committed log entry. A value may then have any depth:
-    /// beyond 160 levels it is kept encoded, and is good only for being written again. [`crate::EXPANSION_BYTES_MAX`] is relaxed too.
-    pub fn decoding_stored<T>(decode: impl FnOnce() -> T) -> T {
-        let _restore = Scoped::set(&DEPTH, 0);
-        decode()
-    }
-
     /// Returns the bytes of a part that was kept encoded.
     pub(super) fn encoded_part(&self) -> Option<&Bytes> {
         match self {
@@ -46,7 +39,14 @@ impl Value {
     }
 }
 
-/// True within [`Value::decoding_stored`].
+/// Runs `decode` on data that must not be refused for its size, such as a committed log entry. A value may then have any depth:
+/// beyond 160 levels it is kept encoded, and is good only for being written again. [`crate::EXPANSION_BYTES_MAX`] is relaxed too.
+pub fn decoding_stored<T>(decode: impl FnOnce() -> T) -> T {
+    let _restore = Scoped::set(&DEPTH, 0);
+    decode()
+}
+
+/// True within [`decoding_stored`].
 pub(crate) fn is_decoding_stored() -> bool {
     DEPTH.get().is_some()
 }
@@ -71,13 +71,14 @@ pub(super) fn read<'de, D: Deserializer<'de>>(
 
 #[cfg(test)]
 mod tests {
+    use super::decoding_stored;
     use crate::{DecodeError, Value, from_slice, to_vec};
 
     #[test]
     fn a_stored_value_of_any_depth_is_written_as_it_came() {
         for depth in [159, 160, 161, 100_000] {
             let bytes = [b"\x81\xa1k\x91".repeat(depth / 2), vec![0x91; depth % 2], vec![7]].concat();
-            let value: Value = Value::decoding_stored(|| from_slice(&bytes)).unwrap();
+            let value: Value = decoding_stored(|| from_slice(&bytes)).unwrap();
             assert!(to_vec(&value).unwrap() == bytes, "{depth}");
         }
         assert_eq!(from_slice::<Value>(&[0x91; 1000]), Err(DecodeError::TooDeep), "the mode has ended");
@@ -88,7 +89,7 @@ mod tests {
         let count = crate::EXPANSION_BYTES_MAX / (size_of::<Value>() - crate::EXPANSION_FREE) + 1;
         let bytes = [&[0xdd][..], &u32::try_from(count).unwrap().to_be_bytes(), &vec![7; count]].concat();
         assert_eq!(from_slice::<Value>(&bytes).err(), Some(DecodeError::TooSparse));
-        assert!(Value::decoding_stored(|| from_slice::<Value>(&bytes)).is_ok());
+        assert!(decoding_stored(|| from_slice::<Value>(&bytes)).is_ok());
     }
 
     #[test]

@@ -2,7 +2,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use proconsul_msgpack::{DecodeError, Value, Wire, decoding_leniently, from_slice, nested};
+use proconsul_msgpack::{
+    DecodeError, Wire, from_slice,
+    internal::{decoding_leniently, decoding_stored},
+    nested,
+};
 use serde::{Deserialize, de::DeserializeOwned};
 
 const LATIN_1: &[u8] = b"\xa6Z\xfcrich";
@@ -86,7 +90,7 @@ fn the_innermost_structure_decides() {
 
 #[test]
 fn stored_data_and_consuls_bare_values_are_never_refused() {
-    assert_eq!(Value::decoding_stored(|| from_slice(&field(U64_MAX))), Ok(Plain { x: -1i64 }));
+    assert_eq!(decoding_stored(|| from_slice(&field(U64_MAX))), Ok(Plain { x: -1i64 }));
     assert_eq!(decoding_leniently(|| from_slice(LATIN_1)), Ok(REPLACED.to_owned()));
     assert_eq!(from_slice::<String>(LATIN_1), Err(DecodeError::NotUtf8));
 }

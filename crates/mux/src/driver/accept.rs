@@ -10,7 +10,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_types::{backoff::RetryBackoff, metric};
+use proconsul_types::{internal::backoff::RetryBackoff, metric};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::TcpListener,
@@ -20,9 +20,15 @@ use tokio::{
 };
 
 use super::{
-    Admit, ConsulRules, PortRules, Registry, Serve, Settings, Transport, admission::Arrival, dispatch::Dispatcher,
+    Registry, Serve, Settings,
+    admission::{Admit, Arrival},
+    client_counts::ClientCounts,
+    consul_rules::ConsulRules,
+    dispatch::Dispatcher,
+    rules::PortRules,
+    transport::Transport,
 };
-use crate::{ClientCounts, listen};
+use crate::internal::listen;
 
 /// Number of connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 1024;
@@ -291,7 +297,7 @@ mod tests {
     #[tokio::test]
     async fn a_dialled_connection_has_the_same_limit() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let dialled = crate::driver::dial::connect_from(None, listener.local_addr().unwrap()).await.unwrap();
+        let dialled = crate::driver::dial::tcp::connect_from(None, listener.local_addr().unwrap()).await.unwrap();
         assert_eq!(SockRef::from(&dialled).tcp_notsent_lowat().unwrap(), UNSENT_BYTES_MAX);
     }
 }

@@ -22,16 +22,20 @@ use tokio::{
 };
 
 use super::{
-    Entry, LINGERING_CLOSE_MAX, Registry, Transport,
+    Entry, Registry,
     accept::{ClientSlot, Clients},
     brief_yield::yield_briefly,
     detect::begins_http1,
-    lingering_close,
+    lingering_close::{self, LINGERING_CLOSE_MAX},
     own::OWN_ROW,
     registry::Registration,
     reserve::descriptor,
+    transport::Transport,
 };
-use crate::{HTTP2_PREFACE, Reason, Route, row_of_byte};
+use crate::{
+    Reason, Route,
+    routes::{HTTP2_PREFACE, row_of_byte},
+};
 
 /// Connections of a [`Port`](crate::Port) or a server of `proconsul-rpc` that have not chosen a route yet. One more
 /// closes the oldest of them, whatever the limit of open files is.

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// Wraps a stream that buffers written bytes until a flush. It flushes them at each read and write, so that it can be used like a
 /// socket.
 #[derive(Debug)]
-pub struct AutoFlush<IO> {
+pub(crate) struct AutoFlush<IO> {
     io: IO,
     /// The stream may hold bytes that the socket has not taken.
     unflushed: bool,
@@ -18,13 +18,8 @@ pub struct AutoFlush<IO> {
 
 impl<IO> AutoFlush<IO> {
     /// Wraps `io`.
-    pub fn new(io: IO) -> Self {
+    pub(crate) fn new(io: IO) -> Self {
         Self { io, unflushed: false }
-    }
-
-    /// Returns the inner stream.
-    pub fn get_ref(&self) -> &IO {
-        &self.io
     }
 }
 

@@ -6,10 +6,12 @@ use tokio::task::JoinHandle;
 use {proconsul_tls::Incoming, tokio_rustls::rustls::ServerConfig};
 
 use super::{
-    Accepted, Admit, Choice, Entry, OwnProtocol, PortRules, RESERVED_CONNECTIONS_PER_SERVER, Registry, Reserve, Serve,
-    ServingOwn, Settings, Stream,
+    Accepted, Entry, OwnProtocol, Registry, Serve, ServingOwn, Settings, Stream,
     accept::Clients,
-    admission::{Admitted, Arrival, Placement},
+    admission::{Admit, Admitted, Arrival, Placement},
+    detect::Choice,
+    reserve::{RESERVED_CONNECTIONS_PER_SERVER, Reserve},
+    rules::PortRules,
 };
 use crate::{Posture, Reason, Route};
 
@@ -95,7 +97,7 @@ impl<H: Serve> PortRules for ConsulRules<H> {
         if let Some(index) = self.position_of(|own| matches!(own, OwnProtocol::Alpn(name) if Some(name) == agreed)) {
             return Some(Choice::Own(index));
         }
-        Some(agreed.and_then(crate::row_of_alpn).map_or(Choice::Refuse(Reason::NoAlpn), Choice::Row))
+        Some(agreed.and_then(crate::routes::row_of_alpn).map_or(Choice::Refuse(Reason::NoAlpn), Choice::Row))
     }
 
     #[cfg(feature = "tls")]

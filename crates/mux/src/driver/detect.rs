@@ -12,10 +12,10 @@ use tokio::{
     time::{Instant as Deadline, timeout_at},
 };
 
-use super::{Entry, PortRules, Printable};
+use super::{Entry, Printable, rules::PortRules};
 use crate::{
-    FOREIGN_PROTOCOL_BYTES, ForeignProtocol, H2, HTTP2_PREFACE, Posture, Reason, Row, Then, Verdict, by_first_byte,
-    by_first_bytes, row_of_alpn, row_of_byte,
+    FOREIGN_PROTOCOL_BYTES, ForeignProtocol, Posture, Reason, Row, Then, Verdict, by_first_byte, by_first_bytes,
+    routes::{H2, HTTP2_PREFACE, row_of_alpn, row_of_byte},
 };
 
 /// Bytes that are read with the first byte: enough for a small request, which then needs no further read.

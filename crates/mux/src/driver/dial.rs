@@ -2,8 +2,9 @@
 mod dialler; // dials a route of a `Port`
 mod happy_eyeballs; // races the addresses of a name
 #[cfg(feature = "tls")]
-mod reloads; // fails a connection that reloaded TLS settings would refuse
-mod user_timeout; // limits the retransmissions of a connection in use
+pub(crate) mod reloads; // fails a connection that reloaded TLS settings would refuse
+pub(crate) mod tcp; // makes the TCP connection
+pub(crate) mod user_timeout; // limits the retransmissions of a connection in use
 
 use std::{
     fmt, io,
@@ -15,22 +16,25 @@ use std::{
 };
 
 #[cfg(feature = "tls")]
-use proconsul_tls::{Dial, io_in_words, tls_error};
+use proconsul_tls::{
+    Dial,
+    internal::{io_in_words, tls_error},
+};
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
-    net::{TcpSocket, TcpStream, ToSocketAddrs, lookup_host},
-    time::{Instant as Deadline, timeout, timeout_at},
+    net::{TcpStream, lookup_host},
+    time::timeout,
 };
 #[cfg(feature = "tls")]
 use tokio_rustls::rustls::{CommonState, Error as TlsError, pki_types::CertificateDer};
 
-use self::user_timeout::SecondDescriptor;
-pub use self::{dialler::Dialler, user_timeout::UserTimeout};
+pub use self::dialler::Dialler;
+use self::{tcp::connect_from, user_timeout::SecondDescriptor};
 #[cfg(feature = "tls")]
 use super::{tls, tls_stream::ClientTlsStream};
-use crate::{Route, preamble};
 #[cfg(feature = "tls")]
-use crate::{TLS_BYTE, row_of};
+use crate::routes::{TLS_BYTE, row_of};
+use crate::{Route, preamble};
 
 /// Default time in which a client of a user's service connects and finishes its handshake. It is gRPC's minimum time
 /// for a connection attempt.
@@ -298,49 +302,6 @@ impl Handshake {
     }
 }
 
-/// Connects to an address of `server` from `source`, by the rules of [`dial`] and [`dial_from`].
-#[doc(hidden)]
-pub async fn connect_from(source: Option<IpAddr>, server: impl ToSocketAddrs) -> io::Result<TcpStream> {
-    let addresses = lookup_host(server).await?.collect();
-    let connect = |address| with_fresh_attempts(move || connect_once(source, address));
-    let tcp = happy_eyeballs::race(addresses, connect).await?;
-    super::send_promptly(&tcp)?;
-    Ok(tcp)
-}
-
-/// TCP doubles the pause between its SYNs, so a dial would notice the end of an outage seconds late. A second attempt therefore starts
-/// afresh every second, while the first one goes on for the sake of a slow link.
-async fn with_fresh_attempts<T, F: Future<Output = io::Result<T>>>(connect: impl Fn() -> F) -> io::Result<T> {
-    const FIRST_AFTER: Duration = Duration::from_millis(1500);
-    const INTERVAL: Duration = Duration::from_secs(1);
-    let fresh = async {
-        let mut due = Deadline::now() + FIRST_AFTER;
-        loop {
-            tokio::time::sleep_until(due).await;
-            due = Deadline::now() + INTERVAL;
-            if let Ok(Ok(connected)) = Box::pin(timeout_at(due, connect())).await {
-                return Ok(connected);
-            }
-        }
-    };
-    tokio::select! {
-        biased;
-        result = connect() => result,
-        result = fresh => result,
-    }
-}
-
-async fn connect_once(source: Option<IpAddr>, address: SocketAddr) -> io::Result<TcpStream> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    if let Some(source) = source.filter(|source| !source.is_unspecified())
-        && source.is_ipv4() == address.is_ipv4()
-        && (!source.is_loopback() || address.ip().is_loopback())
-    {
-        socket.bind(SocketAddr::new(source, 0))?;
-    }
-    socket.connect(address).await
-}
-
 impl Dialled {
     fn new(io: Io, peer: SocketAddr) -> Self {
         Self {
@@ -355,21 +316,6 @@ impl Dialled {
     /// Returns the address that answered.
     pub fn peer(&self) -> SocketAddr {
         self.peer
-    }
-
-    /// Returns a handle that limits the retransmissions of this connection, also after it was moved to its task. The
-    /// first call takes a second file descriptor, and its `after_close` is the limit once the connection is dropped.
-    ///
-    /// # Errors
-    /// The process has no file descriptor left.
-    pub fn user_timeout(&mut self, after_close: Duration) -> io::Result<UserTimeout> {
-        let descriptor = match (self.second_descriptor.take(), &mut self.io) {
-            (Some(descriptor), _) => descriptor,
-            (None, Io::Plain(socket)) => SecondDescriptor::of(socket, after_close)?,
-            #[cfg(feature = "tls")]
-            (None, Io::Tls(io)) => SecondDescriptor::of(io.socket_mut(), after_close)?,
-        };
-        Ok(self.second_descriptor.insert(descriptor).user_timeout())
     }
 }
 
@@ -452,25 +398,6 @@ impl AsyncWrite for Dialled {
             Io::Plain(io) => Pin::new(io).poll_shutdown(cx),
             #[cfg(feature = "tls")]
             Io::Tls(io) => Pin::new(io).poll_shutdown(cx),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_dial_notices_the_end_of_an_outage_within_a_second_and_outlasts_a_slow_link() {
-        for (outage, round_trip) in [(7, 0), (0, 5)] {
-            let began = Deadline::now();
-            let connect = || async {
-                let is_lost = began.elapsed().as_secs() < outage;
-                tokio::time::sleep(Duration::from_secs(if is_lost { 60 } else { round_trip })).await;
-                Ok(())
-            };
-            with_fresh_attempts(connect).await.unwrap();
-            assert_eq!(began.elapsed().as_secs(), outage + round_trip);
         }
     }
 }

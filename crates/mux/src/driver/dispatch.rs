@@ -11,13 +11,15 @@ use tokio::{runtime::Handle, sync::watch, task::JoinSet, time::Instant as Deadli
 #[cfg(feature = "tls")]
 use super::handshake_queue::HandshakeQueue;
 use super::{
-    Accepted, Choice, Entry, PortRules, Registry, Stream, Transport,
+    Accepted, Entry, Registry, Stream,
     accept::ClientSlot,
     admission::{Admitted, Placement},
-    detect::{Failed, read_choice},
+    detect::{Choice, Failed, read_choice},
     hold, lingering_close,
     own::OWN_ROW,
     registry::Registration,
+    rules::PortRules,
+    transport::Transport,
 };
 use crate::{Needs, Reason, Route, Row, Then};
 
@@ -240,7 +242,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::driver::{ConsulRules, Serve, Settings, accept::Clients};
+    use crate::driver::{Serve, Settings, accept::Clients, consul_rules::ConsulRules};
 
     struct Nobody;
 

@@ -13,11 +13,14 @@ use std::{
 
 use parking_lot::Mutex;
 #[cfg(feature = "tls")]
-use proconsul_tls::{Incoming, VerifiedPeer};
+use proconsul_tls::{Incoming, internal::VerifiedPeer};
 use tokio::task::AbortHandle;
 
 use super::{PeerCertificate, own::OWN_ROW};
-use crate::{ROW_COUNT, Row, rows};
+use crate::{
+    Row,
+    routes::{ROW_COUNT, rows},
+};
 
 /// Longest note that is kept for a connection, in bytes.
 pub const NOTE_BYTES_MAX: usize = 256;
@@ -120,25 +123,6 @@ impl Entry {
         self.tls.get().map(|handshaken| &handshaken.facts)
     }
 
-    /// Returns the client of the connection's TLS handshake, and the kind of handshake whose policy has accepted it.
-    #[cfg(feature = "tls")]
-    #[doc(hidden)]
-    pub fn verified_client(&self) -> Option<(Incoming, &VerifiedPeer)> {
-        self.tls.get().map(|handshaken| (handshaken.policy, &handshaken.client))
-    }
-
-    /// Records that a new handshake would refuse the client.
-    #[doc(hidden)]
-    pub fn distrust(&self) {
-        self.is_distrusted.store(true, SeqCst);
-    }
-
-    /// Returns true after [`distrust`](Self::distrust).
-    #[doc(hidden)]
-    pub fn is_distrusted(&self) -> bool {
-        self.is_distrusted.load(SeqCst)
-    }
-
     /// Returns the bytes that the handler read, without TLS overhead.
     pub fn bytes_in(&self) -> u64 {
         self.read.load(Relaxed)
@@ -216,5 +200,33 @@ impl Entry {
 
     pub(super) fn is_killed(&self) -> bool {
         self.killed.load(SeqCst)
+    }
+}
+
+/// The methods of an [`Entry`] for verifying its client again.
+pub trait EntryExt {
+    /// Returns the client of the connection's TLS handshake, and the kind of handshake whose policy has accepted it.
+    #[cfg(feature = "tls")]
+    fn verified_client(&self) -> Option<(Incoming, &VerifiedPeer)>;
+
+    /// Records that a new handshake would refuse the client.
+    fn distrust(&self);
+
+    /// Returns true after [`distrust`](Self::distrust).
+    fn is_distrusted(&self) -> bool;
+}
+
+impl EntryExt for Entry {
+    #[cfg(feature = "tls")]
+    fn verified_client(&self) -> Option<(Incoming, &VerifiedPeer)> {
+        self.tls.get().map(|handshaken| (handshaken.policy, &handshaken.client))
+    }
+
+    fn distrust(&self) {
+        self.is_distrusted.store(true, SeqCst);
+    }
+
+    fn is_distrusted(&self) -> bool {
+        self.is_distrusted.load(SeqCst)
     }
 }

@@ -5,7 +5,7 @@ use proconsul_types::metric;
 use tokio::{io::AsyncReadExt, time::timeout};
 
 use super::{Entry, Stream};
-use crate::{Reason, Row, Unserved};
+use crate::{Reason, Row, unserved::Unserved};
 
 /// Keeps the connection until the peer makes a request, is silent for longer than its route allows, or closes. `limit` is the
 /// handshake timeout, which still runs for a peer that wants TLS from a server without a certificate.

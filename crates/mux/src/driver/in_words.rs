@@ -5,7 +5,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use proconsul_tls::{io_in_words, tls_error};
+use proconsul_tls::internal::{io_in_words, tls_error};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A connection whose TLS errors have their cause and remedy as text, for layers above that pass on the text only. With TLS 1.3,

@@ -10,7 +10,7 @@ use tokio::{
 pub const LINGERING_CLOSE_MAX: Duration = Duration::from_secs(1);
 
 /// Bytes that are still read from a refused client.
-pub const LINGERING_CLOSE_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const LINGERING_CLOSE_BYTES_MAX: usize = 64 * 1024;
 
 /// Time and bytes for a client whose certificate is refused. In TLS 1.3 its handshake is complete by then, and it sends its first
 /// requests before it reads the alert.

@@ -1,7 +1,9 @@
 //! Protocols of the program that embeds the port, beside the routes of the table.
 use super::{Serve, Settings};
 use crate::{
-    HTTP2_PREFACE, LAST_TYPE_BYTE, Needs, Route, Row, TLS_BYTE, Then, row_of_alpn, row_of_byte, verdict::CLIENT_HELLO,
+    Needs, Route, Row, Then,
+    routes::{HTTP2_PREFACE, LAST_TYPE_BYTE, TLS_BYTE, row_of_alpn, row_of_byte},
+    verdict::CLIENT_HELLO,
 };
 
 /// The way in which a client chooses a protocol of the embedder. [`Serve::own_protocols`](super::Serve::own_protocols) lists them.

@@ -15,7 +15,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_tls::TargetVerifier;
+use proconsul_tls::internal::TargetVerifier;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio_rustls::{
     TlsAcceptor, TlsConnector,

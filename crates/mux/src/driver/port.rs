@@ -25,7 +25,8 @@ pub use self::{
     table::{Match, RouteError},
 };
 use self::{hand_over::HandOver, table::RouteTable};
-use super::{Admission, Registry, SERVICE_HANDSHAKE_TIMEOUT, Settings, serve_from};
+use super::{Registry, SERVICE_HANDSHAKE_TIMEOUT, Settings, accept::serve_from, admission::Admission};
+use crate::driver::registry::RegistryExt as _;
 
 /// Default of [`Port::grace_period`].
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
@@ -105,7 +106,7 @@ impl Port {
         port
     }
 
-    /// Also accepts a TLS handshake after this type byte: [3](crate::TLS_BYTE) for Consul's clients, and 4 for Nomad's.
+    /// Also accepts a TLS handshake after this type byte: 3 for Consul's clients, and 4 for Nomad's.
     /// The first bytes inside TLS then choose the route.
     #[cfg(feature = "tls")]
     pub fn tls_after_byte(mut self, byte: u8) -> Self {

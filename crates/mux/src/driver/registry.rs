@@ -13,8 +13,12 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_types::metric;
 
-use super::{Closed, Entry, Quiet, Reserve, entry::DETECTING, history::History};
-use crate::{ROW_COUNT, Reason, Row, rows};
+use super::{Closed, Entry, entry::DETECTING, history::History, log::Quiet, reserve::Reserve};
+use crate::{
+    Reason, Row,
+    driver::entry::EntryExt as _,
+    routes::{ROW_COUNT, rows},
+};
 
 /// Registry of the port: live connections, the last closed ones with their reasons, and totals by route and reason.
 #[derive(Debug)]
@@ -71,25 +75,9 @@ impl Default for Registry {
 }
 
 impl Registry {
-    /// Replaces `max_conns_per_client` of the server port, for new connections; 0: no limit.
-    pub fn set_server_port_limit(&self, max_conns_per_client: usize) {
-        *self.server_port_limit.lock() = Some(max_conns_per_client);
-    }
-
     /// Creates an empty registry.
     pub fn new() -> Arc<Self> {
         Arc::default()
-    }
-
-    /// Creates the registry of an application's port, whose log has no advice on the agent's settings.
-    #[doc(hidden)]
-    pub fn without_advice() -> Arc<Self> {
-        Arc::new(Self { logs_advice: false, ..Self::default() })
-    }
-
-    /// Creates an empty registry whose ports keep a reserve for Raft.
-    pub fn with_reserve(reserve: Reserve) -> Arc<Self> {
-        Arc::new(Self { reserve: Some(reserve), ..Self::default() })
     }
 
     /// Returns every live connection, ordered by number, the oldest first.
@@ -130,7 +118,7 @@ impl Registry {
         self.past.lock().history.closes()
     }
 
-    /// Returns the number of connections of each route, in the order of [`rows`].
+    /// Returns the number of connections of each row of [`ROUTES`](crate::ROUTES), and then of [`PORTS`](crate::PORTS).
     pub fn routes(&self) -> Vec<RouteCounts> {
         let counts = rows().zip(self.accepted.iter().zip(&self.left));
         counts
@@ -221,6 +209,32 @@ impl Registry {
             let text = if self.logs_advice { reason.to_string() } else { reason.what().into() };
             tracing::warn!(peer, route, reason = reason.label(), detail, repeated, "connection closed: {text}");
         }
+    }
+}
+
+/// The methods of a [`Registry`] for proconsul's own servers.
+pub trait RegistryExt {
+    /// Creates the registry of an application's port, whose log has no advice on the agent's settings.
+    fn without_advice() -> Arc<Self>;
+
+    /// Creates an empty registry whose ports keep a reserve for Raft.
+    fn with_reserve(reserve: Reserve) -> Arc<Self>;
+
+    /// Replaces `max_conns_per_client` of the server port, for new connections; 0: no limit.
+    fn set_server_port_limit(&self, max_conns_per_client: usize);
+}
+
+impl RegistryExt for Registry {
+    fn without_advice() -> Arc<Self> {
+        Arc::new(Self { logs_advice: false, ..Self::default() })
+    }
+
+    fn with_reserve(reserve: Reserve) -> Arc<Self> {
+        Arc::new(Self { reserve: Some(reserve), ..Self::default() })
+    }
+
+    fn set_server_port_limit(&self, max_conns_per_client: usize) {
+        *self.server_port_limit.lock() = Some(max_conns_per_client);
     }
 }
 

@@ -4,11 +4,11 @@
 //! connections, as Consul's does.
 use std::sync::Arc;
 
-use proconsul_tls::in_words;
+use proconsul_tls::{in_words, internal::RecheckExt as _};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::{Entry, PortRules, dispatch::Dispatcher};
-use crate::{Needs, PORTS};
+use super::{Entry, dispatch::Dispatcher, rules::PortRules};
+use crate::{Needs, PORTS, driver::entry::EntryExt as _};
 
 impl<R: PortRules> Dispatcher<R> {
     /// Checks the listener's connections after each reload. One that has no route yet is checked when it gets its route.

@@ -4,7 +4,7 @@ use std::{fmt, net::IpAddr};
 use tokio::{net::TcpStream, runtime::Handle};
 
 /// Connections that a server's address may have beyond every other limit, for Raft alone.
-pub const RESERVED_CONNECTIONS_PER_SERVER: usize = 16;
+pub(crate) const RESERVED_CONNECTIONS_PER_SERVER: usize = 16;
 
 /// Accepts, connections and file descriptors that are kept for the servers of a cluster.
 ///

@@ -10,29 +10,19 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A byte stream that returns bytes read ahead once more, then continues.
 #[derive(Debug)]
-pub struct Rewind<IO> {
+pub(crate) struct Rewind<IO> {
     ahead: Bytes,
     io: IO,
 }
 
 impl<IO> Rewind<IO> {
     /// Creates a stream that returns `ahead`, then the bytes of `io`.
-    pub fn new(ahead: Bytes, io: IO) -> Self {
+    pub(crate) fn new(ahead: Bytes, io: IO) -> Self {
         Self { ahead, io }
-    }
-
-    /// Returns the inner stream.
-    pub fn get_ref(&self) -> &IO {
-        &self.io
     }
 
     pub(super) fn get_mut(&mut self) -> &mut IO {
         &mut self.io
-    }
-
-    /// Returns the bytes that were not read again, and the inner stream.
-    pub fn into_parts(self) -> (Bytes, IO) {
-        (self.ahead, self.io)
     }
 }
 

@@ -1,12 +1,12 @@
 //! The rules that a listener gives to the accept loop. [`Port`](crate::Port) and `proconsul-rpc` have their own, and
-//! [`ConsulRules`](super::ConsulRules) apply to the server port and the gRPC ports.
+//! [`ConsulRules`](super::consul_rules::ConsulRules) apply to the server port and the gRPC ports.
 use std::{future::ready, sync::Arc};
 
 use tokio::task::JoinHandle;
 #[cfg(feature = "tls")]
 use {proconsul_tls::Incoming, tokio_rustls::rustls::ServerConfig};
 
-use super::{Accepted, Admit, Choice, Entry, ServingOwn, Settings, Stream};
+use super::{Accepted, Entry, ServingOwn, Settings, Stream, admission::Admit, detect::Choice};
 use crate::{Posture, Reason, Route};
 
 /// Admits the connections of one listener, detects their protocols, supplies their TLS, and serves them.

@@ -13,7 +13,7 @@ use std::{
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::Transport;
+use super::transport::Transport;
 
 /// Size of a read above which the next read does not peek. Larger transfers are acknowledged anyway, and would be copied twice.
 const SMALL_READ_BYTES: usize = 2048;

@@ -20,7 +20,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 
 #[cfg(feature = "tls")]
 use super::tls_stream::TlsStream;
-use super::{Entry, Rewind, Transport, socket::Socket};
+use super::{Entry, rewind::Rewind, socket::Socket, transport::Transport};
 
 /// A TLS connection. Boxed, so that a plain connection is smaller than a TLS session.
 #[cfg(feature = "tls")]
@@ -89,13 +89,7 @@ impl Stream {
 
     /// Returns the local address of a TCP connection.
     pub fn local_address(&mut self) -> Option<SocketAddr> {
-        self.socket_mut().transport.tcp()?.local_addr().ok().map(crate::listen::canonical)
-    }
-
-    /// Returns the value that was passed to [`Transport::other`].
-    #[doc(hidden)]
-    pub fn attachment<T: Any>(&mut self) -> Option<&T> {
-        self.socket_mut().transport.attachment()
+        self.socket_mut().transport.tcp()?.local_addr().ok().map(crate::internal::listen::canonical)
     }
 
     /// Returns true for a TLS connection.
@@ -110,6 +104,18 @@ impl Stream {
             Io::Plain(_) => &[],
             Io::Tls(io) => io.state().peer_certificates().unwrap_or_default(),
         }
+    }
+}
+
+/// Reads what an application's listener has attached to a [`Stream`].
+pub trait AttachmentExt {
+    /// Returns the value that was passed to [`Transport::other`].
+    fn attachment<T: Any>(&mut self) -> Option<&T>;
+}
+
+impl AttachmentExt for Stream {
+    fn attachment<T: Any>(&mut self) -> Option<&T> {
+        self.socket_mut().transport.attachment()
     }
 }
 

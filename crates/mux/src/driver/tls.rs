@@ -10,7 +10,10 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use proconsul_tls::{PeerCertificate, Tls, VerifiedPeer, decline_expired_sessions, io_in_words, tls_error};
+use proconsul_tls::{
+    PeerCertificate, Tls, decline_expired_sessions,
+    internal::{TlsExt as _, VerifiedPeer, io_in_words, tls_error},
+};
 use tokio::{
     io::{AsyncRead, ReadBuf},
     time::{Instant as Deadline, timeout_at},
@@ -21,13 +24,14 @@ use tokio_rustls::rustls::{
 };
 
 use super::{
-    TlsFacts, Transport,
+    TlsFacts,
     detect::{Failed, first_bytes},
     handshake_queue::HandshakeQueue,
     lingering_close,
     socket::Socket,
     stream::TlsIo,
     tls_stream::TlsStream,
+    transport::Transport,
 };
 use crate::{
     ROUTES, Reason,

@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, BytesMut};
-use proconsul_tls::{Dial, VerifiedPeer};
+use proconsul_tls::{Dial, internal::VerifiedPeer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::rustls::{
     CommonState, ServerConfig, client::UnbufferedClientConnection, server::UnbufferedServerConnection,
@@ -78,7 +78,6 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> ClientTlsStream<IO> {
 
 /// Starts TLS as a client. Written bytes need no flush while the caller goes on reading. The record of the server lasts as long
 /// as the connection.
-#[doc(hidden)]
 pub async fn connect_tls<IO: AsyncRead + AsyncWrite + Unpin>(
     dial: Dial,
     io: IO,

@@ -35,7 +35,7 @@ struct Other {
 }
 
 impl Transport {
-    /// Takes any stream. Its handler gets `attachment` from [`Stream::attachment`](super::Stream::attachment).
+    /// Takes any stream. Its handler gets `attachment` from [`attachment`](super::stream::AttachmentExt::attachment).
     pub fn other(io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, attachment: impl Any + Send + Sync) -> Self {
         Self(Kind::Other(Box::new(Other {
             io: Mutex::new(Box::new(AutoFlush::new(io))),

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::{FOREIGN_PROTOCOL_BYTES, H2, ROUTES, Row};
+use crate::{FOREIGN_PROTOCOL_BYTES, ROUTES, Row, routes::H2};
 
 const PLAIN: Posture = Posture { inside_tls: false, native_tls: false, require_tls: false, http2_preface: false };
 const STRICT: Posture = Posture { native_tls: true, require_tls: true, ..PLAIN };

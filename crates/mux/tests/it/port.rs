@@ -14,10 +14,11 @@ use std::{
 
 use futures_util::FutureExt;
 use proconsul_mux::{
-    Dialler, HTTP2_PREFACE,
+    Dialler,
     Match::{Alpn, Byte, Http1, Http2},
     Port, Source,
     driver::UNFINISHED_HANDSHAKES_MAX,
+    internal::HTTP2_PREFACE,
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, duplex, split},

@@ -6,7 +6,10 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use proconsul_yamux::{Control, ReplyBuffer, Stream};
+use proconsul_yamux::{
+    Control, Stream,
+    internal::{ControlExt as _, ExchangeExt as _, ReplyBuffer},
+};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::large_reply;

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use proconsul_types::Secret;
 use proconsul_yamux::Control;
 
-use super::{CallStream, Client};
+use super::{Client, call_stream::CallStream};
 
 /// The idle streams of a session.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use crate::{
 /// Factor by which a new buffer may be larger than the bytes that have arrived, beyond one window.
 const GROWTH_FACTOR: usize = 4;
 
-/// The [`ReplyBuffer`](proconsul_yamux::ReplyBuffer) of a response whose header or body begins with the bytes that have `arrived`.
+/// The [`ReplyBuffer`](proconsul_yamux::internal::ReplyBuffer) of a response whose header or body begins with the bytes that have `arrived`.
 pub(super) fn make_room(arrived: &mut BytesMut, window: usize) -> Option<u32> {
     let header = read_usual_response(arrived).or_else(|| read_confirming_response(arrived));
     let header_bytes = header.map_or(0, |(_, length)| length);

@@ -11,7 +11,7 @@ use tokio::{
     sync::oneshot,
 };
 
-use super::{CallError, IdleStreams};
+use super::{CallError, idle_streams::IdleStreams};
 use crate::{Request, SESSION_BYTE};
 
 /// Idle streams that are kept open for the next calls, as many as a Consul client agent keeps.

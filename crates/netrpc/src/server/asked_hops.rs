@@ -1,7 +1,7 @@
 //! Calls whose responses carry their spans, for `rpc call --trace`.
 use std::sync::Arc;
 
-use proconsul_trace::Hops;
+use proconsul_trace::internal::Hops;
 use proconsul_types::RequestSeq;
 
 /// Such calls in flight on one connection. A further one displaces the oldest, which may have been cancelled, and gets no hops.

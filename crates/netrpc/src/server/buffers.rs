@@ -1,7 +1,7 @@
 //! Read and write buffers, one pair for each thread, borrowed by a connection for its turn. An idle connection holds none.
 use std::cell::{Cell, RefCell};
 
-use proconsul_yamux::ReadBuffer;
+use proconsul_yamux::internal::ReadBuffer;
 
 /// Capacity up to which a buffer is kept after the turn; a larger one is shrunk or freed. Large answers come again, and
 /// allocating for each answer costs more than keeping the memory.

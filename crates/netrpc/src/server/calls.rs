@@ -16,10 +16,11 @@ use proconsul_types::{MethodRow, RequestSeq};
 use slab::Slab;
 
 use super::{
-    CallDescription, CallState, Connection,
+    Connection,
+    describe::{CallDescription, CallState},
     duplex::{Pipe, Pipes},
 };
-use crate::{Answer, Fault, Park, Parked, ReplyTo};
+use crate::{Answer, Fault, Park, Parked, answer::reply_to};
 
 /// Destination of an answer: a stream of the connection (`K`), and the request's number and method, which the answer's header
 /// repeats.
@@ -118,7 +119,7 @@ where
         connection: &Arc<Connection>,
     ) -> u64 {
         let number = self.insert(to, received_ms, Held::Parked(Box::new(Placeholder)));
-        let parked = call.park(ReplyTo::new(Arc::clone(connection) as _, number));
+        let parked = call.park(reply_to(Arc::clone(connection) as _, number));
         if let Some(slot) = self.slots.get_mut(index(number)) {
             slot.held = Held::Parked(parked);
         }

@@ -20,11 +20,11 @@ use super::{
     describe::{Description, DescriptionWaiters},
     duplex::Pipe,
 };
-use crate::{Fault, SendAnswer};
+use crate::{Fault, answer::SendAnswer};
 
 /// Bit that asks for a description. It shares a byte with [`Stop`], so that a turn loads one number.
 const DESCRIBE: u8 = 4;
-/// Bit of [`Connection::close_if_unused`].
+/// Bit of [`ConnectionExt::close_if_unused`].
 const CLOSE_IF_UNUSED: u8 = 8;
 /// Bit that the task sets at a session's first stream.
 const USED: u8 = 16;
@@ -82,19 +82,6 @@ impl Connection {
         self.waker.wake();
     }
 
-    /// Returns true once the peer has opened a stream of the connection's session.
-    #[doc(hidden)]
-    pub fn is_used(&self) -> bool {
-        self.asked.load(Ordering::Acquire) & USED != 0
-    }
-
-    /// Asks a session to send its last `GoAway` and to close, unless it [is used](Self::is_used) by then.
-    #[doc(hidden)]
-    pub fn close_if_unused(&self) {
-        self.asked.fetch_or(CLOSE_IF_UNUSED, Ordering::AcqRel);
-        self.waker.wake();
-    }
-
     #[inline]
     pub(super) fn mark_used(&self) {
         if !self.is_used() {
@@ -105,18 +92,6 @@ impl Connection {
     /// Returns the most urgent request to end so far.
     pub fn stopping(&self) -> Stop {
         self.asked().stop
-    }
-
-    /// Describes the connection: its task answers in its next turn. Returns `None` when the connection is over, or when
-    /// [`ASKING_MAX`] others already wait for a description. A handler that blocks the task delays the answer: the caller sets a
-    /// timeout, after which the connection counts as busy. Dropping the future cancels the request.
-    ///
-    /// [`ASKING_MAX`]: super::ASKING_MAX
-    pub async fn describe(&self) -> Option<Description> {
-        let told = self.asking.join()?;
-        self.asked.fetch_or(DESCRIBE, Ordering::AcqRel);
-        self.waker.wake();
-        told.await.ok()
     }
 
     /// Returns the requests from outside.
@@ -151,6 +126,40 @@ impl Connection {
     pub(super) fn take_answers(&self) -> Vec<(u64, Delivery)> {
         let mut answers = self.answers.lock();
         if answers.is_empty() { Vec::new() } else { std::mem::take(&mut *answers) }
+    }
+}
+
+/// The methods of a [`Connection`] for the admission of new connections, and for operators.
+pub trait ConnectionExt {
+    /// Returns true once the peer has opened a stream of the connection's session.
+    fn is_used(&self) -> bool;
+
+    /// Asks a session to send its last `GoAway` and to close, unless it [is used](Self::is_used) by then.
+    fn close_if_unused(&self);
+
+    /// Describes the connection: its task answers in its next turn. Returns `None` when the connection is over, or when
+    /// [`ASKING_MAX`] others already wait for a description. A handler that blocks the task delays the answer: the caller sets a
+    /// timeout, after which the connection counts as busy. Dropping the future cancels the request.
+    ///
+    /// [`ASKING_MAX`]: super::describe::ASKING_MAX
+    fn describe(&self) -> impl Future<Output = Option<Description>> + Send;
+}
+
+impl ConnectionExt for Connection {
+    fn is_used(&self) -> bool {
+        self.asked.load(Ordering::Acquire) & USED != 0
+    }
+
+    fn close_if_unused(&self) {
+        self.asked.fetch_or(CLOSE_IF_UNUSED, Ordering::AcqRel);
+        self.waker.wake();
+    }
+
+    async fn describe(&self) -> Option<Description> {
+        let told = self.asking.join()?;
+        self.asked.fetch_or(DESCRIBE, Ordering::AcqRel);
+        self.waker.wake();
+        told.await.ok()
     }
 }
 

@@ -57,20 +57,6 @@ pub(super) struct Pipe {
 }
 
 impl ReplyTo {
-    /// Responds with `reply`, one encoded value, and takes over the stream.
-    #[doc(hidden)]
-    pub fn into_duplex(self, reply: bytes::Bytes) -> Duplex {
-        let pipe = Arc::<Mutex<Pipe>>::default();
-        self.deliver(Delivery::Duplex(reply, Arc::clone(&pipe)));
-        Duplex { pipe, to: self }
-    }
-
-    /// Responds with an error whose body is one encoded value, in place of the empty map. A Go client discards that body.
-    #[doc(hidden)]
-    pub fn fail_with(self, fault: crate::Fault, body: bytes::Bytes) {
-        self.deliver(Delivery::Failure(Box::new((fault, body))));
-    }
-
     pub(super) fn deliver(&self, delivery: Delivery) {
         if let Some(connection) = self.connection.as_connection() {
             connection.deliver(self.slot, delivery);
@@ -78,10 +64,30 @@ impl ReplyTo {
     }
 }
 
+/// The responses that only services other than Consul's send.
+pub trait ReplyToExt {
+    /// Responds with `reply`, one encoded value, and takes over the stream.
+    fn into_duplex(self, reply: bytes::Bytes) -> Duplex;
+
+    /// Responds with an error whose body is one encoded value, in place of the empty map. A Go client discards that body.
+    fn fail_with(self, fault: crate::Fault, body: bytes::Bytes);
+}
+
+impl ReplyToExt for ReplyTo {
+    fn into_duplex(self, reply: bytes::Bytes) -> Duplex {
+        let pipe = Arc::<Mutex<Pipe>>::default();
+        self.deliver(Delivery::Duplex(reply, Arc::clone(&pipe)));
+        Duplex { pipe, to: self }
+    }
+
+    fn fail_with(self, fault: crate::Fault, body: bytes::Bytes) {
+        self.deliver(Delivery::Failure(Box::new((fault, body))));
+    }
+}
+
 impl Duplex {
     /// Waits until the next `bytes` can be read without waiting, which may be more than the stream's window. Returns false if the peer
     /// has stalled within them while the server was short of memory; nothing can be read then.
-    #[doc(hidden)]
     pub async fn whole(&self, bytes: usize) -> bool {
         poll_fn(|cx| {
             let mut pipe = self.pipe.lock();
@@ -114,7 +120,6 @@ impl Duplex {
     }
 
     /// Writes as many bytes as there is room for, without waiting, and returns their number.
-    #[doc(hidden)]
     #[inline]
     pub fn try_write(&self, bytes: &[u8]) -> usize {
         self.append(&mut self.pipe.lock(), bytes)

@@ -1,10 +1,10 @@
 //! Graceful shutdown of a session: sends yamux's `GoAway`, and waits until the peer has seen it.
 use std::time::{Duration, Instant};
 
-use proconsul_yamux::{PingId, Session};
+use proconsul_yamux::{PingId, Session, internal::AdditionsExt as _};
 
 /// Time that a peer has to respond to the ping that follows a `GoAway`.
-pub const GO_AWAY_ANSWER_MAX: Duration = Duration::from_millis(500);
+pub(crate) const GO_AWAY_ANSWER_MAX: Duration = Duration::from_millis(500);
 
 /// Progress of a session's `GoAway`.
 ///

@@ -9,7 +9,7 @@ pub(super) const LARGE_ANSWER_BYTES: usize = proconsul_yamux::INITIAL_WINDOW_BYT
 
 /// Bytes of large answers in one turn after which further ones wait for the next turn. Other calls of the connection, and other
 /// connections of the thread, go on in between.
-pub const LARGE_BYTES_PER_TURN: usize = 1024 * 1024;
+pub(crate) const LARGE_BYTES_PER_TURN: usize = 1024 * 1024;
 
 /// Large answers of one connection: the methods that give them, and the bytes in this turn.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 //!
 //! The rule is gRPC's too, and `proconsul-layers` implements it. This crate does not depend on that one, so it reaches the rule through a
 //! [`MemoryAccount`]. A connection charges what it holds, and asks its account how each unfinished message goes on. Such a message is a
-//! request, which is read before its call begins, or an item that a call has [asked for](super::Duplex::whole).
+//! request, which is read before its call begins, or an item that a call has [asked for](super::duplex::Duplex::whole).
 use std::{
     any::Any,
     sync::Arc,

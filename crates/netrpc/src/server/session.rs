@@ -3,7 +3,7 @@
 //! One task serves the whole connection. In each poll, called a turn, it writes the responses that have become ready,
 //! reads and serves new requests, serves the queued streams, and arms one timer for the earliest deadline. The module
 //! `pressure` explains when a stream is queued, rejected or reset.
-mod abort; // tells the peer of an abrupt end
+pub(crate) mod abort; // tells the peer of an abrupt end
 mod deferred; // large responses and streams of items, which take turns at the socket
 mod describe; // description of a session
 mod duplex; // streams that calls have taken over
@@ -24,18 +24,22 @@ use std::{
 };
 
 use proconsul_budget::connection_turn_is_over;
-use proconsul_yamux::{Event, Session, Side, StreamKey, StreamState};
+use proconsul_yamux::{
+    Event, Session, Side, StreamKey, StreamState,
+    internal::{AdditionsExt as _, BatchingExt as _, WritesExt as _},
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use self::input::Read;
 use super::{
-    Connection, End, OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, ResetCause, RpcService, Server, Stop,
+    Connection, End, RpcService, Server, Stop,
     buffers::Buffers,
     calls::Calls,
     go_away::GoAway,
     lingering_close::LingeringClose,
     memory::BacklogCheck,
-    output::Unsent,
+    output::{OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, Unsent},
+    reset::ResetCause,
     stream::{Stream, spend_on_buffering},
     timer::Timer,
     turn::{After, Answered, Turn},

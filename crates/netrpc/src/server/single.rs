@@ -12,11 +12,12 @@ use proconsul_budget::connection_turn_is_over;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{
-    Connection, Description, End, OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, RpcService, Server, Stop,
+    Connection, End, RpcService, Server, Stop,
     buffers::Buffers,
+    describe::Description,
     lingering_close::LingeringClose,
     memory::{AccountStream, Flow, HALF_WINDOW_BYTES},
-    output::Unsent,
+    output::{OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, Unsent},
     stream::{Stream, spend_on_buffering},
     timer::Timer,
     turn::{AnswerSink, Answered, Turn},

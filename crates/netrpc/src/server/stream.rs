@@ -11,12 +11,15 @@ use proconsul_compact::{declared_length, is_compact};
 use proconsul_msgpack::GoStr;
 
 use super::{
-    RpcService, StreamDescription,
+    RpcService,
     calls::Calls,
+    describe::StreamDescription,
     memory::{MessageKind, Unfinished},
     turn::{After, AnswerSink, Turn},
 };
-use crate::{Answer, BODY_BYTES_MAX, Fault, HEADER_BYTES_MAX, Intake, declared_buffer::reserve_declared, lending};
+use crate::{
+    Answer, BODY_BYTES_MAX, Fault, HEADER_BYTES_MAX, Intake, declared_buffer::reserve_declared, shared_body::lending,
+};
 
 /// A net/rpc stream. An idle one holds no buffer.
 #[derive(Debug, Default)]

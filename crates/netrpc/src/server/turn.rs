@@ -13,7 +13,10 @@ use std::{
 use bytes::Bytes;
 use proconsul_budget::{Account, LARGE_REQUEST_BYTES, TURN, Work, connection_turn_is_over, within};
 use proconsul_msgpack::{DecodeError, GoStr};
-use proconsul_trace::{Entered, Hops, TraceParent};
+use proconsul_trace::{
+    Entered, TraceParent,
+    internal::{ContextExt as _, Hops},
+};
 use proconsul_types::{CallInfo, MethodRow, Rejected, RequestSeq};
 
 use super::{
@@ -30,9 +33,9 @@ use super::{
 use crate::{
     Answer, Call, Fault, Intake, Park, Reply, Step, Then,
     call::CallContext,
-    header::{Additions, ResponseFlags, write_extended_response},
+    fault::REFUSED_PREFIX,
+    header::{Additions, ResponseFlags, write_error, write_extended_response},
     kept_token::KeptTokens,
-    write_error,
 };
 
 /// Longest incomplete body that is checked for errors.
@@ -266,7 +269,7 @@ where
         let parent = TraceParent::parse(additions.traceparent.as_ref()?)?;
         let context =
             proconsul_trace::Context::remote(parent, additions.wants_hops).with_state(additions.tracestate.as_deref());
-        let context = context.with_baggage(additions.metadata.values(proconsul_trace::BAGGAGE_KEY));
+        let context = context.with_baggage(additions.metadata.values(proconsul_trace::internal::BAGGAGE_KEY));
         if let Some(hops) = context.hops() {
             self.asked_hops.insert((stream, seq), Arc::clone(hops));
         }
@@ -474,7 +477,7 @@ where
         // Together they must fit the header that a forwarding server reads.
         let hops = self.asked_hops.take(|| (sink.id(to.stream), to.seq));
         let hops = hops.filter(|hops| hops.len() + text.len() <= ERROR_TEXT_BYTES_MAX);
-        let is_refusal = is_refusal || self.has_own_services() && text.starts_with(Fault::REFUSED.as_bytes());
+        let is_refusal = is_refusal || self.has_own_services() && text.starts_with(REFUSED_PREFIX.as_bytes());
         let flags = ResponseFlags { is_refusal, is_token_kept: to.is_token_kept };
         sink.send(to.stream, |out| {
             write_extended_response(out, &text, to.seq, name, hops.as_deref(), flags);

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 use futures_util::future::join_all;
 use proconsul_netrpc::{
     BoxError, Client, MultiplexedClient, Request, RequestSeq, RpcMethod, SINGLE_BYTE, Server,
+    internal::{write_error, write_request_header, write_response_header},
     server::{CONCURRENT_CALLS_MAX, ServerBuilder},
-    write_error, write_request_header, write_response_header,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},

@@ -4,7 +4,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proconsul_netrpc::server::Limits;
 use proconsul_types::RequestSeq;
-use proconsul_yamux::{Flags, Header, Kind};
+use proconsul_yamux::internal::{Flags, Header, Kind};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, duplex},
     time::{sleep, timeout},
@@ -21,7 +21,7 @@ fn frame(kind: Kind, flags: Flags, stream: u32, payload: &[u8]) -> Vec<u8> {
 /// Opens a stream with a call that the server counts.
 fn counted_call(stream: u32) -> Vec<u8> {
     let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Test.Big", RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(&mut request, "Test.Big", RequestSeq(1), None);
     request.push(1);
     frame(Kind::Data, Flags::SYN, stream, &request)
 }
@@ -59,7 +59,7 @@ async fn a_request_whose_reset_has_arrived_does_not_begin_however_much_lies_betw
 #[tokio::test(start_paused = true)]
 async fn a_request_whose_reset_has_arrived_behind_large_frames_does_not_begin() {
     let mut upload = Vec::new();
-    proconsul_netrpc::write_request_header(&mut upload, "Test.Echo", RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(&mut upload, "Test.Echo", RequestSeq(1), None);
     upload.extend_from_slice(b"\xdb\x00\xf0\x00\x00"); // a text of 15 MiB
     upload.resize(256 * 1024, b'x');
     let uploads = (2..26).map(|number| frame(Kind::Data, Flags::SYN, 2 * number + 1, &upload));
@@ -78,7 +78,7 @@ async fn a_large_request_that_is_completed_during_a_pause_does_not_begin_after_i
     let ((server, _bench), (mut client, socket)) = (server(Limits::default()), duplex(1 << 20));
     let mut serving = Box::pin(server.session(socket, connection()));
     let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Test.Echo", RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(&mut request, "Test.Echo", RequestSeq(1), None);
     proconsul_msgpack::encode_into(&mut request, &"x".repeat(200_000)).unwrap();
     let frame = frame(Kind::Data, Flags::SYN, 1, &request);
     client.write_all(&frame[..100_000]).await.unwrap();
@@ -96,7 +96,7 @@ async fn a_reset_frees_a_large_response_of_which_a_frame_waits_for_the_socket() 
     let ((server, bench), (mut client, socket)) = (server(Limits::default()), duplex(4096));
     tokio::spawn(server.session(socket, connection()));
     let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Test.Park", RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(&mut request, "Test.Park", RequestSeq(1), None);
     request.push(0xc0);
     let grant = Header { kind: Kind::WindowUpdate, flags: Flags::NONE, stream: 1, length: 8 << 20 }.encode();
     client.write_all(&[&frame(Kind::Data, Flags::SYN, 1, &request)[..], &grant].concat()).await.unwrap();

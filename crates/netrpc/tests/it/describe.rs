@@ -3,7 +3,8 @@ use std::time::Instant;
 
 use proconsul_netrpc::{
     client::{CallError, Client},
-    server::{ASKING_MAX, CallState, Limits},
+    internal::{ASKING_MAX, CallState, ConnectionExt as _},
+    server::Limits,
 };
 use proconsul_types::RequestSeq;
 use proconsul_yamux::{Config, Connection, Side};
@@ -11,7 +12,7 @@ use tokio::io::{AsyncWriteExt, duplex};
 
 use crate::common::{connection, server, until};
 
-fn pending_calls(description: &proconsul_netrpc::server::Description) -> usize {
+fn pending_calls(description: &proconsul_netrpc::internal::Description) -> usize {
     description.streams.iter().filter(|stream| stream.current.is_some()).count()
 }
 

@@ -1,7 +1,7 @@
 //! A server that closes a stream before it has read a large request.
 use std::time::Duration;
 
-use proconsul_netrpc::{CallError, Client, MultiplexedClient, RequestSeq, write_error};
+use proconsul_netrpc::{CallError, Client, MultiplexedClient, RequestSeq, internal::write_error};
 use proconsul_yamux::{Config, Connection, Side};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex},

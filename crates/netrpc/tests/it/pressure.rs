@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use proconsul_netrpc::{
     client::Client,
-    server::{BACKLOG_BYTES_STOP_SERVING, Connection as Served, HELD_BYTES_MAX, Limits, ResetCause, StreamReset},
-    write_request_header,
+    internal::{ConnectionExt as _, ResetCause, ServerExt as _, StreamReset, write_request_header},
+    server::{BACKLOG_BYTES_STOP_SERVING, Connection as Served, HELD_BYTES_MAX, Limits},
 };
 use proconsul_testkit::{PATIENCE, report_time};
 use proconsul_types::RequestSeq;

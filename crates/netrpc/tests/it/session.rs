@@ -112,7 +112,7 @@ async fn a_reset_stream_frees_what_it_waited_on() {
     for method in ["Test.Wait", "Test.Park"] {
         let mut stream = rig.control.open().await.expect("a stream");
         let mut request = Vec::new();
-        proconsul_netrpc::write_request_header(&mut request, method, proconsul_types::RequestSeq(1), None);
+        proconsul_netrpc::internal::write_request_header(&mut request, method, proconsul_types::RequestSeq(1), None);
         request.extend_from_slice(b"\xa1x");
         stream.write_all(&request).await.expect("written");
         until("the call", || rig.bench.waiting() + rig.bench.parked.lock().len() == 1).await;
@@ -128,7 +128,7 @@ async fn ten_thousand_parked_calls_are_gone_with_their_session() {
     let rig = rig(limits);
     let mut streams = Vec::new();
     let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Test.Park", proconsul_types::RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(&mut request, "Test.Park", proconsul_types::RequestSeq(1), None);
     request.extend_from_slice(b"\xa1x");
     for _ in 0..10_000 {
         let mut stream = rig.control.open().await.expect("a stream");
@@ -196,7 +196,7 @@ async fn a_peer_that_never_reads_costs_a_bounded_amount_and_then_its_session() {
     let (mut here, there) = duplex(64 * 1024);
     let (_, serving) = serve(&server, there);
     let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Test.Big", proconsul_types::RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(&mut request, "Test.Big", proconsul_types::RequestSeq(1), None);
     request.extend_from_slice(b"\xce\x00\x04\x00\x00");
     let flood = async {
         for stream in 0_u32..100_000 {
@@ -262,7 +262,7 @@ async fn draining_does_not_wait_for_requests_that_came_in_pieces_long_ago() {
 async fn streams_that_are_not_read_from_put_off_the_others_but_cost_a_bounded_amount() {
     let rig = rig(Limits::default());
     let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Test.Big", proconsul_types::RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(&mut request, "Test.Big", proconsul_types::RequestSeq(1), None);
     request.extend_from_slice(b"\xce\x00\x80\x00\x00"); // 8 MiB
     let mut unread = Vec::new();
     for _ in 0..8 {
@@ -287,7 +287,12 @@ async fn a_stream_answers_no_further_than_its_window_is_open_and_goes_on_when_it
     let mut stream = rig.control.open().await.expect("a stream");
     let mut requests = Vec::new();
     for seq in 1..=40 {
-        proconsul_netrpc::write_request_header(&mut requests, "Test.Big", proconsul_types::RequestSeq(seq), None);
+        proconsul_netrpc::internal::write_request_header(
+            &mut requests,
+            "Test.Big",
+            proconsul_types::RequestSeq(seq),
+            None,
+        );
         requests.extend_from_slice(b"\xce\x00\x08\x00\x00"); // 512 KiB
     }
     stream.write_all(&requests).await.expect("written");
@@ -306,7 +311,12 @@ async fn a_request_that_is_refused_half_way_can_be_written_to_its_end() {
     let rig = rig(Limits::default());
     let mut stream = rig.control.open().await.expect("a stream");
     let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Test.Nothing", proconsul_types::RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(
+        &mut request,
+        "Test.Nothing",
+        proconsul_types::RequestSeq(1),
+        None,
+    );
     request.resize(4 * 1024 * 1024, 0);
     stream.write_all(&request).await.expect("written");
     let mut got = Vec::new();

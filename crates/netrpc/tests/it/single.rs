@@ -15,7 +15,7 @@ use crate::common::{METHODS, connection, server, until};
 
 fn request(seq: u8, method: &str, body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    proconsul_netrpc::write_request_header(&mut bytes, method, proconsul_types::RequestSeq(seq.into()), None);
+    proconsul_netrpc::internal::write_request_header(&mut bytes, method, proconsul_types::RequestSeq(seq.into()), None);
     bytes.extend_from_slice(body);
     bytes
 }
@@ -331,7 +331,12 @@ async fn a_large_request_is_kept_without_a_copy_and_the_next_one_is_served() {
     writer.write_all(&calls).await.expect("written");
     let mut expected = Vec::new();
     for (seq, is_shared) in [(1, 0xc3), (2, 0xc2)] {
-        proconsul_netrpc::write_response_header(&mut expected, b"", proconsul_types::RequestSeq(seq), b"Test.Keep");
+        proconsul_netrpc::internal::write_response_header(
+            &mut expected,
+            b"",
+            proconsul_types::RequestSeq(seq),
+            b"Test.Keep",
+        );
         expected.push(is_shared);
     }
     let mut got = vec![0; expected.len()];

@@ -2,11 +2,14 @@
 use std::time::Duration;
 
 use proconsul_netrpc::{
+    internal::write_request_header,
     server::{End, Limits, WRITE_TIMEOUT},
-    write_request_header,
 };
 use proconsul_types::RequestSeq;
-use proconsul_yamux::{Config, Flags, HEADER_BYTES, Header, KEEPALIVE_INTERVAL, Kind};
+use proconsul_yamux::{
+    Config, KEEPALIVE_INTERVAL,
+    internal::{Flags, HEADER_BYTES, Header, Kind},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex},
     task::JoinHandle,

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_netrpc::{MultiplexedClient, server::Limits, write_request_header};
+use proconsul_netrpc::{MultiplexedClient, internal::write_request_header, server::Limits};
 use proconsul_types::RequestSeq;
 use proconsul_yamux::{Config, Connection, Event, Session, Side};
 use tokio::{

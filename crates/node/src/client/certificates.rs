@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use proconsul_config::Loaded;
 use proconsul_http::IssuedCertificate;
 use proconsul_server::Config;
-use proconsul_tls::{Automatic, LoadError, Settings, Tls, create::Pair};
+use proconsul_tls::{Automatic, LoadError, Settings, Tls, create::Pair, internal::TlsExt as _};
 
 use super::enrollment::Credentials;
 use crate::StartError;

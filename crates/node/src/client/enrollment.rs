@@ -15,10 +15,8 @@ use proconsul_convert::{ConvertError, Mirror};
 use proconsul_msgpack::{from_bytes, to_vec};
 use proconsul_mux::{
     Route,
-    driver::{
-        InWords,
-        dial::{Via, dial_from},
-    },
+    driver::dial::{Via, dial_from},
+    internal::InWords,
 };
 use proconsul_proto::{pbautoconf, pbconfig};
 use proconsul_router::{Call, DIAL_TIMEOUT, ErrorChain, Router, internal::call_alone};
@@ -30,8 +28,8 @@ use proconsul_structs::{
     methods::{auto_config::InitialConfiguration, auto_encrypt::Sign},
     query::WriteRequest,
 };
-use proconsul_tls::{Dial, Outgoing};
-use proconsul_types::backoff::pause_after;
+use proconsul_tls::{Outgoing, internal::unverified_dial};
+use proconsul_types::internal::backoff::pause_after;
 use prost::Message;
 use tokio::{
     net::lookup_host,
@@ -222,7 +220,7 @@ impl Enroller {
             Some(verified) => verified,
             None if self.settings.auto_config.is_some() => return Err("auto_config needs verify_outgoing".into()),
             // The configuration has warned of this.
-            None => Dial::unverified(tls.settings().internal_rpc.min_version, server.ip())?,
+            None => unverified_dial(tls.settings().internal_rpc.min_version, server.ip())?,
         };
         let connection =
             dial_from(Some(self.source), &server.to_string(), Route::RpcInsecure, &Via::TypeByte(way), DIAL_TIMEOUT)

@@ -4,6 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use proconsul_admin::Address;
 use proconsul_backend::SharedBackend;
 use proconsul_config::Loaded;
+use proconsul_mux::internal::RegistryExt as _;
 use proconsul_server::{LocalNode, Server, StopReason};
 use proconsul_services::acl::Resolver;
 use proconsul_xds::Xds;

@@ -20,7 +20,11 @@ use proconsul_router::{
     internal::{CALL_BACKOFF, PolicyExt, RouterExt, SILENCE, TRIAL_PAUSE_MAX, TimeLimits},
 };
 use proconsul_structs::is_repeatable;
-use proconsul_types::{MethodRow, Operation, TokenBucket, WireText, metric};
+use proconsul_types::{
+    MethodRow, Operation, WireText,
+    internal::{TokenBucket, token_limit},
+    metric,
+};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -179,7 +183,7 @@ impl Servers {
             RouteError::Call { cause: Cause::Answered(text), .. } => {
                 self.set_outage(None);
                 // A token that is over its own limit must not use up the agent's rate for other tokens.
-                if WireText::is_token_limit(text.as_str().as_bytes()) {
+                if token_limit::is_error(text.as_str().as_bytes()) {
                     self.give_back();
                 }
             }
@@ -309,7 +313,7 @@ impl CallFailure {
     pub(crate) fn of_forwarded(error: CallError) -> Self {
         let text = error.to_string();
         let is_transient = NOT_FORWARDED.iter().any(|phrase| text.contains(phrase))
-            || WireText::is_token_limit(text.as_bytes())
+            || token_limit::is_error(text.as_bytes())
             || Cause::Answered(WireText::other(text)).advice(Operation::Read).may_retry();
         // An ACL error quotes names that a user chose, which may contain any phrase.
         Self { is_transient: is_transient && !error.kind().is_acl_error(), error, is_response: false }

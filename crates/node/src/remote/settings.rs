@@ -59,9 +59,9 @@ impl RateLimit {
     }
 
     /// Returns a full bucket; `None`: there is no limit.
-    pub(crate) fn bucket(self) -> Option<proconsul_types::TokenBucket> {
+    pub(crate) fn bucket(self) -> Option<proconsul_types::internal::TokenBucket> {
         let now = tokio::time::Instant::now().into_std();
         (self.rate >= 0.0 && self.rate.is_finite())
-            .then(|| proconsul_types::TokenBucket::full(self.rate, self.burst, now))
+            .then(|| proconsul_types::internal::TokenBucket::full(self.rate, self.burst, now))
     }
 }

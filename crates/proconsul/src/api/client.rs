@@ -291,5 +291,5 @@ impl Download {
 /// Returns the text of the I/O error behind an error, which explains a TLS alert, or else the error's own.
 fn cause(error: &(dyn Error + 'static)) -> String {
     let io = std::iter::successors(Some(error), |error| (*error).source()).find_map(|error| error.downcast_ref());
-    io.map_or_else(|| error.to_string(), proconsul_tls::io_in_words)
+    io.map_or_else(|| error.to_string(), proconsul_tls::internal::io_in_words)
 }

@@ -2,7 +2,7 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use crate::config::{FLAGS, Flag, Flags, Form, Format, parse_bool};
 

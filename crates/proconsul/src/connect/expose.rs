@@ -3,7 +3,7 @@
 //! Source: Consul 1.21.4, flags and output of `consul connect expose`.
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde_json::{Value, json};
 
 use crate::{

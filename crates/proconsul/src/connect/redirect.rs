@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde_json::{Value, json};
 
 use self::rules::{Network, Range, Rules};

@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, process::ExitCode};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde_json::Value;
 
 use super::{QUERYING, child::StopSignals, output::line};

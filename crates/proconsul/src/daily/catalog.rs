@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use serde_json::{Value, json};
 
 use super::{

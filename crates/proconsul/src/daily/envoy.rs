@@ -12,7 +12,7 @@ mod xds_address; // where Envoy finds the agent
 use anyhow::{Context, Result, bail, ensure};
 pub(crate) use flags::{Arguments, HELP};
 use proconsul_structs::proxy::{AccessLogsConfig, LogSink};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde_json::{Value, json};
 
 use self::{

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
 use proconsul_msgpack::{Shaped, to_vec};
 use proconsul_structs::service::{NodeService, ServiceDefinition};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde_json::{Value, json};
 
 use super::{go_flags::pair, output::line};

@@ -6,7 +6,7 @@ use std::{
 };
 
 use proconsul_decode::{Body, Direction, Event, EventKind, GrpcEnd, GrpcOutcome, Message};
-use proconsul_yamux::{Flags, Header, Kind};
+use proconsul_yamux::internal::{Flags, Header, Kind};
 
 use super::{
     Detail,

@@ -2,7 +2,7 @@
 use std::time::Duration;
 
 use proconsul_decode::{Body, Direction, Event, EventKind, GrpcEnd, GrpcOutcome, Message};
-use proconsul_yamux::{Flags, Kind};
+use proconsul_yamux::internal::{Flags, Kind};
 use serde_json::{Map, Value, json};
 
 use super::{

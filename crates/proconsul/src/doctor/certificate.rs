@@ -1,5 +1,8 @@
 //! A certificate's fields, and the verification of its chain.
-use proconsul_tls::{Pool, Usage, in_words};
+use proconsul_tls::{
+    in_words,
+    internal::{Pool, Usage},
+};
 use rustls::{
     CertificateError,
     pki_types::{CertificateDer, UnixTime},

@@ -5,8 +5,11 @@ use std::{
     sync::Arc,
 };
 
-use proconsul_tls::{BadPair, Fault, read_certificates, read_pair};
-use proconsul_types::ColdSort;
+use proconsul_tls::{
+    Fault,
+    internal::{BadPair, read_certificates, read_pair},
+};
+use proconsul_types::internal::ColdSort;
 use rustls::sign::CertifiedKey;
 
 use super::{certificate::Certificate, facts::CredentialFacts};
@@ -133,5 +136,5 @@ fn walk(directory: &Path, depth: usize, found: &mut Vec<PathBuf>, unusable: &mut
 }
 
 fn shown(file: &Path) -> String {
-    proconsul_types::key_text::shown_path(file)
+    proconsul_types::internal::key_text::shown_path(file)
 }

@@ -9,7 +9,7 @@ mod tls; // handshakes and the client's certificate
 
 pub(super) use {certificates::presented, tls::alert_name};
 
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::{
     facts::{Expected, Facts, Outcome, Port, Probe, Way},
@@ -38,7 +38,8 @@ impl View<'_> {
     /// Readings of the server port in native TLS with an ALPN name of Consul's, so not `h2`.
     fn native(&self, certificate: bool) -> impl Iterator<Item = &(Probe, Reading)> {
         self.server().filter(move |(probe, _)| {
-            matches!(probe.way, Way::Native(name) if name != proconsul_mux::H2) && probe.certificate == certificate
+            matches!(probe.way, Way::Native(name) if name != proconsul_mux::internal::H2)
+                && probe.certificate == certificate
         })
     }
 

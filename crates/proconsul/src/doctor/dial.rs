@@ -9,8 +9,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_tls::{in_words, proves_tls12, proves_tls13, tls_error};
-use proconsul_types::ColdSort;
+use proconsul_tls::{
+    in_words,
+    internal::{proves_tls12, proves_tls13, tls_error},
+};
+use proconsul_types::internal::ColdSort;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, ProtocolVersion, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},

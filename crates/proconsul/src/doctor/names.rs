@@ -1,5 +1,5 @@
 //! Names in Consul's server certificates, and the datacenter of such a name.
-pub(super) use proconsul_tls::names::{node_server_name, server_name};
+pub(super) use proconsul_tls::internal::names::{node_server_name, server_name};
 
 /// Datacenter in the name `server.<dc>.<domain>`; none for any other name.
 pub(super) fn datacenter_of<'n>(name: &'n str, domain: &str) -> Option<&'n str> {

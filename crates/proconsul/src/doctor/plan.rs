@@ -1,8 +1,11 @@
 //! List of connections to make, derived from the route table, so that a new route is tried too.
-use proconsul_mux::{H2, HTTP2_PREFACE, ROUTES, Route, Row, Then, TlsPolicy};
-use proconsul_netrpc::write_request_header;
+use proconsul_mux::{
+    ROUTES, Route, Row, Then, TlsPolicy,
+    internal::{H2, HTTP2_PREFACE},
+};
+use proconsul_netrpc::internal::write_request_header;
 use proconsul_types::RequestSeq;
-use proconsul_yamux::{Flags, Header, Kind};
+use proconsul_yamux::internal::{Flags, Header, Kind};
 
 use super::facts::{Port, Probe, Request, Way};
 
@@ -151,7 +154,7 @@ mod tests {
                 continue;
             }
             if let Some(byte) = row.byte
-                && byte <= proconsul_mux::LAST_TYPE_BYTE
+                && byte <= proconsul_mux::internal::LAST_TYPE_BYTE
                 && byte != TLS_INSECURE
             {
                 assert_eq!(mine(Way::Plain, Some(byte), false), 1, "{}", row.label);

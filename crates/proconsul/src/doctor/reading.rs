@@ -1,7 +1,7 @@
 //! Meaning of an outcome for one route: reached, refused, or another protocol answered.
 use proconsul_msgpack::{Decoder, Value};
-use proconsul_netrpc::ResponseHeader;
-use proconsul_yamux::{HEADER_BYTES, Header, Kind};
+use proconsul_netrpc::internal::ResponseHeader;
+use proconsul_yamux::internal::{HEADER_BYTES, Header, Kind};
 use rustls::AlertDescription;
 
 use super::{

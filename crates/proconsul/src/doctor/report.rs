@@ -1,7 +1,7 @@
 //! Output of facts and findings: tables for people, JSON for programs.
 use proconsul_gossip::Reply;
-use proconsul_mux::{H2, ROUTES, Then};
-use proconsul_types::ColdSort;
+use proconsul_mux::{ROUTES, Then, internal::H2};
+use proconsul_types::internal::ColdSort;
 use rustls::AlertDescription;
 use serde_json::{Value, json};
 

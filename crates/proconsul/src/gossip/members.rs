@@ -3,7 +3,7 @@ use std::{iter, process};
 
 use anyhow::{Result, bail};
 use proconsul_admin::view::MemberView;
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::{
     answer::{columns, printable},

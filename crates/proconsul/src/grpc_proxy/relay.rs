@@ -6,7 +6,7 @@ use std::{
 
 use anyhow::{Context, Result};
 use proconsul_mux::driver::dial::Dialled;
-use proconsul_tls::io_in_words;
+use proconsul_tls::internal::io_in_words;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split},
     net::TcpStream,

@@ -10,7 +10,7 @@ use proconsul_mux::{
     Route,
     driver::dial::{DialError, Dialled, Via, dial},
 };
-use proconsul_tls::io_in_words;
+use proconsul_tls::internal::io_in_words;
 use tokio::{io::AsyncReadExt, time::timeout};
 
 /// Wait for the server's first bytes before the client's bytes are forwarded. A gRPC server speaks first; a server that refuses

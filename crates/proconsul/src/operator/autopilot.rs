@@ -8,7 +8,7 @@ use proconsul_structs::{
         AutopilotConfig, AutopilotServerHealth, AutopilotServerState, AutopilotSetConfigRequest, AutopilotState,
     },
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use serde_json::{Value, json};
 
 use super::{

@@ -3,13 +3,10 @@ use std::{io, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use bytes::{Bytes, BytesMut};
-use proconsul_mux::{
-    Route,
-    driver::{InWords, dial::dial},
-};
+use proconsul_mux::{Route, driver::dial::dial, internal::InWords};
 use proconsul_netrpc::{
-    Form, Metadata,
-    client::{CallError, Client, RequestBody, RequestParts, Responded},
+    client::{CallError, Client},
+    internal::{Form, Metadata, RequestBody, RequestParts, Responded},
 };
 use proconsul_types::Secret;
 use proconsul_yamux::{Config, Connection, ConnectionError, Side};
@@ -145,7 +142,7 @@ impl<'a> Session<'a> {
             form: extras.form,
             ..RequestParts::new(self.callee.method, RequestBody::Plain(request))
         };
-        match self.client.send(&parts).await {
+        match parts.send_on(&mut self.client).await {
             Ok(response) => Ok(response),
             Err(error) => Err(no_answer(self.callee, &why(&mut self.connection, error).await).into()),
         }

@@ -2,8 +2,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use proconsul_trace::{Context, Span};
-use proconsul_types::ColdSort;
+use proconsul_trace::{Context, Span, internal::ContextExt as _};
+use proconsul_types::internal::ColdSort;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use crate::print::{aligned, printable};
 /// Levels of the tree that are printed. A server could send spans that are their own ancestors.
 const DEPTH_MAX: usize = 32;
 
-/// A span, as `proconsul_trace::Hops` encodes it.
+/// A span, as `proconsul_trace::internal::Hops` encodes it.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Hop {

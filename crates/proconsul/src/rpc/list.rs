@@ -1,5 +1,5 @@
 //! `proconsul rpc list`.
-use proconsul_mux::LAST_TYPE_BYTE;
+use proconsul_mux::internal::LAST_TYPE_BYTE;
 use proconsul_server::Server;
 use proconsul_types::{GrpcRow, MethodRow};
 use serde_json::json;

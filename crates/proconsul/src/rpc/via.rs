@@ -6,7 +6,7 @@ use clap::Args;
 use proconsul_mux::{
     Route,
     driver::dial::{DialError, Via},
-    row_of,
+    internal::row_of,
 };
 use proconsul_tls::{Outgoing, Policy, Settings, Tls};
 use rustls::{CertificateError, pki_types::ServerName};

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use tokio::{sync::mpsc, task::spawn_blocking, time::sleep};
 
 /// Time between two looks at the files.

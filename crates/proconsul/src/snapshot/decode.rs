@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use proconsul_go_json::{Document, Style};
-use proconsul_msgpack::{Shape, Value as Stored, from_slice};
+use proconsul_msgpack::{Shape, from_slice, internal::decoding_stored};
 use proconsul_snapshot::{ArchiveError, Meta, read_archive};
 use proconsul_state::snapshot::{AnyItem, Item, Records};
 use proconsul_structs::{
@@ -90,9 +90,9 @@ impl<W: Write> Printer<W> {
             // A snapshot holds what was committed, so the limits for requests do not apply to it.
             let (name, data) = match item {
                 AnyItem::Known(Item::Record { kind, value }) => {
-                    (inspect::name(kind), Stored::decoding_stored(|| record(kind, value)))
+                    (inspect::name(kind), decoding_stored(|| record(kind, value)))
                 }
-                AnyItem::Newer { name, value, .. } => (name, Stored::decoding_stored(|| untyped(value))),
+                AnyItem::Newer { name, value, .. } => (name, decoding_stored(|| untyped(value))),
                 _ => continue,
             };
             line(&mut self.out, name, &data.with_context(|| format!("a record of type {name} is malformed"))?)?;

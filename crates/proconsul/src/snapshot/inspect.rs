@@ -7,7 +7,7 @@ use proconsul_msgpack::from_slice;
 use proconsul_snapshot::{Meta, read_archive};
 use proconsul_state::snapshot::{AnyItem, Item, Records, RecordsError};
 use proconsul_structs::{kvs::DirEntry, raft::MessageType};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use serde_json::{Value, json};
 
 use super::{Format, InspectArguments, failure, meta_beside, open, read_state};

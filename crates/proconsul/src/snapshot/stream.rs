@@ -9,7 +9,7 @@ use proconsul_mux::{
     driver::dial::{Dialled, dial},
 };
 use proconsul_structs::snapshot::{SnapshotOp, SnapshotRequest, SnapshotResponse};
-use proconsul_tls::io_in_words;
+use proconsul_tls::internal::io_in_words;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,

@@ -3,7 +3,7 @@
 //! Each part is a [`Fact`], so that a request that failed, or a list that ACLs have shortened, is never taken for an empty result.
 use std::collections::BTreeSet;
 
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde_json::Value;
 
 use super::path::{Filter, Path, UpstreamId, Wanted};

@@ -1,5 +1,5 @@
 //! The section `Validation`: the checks of `consul troubleshoot proxy`, with its result lines, on which scripts match.
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::{
     envoy::{Envoy, is_expired, is_healthy},

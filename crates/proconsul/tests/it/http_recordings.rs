@@ -12,7 +12,7 @@ use std::{
 };
 
 use proconsul_http::{Permission, Route};
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 
 use self::{
     agent::Role,

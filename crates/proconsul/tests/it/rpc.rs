@@ -9,7 +9,7 @@ use std::{
 };
 
 use proconsul_structs::METHODS;
-use proconsul_types::{Listener, MethodRow, Operation, quick_set};
+use proconsul_types::{Listener, MethodRow, Operation, internal::quick_set};
 use serde_json::{Value, json};
 
 use crate::support::{PROMPTLY, Refusing, Running, code, err, in_parallel, out, proconsul, run};

@@ -33,7 +33,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use openraft::raft::VoteRequest;
-use proconsul_types::backoff::pause_after;
+use proconsul_types::internal::backoff::pause_after;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{Node, Peer};

@@ -1,6 +1,6 @@
 //! Messages out of a byte stream.
 use bytes::{Buf, Bytes, BytesMut};
-use proconsul_msgpack::{DecodeError, Scan, Scanner, decoding_leniently, from_slice};
+use proconsul_msgpack::{DecodeError, Scan, Scanner, from_slice, internal::decoding_leniently};
 use serde::de::DeserializeOwned;
 
 use super::{APPEND_ENTRIES, INSTALL_SNAPSHOT, REQUEST_PRE_VOTE, REQUEST_VOTE, Request, TIMEOUT_NOW};

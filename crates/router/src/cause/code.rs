@@ -1,5 +1,5 @@
 //! The status code of a failed attempt. net/rpc has only texts, so this gives them gRPC's codes.
-use proconsul_netrpc::Fault;
+use proconsul_netrpc::internal::REFUSED_PREFIX;
 
 use super::{Cause, Fact};
 use crate::status::{Code, FinalStatus, is_server_fault};
@@ -63,12 +63,12 @@ impl Cause {
         // During a rolling upgrade, a newer server may decode an argument that this one cannot.
         let is_undecodable = status.code == Code::InvalidArgument
             && matches!(self, Self::Refused(_))
-            && !self.message().trim_start_matches(Fault::REFUSED).starts_with(STATUS_PREFIX);
+            && !self.message().trim_start_matches(REFUSED_PREFIX).starts_with(STATUS_PREFIX);
         self.fact() == Fact::Refused && !is_server_fault(&status) && !is_undecodable
     }
 
     fn code_of_refusal(text: &str) -> Code {
-        match text.strip_prefix(Fault::REFUSED) {
+        match text.strip_prefix(REFUSED_PREFIX) {
             Some(reason) => {
                 let known = REFUSALS.iter().find(|(start, _)| reason.starts_with(start));
                 known.map_or(Code::ResourceExhausted, |(_, code)| *code)
@@ -144,7 +144,7 @@ mod tests {
     fn tonics_own_texts_are_understood() {
         use tonic::Status;
         for status in [3, 5, 6, 7, 9, 10, 11, 16].map(|code| Status::new(code.into(), "no")) {
-            let cause = Cause::Refused(WireText::other(format!("{}{status}", Fault::REFUSED)));
+            let cause = Cause::Refused(WireText::other(format!("{}{status}", REFUSED_PREFIX)));
             assert_eq!(cause.code(false), status.code().into());
             assert!(cause.is_layers_answer());
         }

@@ -4,11 +4,8 @@ use std::fmt;
 use futures_util::future::BoxFuture;
 use proconsul_mux::{
     Route,
-    driver::{
-        InWords,
-        dial::{Cause, DialError, Step, Via, dial},
-    },
-    row_of,
+    driver::dial::{Cause, DialError, Step, Via, dial},
+    internal::{InWords, row_of},
 };
 use proconsul_tls::{Outgoing, Tls};
 

@@ -2,7 +2,7 @@
 use std::{sync::Arc, time::Duration};
 
 use proconsul_members::Coordinate;
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::Directory;
 use crate::{Area, directory::ServerList};

@@ -181,7 +181,7 @@ impl Health {
     pub(crate) fn leave_out(&mut self, is_trial: bool, now: Instant) {
         let pause = match &self.breaker {
             None => TRIAL_PAUSE_MIN,
-            Some(breaker) if is_trial => proconsul_types::backoff::doubled(breaker.pause, TRIAL_PAUSE_MAX),
+            Some(breaker) if is_trial => proconsul_types::internal::backoff::doubled(breaker.pause, TRIAL_PAUSE_MAX),
             // The call began before the server was left out.
             Some(_) => return,
         };

@@ -6,7 +6,7 @@ use std::{
 };
 
 use fastrand::Rng;
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::{Directory, Pick};
 use crate::{

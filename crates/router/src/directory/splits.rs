@@ -9,7 +9,7 @@ use std::{
 };
 
 use proconsul_members::ServerMeta;
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::{Area, Directory, Listed, Misfit, Peer, ServerId, ServerList};
 use crate::{

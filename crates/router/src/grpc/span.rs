@@ -1,6 +1,9 @@
 //! The client span of a call.
 use http::{Response, request::Parts};
-use proconsul_trace::{Context, HOPS_KEY, Span};
+use proconsul_trace::{
+    Context, Span,
+    internal::{ContextExt as _, HOPS_KEY},
+};
 use tonic::Status;
 
 use crate::{Cause, Code, http2::trace_headers::propagate_trace, router::OpenSpan};

@@ -1,6 +1,9 @@
 //! The current trace as the headers of a gRPC call or of a plain HTTP request.
 use http::{HeaderMap, HeaderName, HeaderValue};
-use proconsul_trace::{BAGGAGE_KEY, Context, HOPS_KEY, STATE_KEY, Span, TraceParent};
+use proconsul_trace::{
+    Context, Span, TraceParent,
+    internal::{BAGGAGE_KEY, ContextExt as _, HOPS_KEY, STATE_KEY},
+};
 
 /// Extension of a request whose `baggage` comes from the current trace, and not from the program. The transport leaves
 /// that header out for Consul, and if it would exceed the server's limit.

@@ -10,7 +10,7 @@ use std::{
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Version, header, request::Parts};
 use http_body::Body as _;
 use proconsul_http2::{fields, hpack};
-use proconsul_types::WireText;
+use proconsul_types::internal::token_limit;
 use tokio::time::Instant;
 use tonic::{Status, body::Body};
 
@@ -295,5 +295,5 @@ pub(crate) fn change_response(progress: &dyn Progress, headers: &mut HeaderMap) 
 
 /// Returns the status of a response that ends with its headers, unless it is a refusal by the token's own limit, which is never retried.
 pub(crate) fn retryable_status(response: &Response<AnswerBody>) -> Option<Status> {
-    Status::from_header_map(response.headers()).filter(|status| !WireText::is_token_limit(status.message().as_bytes()))
+    Status::from_header_map(response.headers()).filter(|status| !token_limit::is_error(status.message().as_bytes()))
 }

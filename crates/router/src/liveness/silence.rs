@@ -1,7 +1,7 @@
 //! Decides when a quiet server is pinged, when it is suspected, and when its connection is given up. Pure.
 use std::time::{Duration, Instant};
 
-use proconsul_types::backoff::doubled;
+use proconsul_types::internal::backoff::doubled;
 
 use super::round_trip::RoundTrip;
 

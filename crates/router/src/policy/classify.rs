@@ -1,7 +1,7 @@
 //! What a failed attempt means to its caller. `failures.md`, beside this file, shows the result for each kind of failure and caller.
 use std::time::Duration;
 
-use proconsul_types::{Advice, Operation, WireText};
+use proconsul_types::{Advice, Operation, WireText, internal::token_limit};
 use proconsul_yamux::OpenError;
 
 use super::{CallPlan, Caller, Persistence};
@@ -266,7 +266,7 @@ impl Caller {
             ServerEffect::Responded if cause.is_own_lack_of_leader() => ServerEffect::LacksLeader,
             ServerEffect::Responded if cause.is_unable_to_serve() => ServerEffect::CannotServe,
             // A token's own limit follows the token to every server.
-            ServerEffect::Responded if WireText::is_token_limit(cause.message().as_bytes()) => ServerEffect::Responded,
+            ServerEffect::Responded if token_limit::is_error(cause.message().as_bytes()) => ServerEffect::Responded,
             ServerEffect::Responded if self.is_program() && cause.is_acl_denial() => ServerEffect::Responded,
             ServerEffect::Responded => ServerEffect::LosesPlace,
             effect => effect,

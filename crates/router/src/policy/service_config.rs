@@ -2,7 +2,7 @@
 //! [`GrpcOptions::retries`](crate::grpc::GrpcOptions::retries). Pure.
 use std::time::Duration;
 
-use proconsul_types::{Operation, WireText};
+use proconsul_types::{Operation, WireText, internal::token_limit};
 use tonic::{Code, Status};
 
 use super::{Caller, Policy, Remedy};
@@ -51,7 +51,7 @@ fn is_subscription(path: &str) -> bool {
 fn is_transient(status: &Status) -> bool {
     let text = WireText::other(status.message().to_owned());
     match status.code() {
-        _ if text == WireText::NO_SERVERS || WireText::is_token_limit(text.as_str().as_bytes()) => false,
+        _ if text == WireText::NO_SERVERS || token_limit::is_error(text.as_str().as_bytes()) => false,
         // Only this text proves that no handler has run, so that a write may be made again too.
         Code::ResourceExhausted => text == WireText::RATE_LIMITED,
         // The first two are the codes of a stream that was reset.

@@ -1,7 +1,7 @@
 //! Calls in progress on one session, and its idle streams.
 use std::sync::Arc;
 
-use proconsul_netrpc::client::{IdleStreams, StreamLease};
+use proconsul_netrpc::internal::{IdleStreams, StreamLease};
 
 use crate::liveness::{InFlight, Liveness};
 

@@ -6,8 +6,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_mux::{Route, driver::dial::DialError};
 use proconsul_netrpc::{
-    Metadata, Payloads,
-    client::{CallError, RequestBody, RequestParts, Responded},
+    client::CallError,
+    internal::{Metadata, Payloads, RequestBody, RequestParts, Responded},
 };
 use proconsul_types::{Secret, WireText};
 

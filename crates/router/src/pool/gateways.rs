@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 use proconsul_mux::{
     Route,
     driver::dial::{Cause, DialError, Dialled, Step, Via, dial_from},
-    row_of,
+    internal::{DialledExt as _, row_of},
 };
 use proconsul_tls::{Outgoing, Tls};
 

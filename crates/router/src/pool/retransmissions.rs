@@ -14,7 +14,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_mux::driver::dial::{Dialled, UserTimeout};
+use proconsul_mux::{driver::dial::Dialled, internal::UserTimeout};
 
 use crate::{Peer, liveness::now};
 
@@ -84,7 +84,7 @@ impl Retransmissions {
 
     /// Follows a new connection until it is closed. The pool's quotas bound their number.
     pub(super) fn follow(&self, dialled: &mut Dialled, to: &Peer, usual_limit: Option<Duration>) {
-        let timeout = match dialled.user_timeout(OVERTAKEN_TIMEOUT) {
+        let timeout = match UserTimeout::of(dialled, OVERTAKEN_TIMEOUT) {
             Ok(timeout) => timeout,
             Err(error) => {
                 tracing::warn!(server = %to, %error, "the retransmissions of a connection cannot be limited");

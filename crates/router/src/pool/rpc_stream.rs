@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use proconsul_netrpc::client::CallStream;
+use proconsul_netrpc::internal::CallStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::table::Pooled;

@@ -13,10 +13,14 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proconsul_netrpc::client::{self, CallStream, Client, RequestBody, RequestParts};
+use proconsul_netrpc::{
+    client::{self, Client},
+    internal::{CallStream, RequestBody, RequestParts},
+};
 use proconsul_types::Secret;
 use proconsul_yamux::{
     Config, Connection, ConnectionError, Control, OpenError, PingError, SessionError, Side, WRITE_TIMEOUT,
+    internal::ControlExt as _,
 };
 use tokio::{
     sync::{oneshot, watch},
@@ -230,7 +234,7 @@ impl RpcSession {
                 part.tail.iter().for_each(|tail| client.get_mut().lend(tail));
             }
         }
-        match client.send(&request).await {
+        match request.send_on(client).await {
             Ok(response) if response.error.is_empty() => {
                 // Go's decoder can take the end of a mistyped body for the next request, which would be another caller's.
                 let is_forwarded = extras.is_some_and(CallExtras::is_forwarded);

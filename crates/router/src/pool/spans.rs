@@ -1,7 +1,7 @@
 //! The span of one attempt to call a server.
 use std::net::{IpAddr, SocketAddr};
 
-use proconsul_trace::{ErrorType, Span, error_type};
+use proconsul_trace::{ErrorType, Span, internal::error_type};
 
 use super::DISCARD_PREFIX;
 use crate::{Cause, Peer};

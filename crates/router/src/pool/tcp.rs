@@ -3,7 +3,7 @@ use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 #[cfg(feature = "tls")]
-use proconsul_mux::driver::{InWords, dial::Cause};
+use proconsul_mux::internal::DialledExt as _;
 use proconsul_mux::{
     Route,
     driver::{
@@ -11,6 +11,8 @@ use proconsul_mux::{
         dial::{DialError, Dialled, Via, dial_from},
     },
 };
+#[cfg(feature = "tls")]
+use proconsul_mux::{driver::dial::Cause, internal::InWords};
 #[cfg(feature = "tls")]
 use proconsul_tls::Outgoing;
 use proconsul_types::Secret;

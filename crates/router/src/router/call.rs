@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_netrpc::Metadata;
+use proconsul_netrpc::internal::Metadata;
 use proconsul_trace::Span;
 use tokio::{
     runtime::Handle,

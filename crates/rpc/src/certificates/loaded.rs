@@ -2,10 +2,13 @@
 use std::{io, net::SocketAddr, sync::Arc};
 
 use proconsul_mux::{
-    H2,
-    driver::{Entry, servable},
+    driver::Entry,
+    internal::{EntryExt as _, H2, servable},
 };
-use proconsul_tls::{Dial, Fault, Incoming, Outgoing, Policy, Settings, Tls, VerifiedPeer};
+use proconsul_tls::{
+    Dial, Fault, Incoming, Outgoing, Policy, Settings, Tls,
+    internal::{RecheckExt as _, TlsExt as _, VerifiedPeer},
+};
 use tokio_rustls::rustls::{
     Error, ServerConfig,
     client::Resumption,

@@ -9,7 +9,10 @@ use std::{
 
 use proconsul_compact::{ENVELOPE_BYTES, Gaps, SHARED_BYTES_MIN, counted_bytes, recycled};
 use proconsul_msgpack::EncodeError;
-use proconsul_netrpc::{Encode, Form, Payload, Payloads};
+use proconsul_netrpc::{
+    Encode,
+    internal::{Form, Payload, Payloads},
+};
 
 use crate::{
     CallError, Message,

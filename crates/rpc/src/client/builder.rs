@@ -473,7 +473,7 @@ impl ClientBuilder {
             return Err(BuildError::Token);
         }
         if !self.without_standby {
-            proconsul_layers::Standby::start_thread();
+            proconsul_layers::internal::Standby::start_thread();
         }
         self.load_certificates()?;
         let connects_by_address = self.open.is_some();

@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::{Stream, StreamExt, stream::BoxStream};
-use proconsul_netrpc::Form;
+use proconsul_netrpc::internal::Form;
 use proconsul_router::internal::CALL_BACKOFF;
 use proconsul_trace::Span;
 use tokio::{task::yield_now, time::sleep};

@@ -15,9 +15,12 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
+#[cfg(feature = "tls")]
+use proconsul_mux::internal::DialledExt as _;
 use proconsul_mux::{
     Route,
-    driver::dial::{Cause, DialError, Step, Via, connect_from, dial_from},
+    driver::dial::{Cause, DialError, Step, Via, dial_from},
+    internal::connect_from,
     preamble,
 };
 use proconsul_router::{
@@ -27,11 +30,7 @@ use proconsul_router::{
 use tokio::{io::AsyncWriteExt, net::ToSocketAddrs, time::timeout};
 #[cfg(feature = "tls")]
 use {
-    proconsul_mux::{
-        H2, TLS_BYTE,
-        driver::{InWords, connect_tls},
-        row_of,
-    },
+    proconsul_mux::internal::{H2, InWords, TLS_BYTE, connect_tls, row_of},
     tokio_rustls::rustls,
 };
 
@@ -79,7 +78,7 @@ impl Default for Dialler {
             source: None,
             timeout: SERVICE_DIAL_TIMEOUT,
             timeout_of: None,
-            configure_tcp: |tcp| proconsul_mux::driver::configure_tcp(tcp),
+            configure_tcp: |tcp| proconsul_mux::internal::configure_tcp(tcp),
             failed_probes: FailedProbes::default(),
         }
     }
@@ -215,7 +214,7 @@ async fn connect_unix(path: &str) -> io::Result<Box<dyn Io>> {
 /// Returns true if a dial has failed because one side does not accept the other's certificate.
 pub(super) fn is_wrong_certificate(step: Step, error: &io::Error) -> bool {
     #[cfg(feature = "tls")]
-    if let Some(rustls::Error::InvalidCertificate(_)) = proconsul_tls::tls_error(error) {
+    if let Some(rustls::Error::InvalidCertificate(_)) = proconsul_tls::internal::tls_error(error) {
         return true;
     }
     // An alert during the handshake may also come from a server that has not understood net/rpc's type byte.
@@ -230,7 +229,7 @@ fn with_remedy(cause: Cause, route: Route) -> Cause {
         Error,
     };
     let Cause::Io(error) = &cause else { return cause };
-    let tls_error = proconsul_tls::tls_error(error);
+    let tls_error = proconsul_tls::internal::tls_error(error);
     let remedy = match tls_error {
         Some(Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
             "if this is the right server, pass one of its names to `Certificates::domain_name`"

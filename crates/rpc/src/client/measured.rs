@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_layers::{MethodMetrics, MetricsByMethod};
+use proconsul_layers::internal::{MethodMetrics, MetricsByMethod};
 use proconsul_router::{
     Code,
     internal::{CallObserver, Observe},

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_netrpc::Metadata;
+use proconsul_netrpc::internal::Metadata;
 use proconsul_types::Secret;
 use tokio::time::Instant;
 

@@ -61,7 +61,7 @@ impl Opened {
         request.timeout =
             deadline.map(|end| end.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
         let mut client = BareClient::new(stream);
-        let response = client.send(&request).await?;
+        let response = request.send_on(&mut client).await?;
         let reply = extras.reply_of(response)?;
         let (io, read_ahead) = client.into_parts();
         Ok(Box::new(Self { io, reply, read_ahead, deadline, call: None }))

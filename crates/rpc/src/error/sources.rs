@@ -9,9 +9,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_mux::driver::Quiet;
+use proconsul_mux::internal::Quiet;
 use proconsul_router::ErrorChain;
-use proconsul_types::TokenBucket;
+use proconsul_types::internal::TokenBucket;
 
 /// Lines that the process logs at once, and then in each second.
 const LINES_BURST: u32 = 32;

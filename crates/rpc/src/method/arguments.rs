@@ -7,7 +7,7 @@
 //! The compact form writes nil, lists and the empty map as MessagePack does. It differs in its envelope, and in where a value ends.
 use proconsul_compact::{Budget, Parts, is_compact};
 use proconsul_msgpack::{REQUEST_MEMORY_BYTES_MAX, Scan, Scanner};
-use proconsul_netrpc::Arity;
+use proconsul_netrpc::internal::Arity;
 
 const NIL: u8 = 0xc0;
 const NO_ARGUMENT: &[u8] = &[0x80];

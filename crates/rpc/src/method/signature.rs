@@ -1,7 +1,7 @@
 //! What a server and a client both know about a method. The macro writes one constant of it for each method.
 use std::marker::PhantomData;
 
-use proconsul_netrpc::{Arity, Form};
+use proconsul_netrpc::internal::{Arity, Form};
 
 use crate::{Message, codec::Codec, schema::Traced};
 

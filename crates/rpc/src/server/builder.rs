@@ -13,7 +13,8 @@ use std::{
 use futures_util::FutureExt;
 use proconsul_mux::{
     GRPC_PORT, GRPC_TLS_PORT,
-    driver::{self, Admission, OwnProtocol, Registry, SERVICE_HANDSHAKE_TIMEOUT, Settings},
+    driver::{OwnProtocol, Registry, SERVICE_HANDSHAKE_TIMEOUT, Settings},
+    internal::{Admission, RegistryExt as _},
 };
 use proconsul_types::Stop;
 use tokio::sync::watch;
@@ -230,7 +231,7 @@ impl ServerBuilder {
     /// let builder = proconsul_rpc::Server::builder().request_memory_max(2 << 30);
     /// ```
     pub fn request_memory_max(mut self, bytes: usize) -> Self {
-        self.netrpc.memory = Arc::new(proconsul_layers::RequestMemory::new(bytes));
+        self.netrpc.memory = Arc::new(proconsul_layers::internal::RequestMemory::new(bytes));
         self
     }
 
@@ -398,7 +399,7 @@ impl ServerBuilder {
         let grpc_services = [];
         self.netrpc.inline.check(&Vec::from_iter(self.methods.iter().map(Method::name)), &grpc_services)?;
         if !self.without_standby {
-            proconsul_layers::Standby::start_thread();
+            proconsul_layers::internal::Standby::start_thread();
         }
         let layers = self.layers.around(Incoming::dispatch);
         let stop = watch::Sender::new(Stop::No);
@@ -464,7 +465,12 @@ impl Server {
         let stopping = self.port.asked_to_stop(Stop::Drain);
         let rules = ListenerRules { port: Arc::clone(&self.port), settings };
         let registry = Arc::clone(&self.registry);
-        self.port.spawn(driver::serve_from(move |cx| arrivals.poll_next(cx), rules, registry, stopping));
+        self.port.spawn(proconsul_mux::internal::serve_from(
+            move |cx| arrivals.poll_next(cx),
+            rules,
+            registry,
+            stopping,
+        ));
     }
 }
 

@@ -1,7 +1,7 @@
 //! What all calls of one connection share.
 use std::{any::Any, net::SocketAddr, sync::Arc};
 
-use proconsul_mux::driver::Entry;
+use proconsul_mux::{driver::Entry, internal::EntryExt as _};
 use proconsul_types::Stop;
 use tokio::sync::watch;
 

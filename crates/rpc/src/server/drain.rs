@@ -2,6 +2,8 @@
 use std::{sync::Arc, time::Duration};
 
 use proconsul_connections::Stoppable;
+#[cfg(feature = "tls")]
+use proconsul_mux::internal::EntryExt as _;
 use proconsul_types::Stop;
 use tokio::sync::Notify;
 #[cfg(feature = "tls")]

@@ -8,12 +8,15 @@ use std::{
 
 use proconsul_mux::{
     Route,
-    driver::{Transport, send_promptly},
+    internal::{Transport, send_promptly},
     preamble,
 };
-use proconsul_netrpc::server::{Connection, End, LINGERING_CLOSE_MAX};
+use proconsul_netrpc::{
+    internal::{LINGERING_CLOSE_MAX, abort_session},
+    server::{Connection, End},
+};
 use proconsul_types::Stop;
-use proconsul_yamux::{Config, Session, Side};
+use proconsul_yamux::{Config, Session, Side, internal::AdditionsExt as _};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
@@ -130,7 +133,7 @@ impl Port {
         let ended = (&mut session).await;
         if ended.is_err() {
             // Dropping a standard output does not close it, so only a frame can tell the peer.
-            let _peer_may_be_gone = timeout(LINGERING_CLOSE_MAX, session.abort()).await;
+            let _peer_may_be_gone = timeout(LINGERING_CLOSE_MAX, abort_session(session)).await;
         }
         match ended {
             Ok(()) | Err(End::Stopped) => Ok(()),

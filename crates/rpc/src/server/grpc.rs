@@ -14,8 +14,9 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use proconsul_connections::OpenConnections;
 use proconsul_grpc_server::{
-    Application, Connection, GrpcServerSettings, Handler, IsInline, Mark, Peer, Surface, reflection,
-    with_http_semantics,
+    Connection, GrpcServerSettings, Handler, Peer, Surface,
+    internal::{Application, IsInline, Mark, SurfaceExt as _, with_http_semantics},
+    reflection,
 };
 use proconsul_types::{GrpcListener, Stop};
 use tokio::sync::watch;

@@ -12,7 +12,10 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use parking_lot::Mutex;
-use proconsul_mux::driver::{self, Transport, configure_tcp};
+use proconsul_mux::{
+    driver,
+    internal::{AttachmentExt as _, Transport, configure_tcp},
+};
 #[cfg(unix)]
 use tokio::net::UnixListener;
 use tokio::{

@@ -26,8 +26,12 @@ use std::{
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
-use proconsul_layers::{ConnectionMemory, RpcType, Stack, StackLayer};
-use proconsul_netrpc::{Answer, Arity, Call, Fault, Form, Park, Parked, Registry, ReplyTo, server::Server};
+use proconsul_layers::internal::{ConnectionMemory, RpcType, Stack, StackLayer};
+use proconsul_netrpc::{
+    Answer, Call, Fault, Park, Parked, Registry, ReplyTo,
+    internal::{Arity, Form, RegistryExt as _, ReplyToExt as _, ServerExt as _},
+    server::Server,
+};
 use proconsul_trace::Span;
 use proconsul_types::{Listener, MethodRow, Operation, Stop};
 use tokio::sync::watch;
@@ -66,7 +70,7 @@ pub(super) struct Settings {
     /// Shared with gRPC.
     pub(super) inline: super::inline::InlineNames,
     /// Shared with gRPC.
-    pub(super) memory: Arc<proconsul_layers::RequestMemory>,
+    pub(super) memory: Arc<proconsul_layers::internal::RequestMemory>,
 }
 
 impl Default for Settings {

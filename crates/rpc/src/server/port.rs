@@ -15,15 +15,14 @@ use futures_util::{
 };
 use proconsul_budget::standby;
 use proconsul_connections::{OpenConnections, record_end};
+#[cfg(feature = "grpc")]
+use proconsul_grpc_server::internal::ConnectionExt as _;
 use proconsul_mux::{
     Posture, Reason, Route,
-    driver::{
-        Accepted, Admission, Admit, Choice, Entry, Multiplexed, MultiplexedConnections, OwnProtocol, PortRules,
-        ServingOwn, Settings, Stream, begins_http1,
-    },
-    row_of_alpn,
+    driver::{Accepted, Entry, OwnProtocol, ServingOwn, Settings, Stream},
+    internal::{Admission, Admit, Choice, Multiplexed, MultiplexedConnections, PortRules, begins_http1, row_of_alpn},
 };
-use proconsul_netrpc::server::Connection;
+use proconsul_netrpc::{internal::ConnectionExt as _, server::Connection};
 use proconsul_types::Stop;
 use tokio::{io::DuplexStream, sync::watch, task::JoinHandle};
 
@@ -206,7 +205,7 @@ impl Port {
     #[cfg(not(feature = "grpc"))]
     fn serve_http1(&self, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         entry.note("the client speaks HTTP/1, which needs `ServerBuilder::http`");
-        Box::pin(proconsul_mux::driver::close_lingering(io, HTTP1_NOT_SERVED.as_bytes()).map(|()| Reason::NotServed))
+        Box::pin(proconsul_mux::internal::close_lingering(io, HTTP1_NOT_SERVED.as_bytes()).map(|()| Reason::NotServed))
     }
 }
 

@@ -13,6 +13,7 @@ use std::{
 use bytes::Bytes;
 use proconsul_rpc::{CallError, Certificates, Client, Result, Server, ServerBuilder, Watched};
 use proconsul_tls::create::{self, CaRequest, CertRequest, Kind};
+use proconsul_trace::internal::ContextExt as _;
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time::timeout};
 

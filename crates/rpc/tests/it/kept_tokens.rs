@@ -3,8 +3,8 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use proconsul_netrpc::{
-    client::{Client as BareClient, RequestBody, RequestParts},
-    write_response_header,
+    client::Client as BareClient,
+    internal::{RequestBody, RequestParts, write_response_header},
 };
 use proconsul_rpc::{CallOptions, Context, Method, Server, ServerBuilder};
 use proconsul_types::{RequestSeq, Secret};
@@ -73,7 +73,7 @@ async fn a_server_that_does_not_confirm_gets_the_token_in_every_request() {
         write_response_header(&mut response, b"", RequestSeq(seq), b"A.Token");
         response.push(0);
         far.write_all(&response).await.unwrap();
-        client.send(&parts).await.unwrap();
+        parts.send_on(&mut client).await.unwrap();
         let mut request = Vec::with_capacity(4096);
         far.read_buf(&mut request).await.unwrap();
         let has = ["secret", "KeepToken", "SameToken"].map(|text| String::from_utf8_lossy(&request).contains(text));

@@ -3,7 +3,7 @@ mod shop; // the recorded service
 
 use bytes::Bytes;
 use proconsul_rpc::{Client, Schema, Server};
-use proconsul_yamux::{Config, Connection, Side};
+use proconsul_yamux::{Config, Connection, Side, internal::ControlExt as _};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

@@ -185,7 +185,7 @@ impl Sender {
 /// Encodes a call of `put` with a content of `length` bytes.
 fn put_request(length: usize) -> Vec<u8> {
     let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Vault.Put", RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(&mut request, "Vault.Put", RequestSeq(1), None);
     request.extend(proconsul_msgpack::to_vec(&Bytes::from(vec![0; length])).unwrap());
     request
 }
@@ -287,7 +287,7 @@ async fn unread_uploads_count_and_leave_room_for_another_connection() {
 async fn unread_responses_count_and_hold_up_only_their_connection() {
     let rig = Rig::new().await;
     let mut request = Vec::new();
-    proconsul_netrpc::write_request_header(&mut request, "Vault.Get", RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(&mut request, "Vault.Get", RequestSeq(1), None);
     request.extend(proconsul_msgpack::to_vec(&(3 * MIB)).unwrap());
     let (control, _, driver) = proconsul_yamux::Connection::new(rig.connect(4).await, Side::Client, Config::default());
     tokio::spawn(driver);

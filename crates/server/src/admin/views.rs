@@ -6,7 +6,7 @@ use proconsul_admin::view::{
 };
 use proconsul_layers::SlowCall;
 use proconsul_mux::driver::{Closed, Entry, RouteCounts};
-use proconsul_netrpc::server::{self as netrpc, CallDescription, Description};
+use proconsul_netrpc::internal::{CallDescription, CallState as PendingState, Description};
 
 use proconsul_router::ServerView as Routed;
 
@@ -51,8 +51,8 @@ fn conn_state(entry: &Entry, activity: &Activity) -> ConnState {
     match activity {
         _ if entry.row().is_none() => ConnState::Detecting,
         Activity::Busy => ConnState::Running,
-        Activity::Described(description) if calls(description, netrpc::CallState::Running) => ConnState::Running,
-        Activity::Described(description) if calls(description, netrpc::CallState::Parked) => ConnState::Parked,
+        Activity::Described(description) if calls(description, PendingState::Running) => ConnState::Running,
+        Activity::Described(description) if calls(description, PendingState::Parked) => ConnState::Parked,
         Activity::Described(_) | Activity::NoCalls => ConnState::Idle,
     }
 }
@@ -72,8 +72,8 @@ fn call(call: &CallDescription) -> CallView {
 
 fn call_state(call: &CallDescription) -> CallState {
     match call.state {
-        netrpc::CallState::Running => CallState::Running,
-        netrpc::CallState::Parked => CallState::Parked,
+        PendingState::Running => CallState::Running,
+        PendingState::Parked => CallState::Parked,
     }
 }
 

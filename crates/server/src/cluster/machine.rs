@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_msgpack::Value;
+use proconsul_msgpack::internal::decoding_stored;
 use proconsul_raft::{self as raft, Image, Output, StateMachine};
 use proconsul_router::ErrorChain;
 use proconsul_state::{
@@ -49,9 +49,8 @@ impl StoreMachine {
     /// Decodes the command that an entry holds or completes; `None`: there is none.
     fn decode(&self, entry: &raft::Entry) -> Result<Option<Entry>, String> {
         // A committed entry is past refusing, so the limits for requests do not apply to it.
-        let decode = |bytes: &[u8]| {
-            Value::decoding_stored(|| Entry::decode(bytes)).map_err(|error| ErrorChain(&error).to_string())
-        };
+        let decode =
+            |bytes: &[u8]| decoding_stored(|| Entry::decode(bytes)).map_err(|error| ErrorChain(&error).to_string());
         // Consul's log verifier keeps its sums in the extensions of its checkpoints.
         let verifier = u8::from(MessageType::LogVerifierCheckpoint) | IGNORE_UNKNOWN_TYPE_FLAG;
         if entry.kind != raft::Entry::COMMAND {
@@ -206,7 +205,7 @@ mod tests {
     #[test]
     fn a_committed_value_that_is_too_deep_for_a_request_is_applied_and_saved() {
         let mut service = NodeService { id: "web".into(), service: "web".into(), ..NodeService::default() };
-        service.proxy.config = Some([("deep".into(), Value::from("here"))].into());
+        service.proxy.config = Some([("deep".into(), proconsul_msgpack::Value::from("here"))].into());
         let request = RegisterRequest { node: "n".into(), service: Some(service), ..RegisterRequest::default() };
         let mut data = Entry::Register(Box::new(request)).encode().unwrap();
         let (at, lists) = (data.windows(5).position(|bytes| bytes == b"\xa4here").unwrap(), [0x91; 5000]);

@@ -1,10 +1,7 @@
 //! Raft on dedicated threads, and its share of the server port.
 use std::{io, net::SocketAddr, sync::Arc};
 
-use proconsul_mux::{
-    Reason,
-    driver::{Accepted, Reserve},
-};
+use proconsul_mux::{Reason, driver::Accepted, internal::Reserve};
 use proconsul_raft::{Configuration, Options, Raft, RaftRuntime, Server, storage::FileSystem};
 use proconsul_router::TcpConnect;
 use proconsul_state::Store;

@@ -1,5 +1,9 @@
 //! A request as it is addressed to another datacenter.
-use proconsul_msgpack::{decoding_request, from_slice, to_vec, without_defaults_and};
+use proconsul_msgpack::{
+    from_slice,
+    internal::{decoding_request, without_defaults_and},
+    to_vec,
+};
 use proconsul_netrpc::Fault;
 use proconsul_structs::config_entry::ConfigEntryRequest;
 

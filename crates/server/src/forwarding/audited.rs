@@ -1,7 +1,7 @@
 //! Writes on the server port in the audit log. Every server that a write passes logs it, also one that only forwards it.
 use proconsul_backend::audit::{Auditor, CallRecord, Request};
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded};
-use proconsul_trace::error_type;
+use proconsul_trace::internal::error_type;
 
 use super::Forward;
 

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use proconsul_backend::audit::in_current_call;
 use proconsul_budget::{LARGE_REQUEST_BYTES, Reservation, Work};
-use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded, lending};
+use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded, internal::lending};
 use proconsul_types::{CallInfo, WireText, metric};
 use tracing::{Instrument, Span};
 

@@ -5,10 +5,7 @@ use std::{collections::HashMap, io, net::IpAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use proconsul_gossip::{Connecting, Transport};
-use proconsul_mux::{
-    Route,
-    driver::{InWords, dial::Dialled},
-};
+use proconsul_mux::{Route, driver::dial::Dialled, internal::InWords};
 use proconsul_router::internal::dial_through_from;
 use proconsul_tls::Tls;
 use tokio::{

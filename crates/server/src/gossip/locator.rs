@@ -16,7 +16,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_router::internal::Gateways;
 use proconsul_state::{Peer, Store, WatchSet};
 use proconsul_structs::{check::CRITICAL, federation::FederationState, health::CheckServiceNode, service::ServiceKind};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use tokio::time::Instant;
 
 use super::{MeshGateways, discover};

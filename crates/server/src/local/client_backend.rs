@@ -16,11 +16,14 @@ use futures_util::{FutureExt, future::Map};
 use metrics::{Counter, NoopRecorder};
 use parking_lot::Mutex;
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
-use proconsul_layers::{RequestLimits, RpcType, Stack, stack};
+use proconsul_layers::{
+    RequestLimits,
+    internal::{RpcType, Stack, stack},
+};
 use proconsul_services::ServerBackend;
 use proconsul_structs::METHODS;
-use proconsul_trace::{ErrorType, Span, error_type};
-use proconsul_types::{Call, CallInfo, Outcome, Rejected, TokenBucket, WireText, metric};
+use proconsul_trace::{ErrorType, Span, internal::error_type};
+use proconsul_types::{Call, CallInfo, Outcome, Rejected, WireText, internal::TokenBucket, metric};
 use tower_service::Service;
 
 /// Backend of the agent and the HTTP API. Clones share their limits.

@@ -5,7 +5,10 @@
 use std::{collections::BTreeSet, fmt, fs, io, path::Path, sync::Arc};
 
 use parking_lot::Mutex;
-use proconsul_msgpack::{Shaped, UnknownField, Value, find_unknown, from_slice};
+use proconsul_msgpack::{
+    Shaped, from_slice,
+    internal::{UnknownField, decoding_stored, find_unknown},
+};
 use proconsul_raft::{
     Entry, Image, Output, StateMachine,
     storage::{Disk, FileSystem, consul},
@@ -163,8 +166,7 @@ fn of_state(state: &Snapshot, found: &mut BTreeSet<Difference>) -> io::Result<()
         found.extend(fields.map(|field| Difference::dropped(field.effect == Effect::Essential, &subject, &field.path)));
         found.extend(of_kind(&entry));
     }
-    Value::decoding_stored(|| write_snapshot(state, RecordScan { records: Records::new(), found }))
-        .map_err(io::Error::other)
+    decoding_stored(|| write_snapshot(state, RecordScan { records: Records::new(), found })).map_err(io::Error::other)
 }
 
 /// Searches the records of a snapshot, while it is written, for unknown fields.

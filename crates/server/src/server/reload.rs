@@ -1,6 +1,7 @@
 //! Configuration changes at run time: certificates, limits, node metadata, config entries and ACL tokens.
 use std::{io, sync::Arc};
 
+use proconsul_mux::internal::RegistryExt as _;
 use proconsul_services::acl::AclTokens;
 use proconsul_state::{Entry, WatchSet};
 use proconsul_structs::{

@@ -13,9 +13,10 @@ use proconsul_structs::{
     snapshot::{SnapshotOp, SnapshotRequest, SnapshotResponse},
 };
 use proconsul_types::{
-    GoQuotedChar, MethodRow,
+    MethodRow,
     Operation::{Read, Write},
     WireText,
+    internal::{GoQuotedChar, token_limit},
 };
 
 /// The rows by which a save counts as a read of its token, and a restore as a write.
@@ -45,7 +46,7 @@ pub(super) async fn check(request: &SnapshotRequest, peer: SocketAddr, context: 
             if let Some(callers) = context.authorizers.callers() {
                 callers.hold_refusal(peer).await;
             }
-            return Err(text(WireText::token_limit(rejected)));
+            return Err(text(token_limit::error(rejected)));
         }
     };
     let permitted = rights.and_then(|rights| rights.demand(Access::Snapshot));

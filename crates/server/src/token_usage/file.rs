@@ -135,7 +135,7 @@ impl UsageFile {
             if has_all_tokens && context.leadership.last_contact().is_some() {
                 let at = context.store.snapshot();
                 let is_deleted = |id: &[u8]| at.record::<AclToken>(&[id], &mut WatchSet::off()).1.is_none();
-                usage.forget(|id| proconsul_types::is_uuid(id) && is_deleted(id));
+                usage.forget(|id| proconsul_types::internal::is_uuid(id) && is_deleted(id));
             }
             let content = encode(usage, &seen_servers, is_stopped, now_ms())?;
             drop(context);

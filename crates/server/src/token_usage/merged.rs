@@ -6,7 +6,7 @@ use proconsul_backend::token_usage::{
 };
 use proconsul_budget::spend;
 use proconsul_msgpack::GoStr;
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 /// Agents that a gap lists by name.
 const NAMED_AGENTS_MAX: usize = 10;

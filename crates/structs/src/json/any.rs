@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proconsul_msgpack::{GoStr, Value as Any, base64};
+use proconsul_msgpack::{GoStr, Value as Any, internal::base64};
 use serde_json::Value;
 
 use super::{

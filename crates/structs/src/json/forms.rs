@@ -2,7 +2,7 @@
 
 use proconsul_msgpack::{
     StructShape,
-    base64::{self, Base64},
+    internal::base64::{self, Base64},
 };
 use serde_json::{Map, Value};
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use proconsul_msgpack::{OneOf, Shape, StructShape, base64};
+use proconsul_msgpack::{OneOf, Shape, StructShape, internal::base64};
 use serde_json::{Map, Value};
 
 use super::{

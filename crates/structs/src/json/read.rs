@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proconsul_msgpack::{Arm, FieldShape, NumberSet, OneOf, Shape, StructShape, Time, base64};
+use proconsul_msgpack::{Arm, FieldShape, NumberSet, OneOf, Shape, StructShape, Time, internal::base64};
 use proconsul_types::nearest::nearest;
 use serde_json::{Map, Number, Value};
 

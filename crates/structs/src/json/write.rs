@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 use proconsul_msgpack::{
-    Decoder, FieldShape, GoStr, NumberSet, OneOf, RAW_VALUE, Shape, StructShape, Time, Value as Any, Verbatim,
+    Decoder, FieldShape, GoStr, NumberSet, OneOf, Shape, StructShape, Time, Value as Any, Verbatim, internal::RAW_VALUE,
 };
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};

@@ -8,7 +8,7 @@
 use std::{fmt, marker::PhantomData};
 
 use proconsul_msgpack::{
-    GoStr, Rest, Shape, Shaped, StructShape, Value, Verbatim, Wire, decoding_leniently, from_slice, to_vec,
+    GoStr, Rest, Shape, Shaped, StructShape, Value, Verbatim, Wire, from_slice, internal::decoding_leniently, to_vec,
 };
 use serde::{Serialize, de::DeserializeOwned};
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use proconsul_msgpack::{Carrier, EncodeError, GoStr, Verbatim, Wire, from_slice, to_vec};
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 use super::{NodeService, ServiceKind};
 

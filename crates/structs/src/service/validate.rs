@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use proconsul_msgpack::{GoStr, Value};
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 use super::{NodeService, ServiceKind};
 use crate::proxy::{ConnectProxyConfig, ExposePath, Upstream};

@@ -1,6 +1,6 @@
 //! Every structure within a stored record keeps its unknown fields, and a leader names those that it cannot keep.
 
-use proconsul_msgpack::{Carrier, GoStr, Shape, Shaped, Value, from_slice, same_unknown_fields, to_vec};
+use proconsul_msgpack::{Carrier, GoStr, Shape, Shaped, Value, from_slice, internal::same_unknown_fields, to_vec};
 use proconsul_structs::{
     acl::{AclAuthMethod, AclBindingRule, AclPolicy, AclRole, AclToken},
     catalog::RegisterRequest,

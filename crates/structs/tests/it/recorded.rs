@@ -8,7 +8,7 @@ mod unsent; // fields of the Rust types alone
 
 use std::{fmt::Display, fs, path::PathBuf};
 
-use proconsul_msgpack::{Shape, without_defaults};
+use proconsul_msgpack::{Shape, internal::without_defaults};
 use proconsul_structs::{
     json::{self, Form},
     registry::{TypeRow, find},

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use crate::LogSettings;
 

@@ -15,14 +15,14 @@ use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 
 use super::{CaRequest, CertRequest, CreateError, Kind, Pair, keys};
 use crate::{
-    Pool, Usage,
     error_text::in_words,
     explain::{DAMAGED, Wanted, unusable_key, why_none},
     files::CERTIFICATE,
-    names,
+    internal::names,
+    limits::Usage,
     pair::read_key,
     pem::Pem,
-    pool::has_name,
+    pool::{Pool, has_name},
     provider::provider,
 };
 

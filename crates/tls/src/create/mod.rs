@@ -8,7 +8,7 @@ mod make; // checks requests, and has their certificates signed
 use std::{fmt, net::IpAddr, time::SystemTime};
 
 pub use make::{ca, cert};
-use proconsul_types::key_text::hide_keys;
+use proconsul_types::internal::key_text::hide_keys;
 
 /// A certificate and its key.
 #[derive(Clone, PartialEq, Eq)]

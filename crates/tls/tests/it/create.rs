@@ -2,8 +2,9 @@
 use std::collections::BTreeMap;
 
 use proconsul_tls::{
-    Automatic, PeerCertificate, Pool, Usage,
+    Automatic, PeerCertificate,
     create::{self, CaRequest, CertRequest, CreateError, Kind, Pair},
+    internal::{Pool, Usage},
 };
 use rustls_pki_types::UnixTime;
 use x509_parser::prelude::{FromDer, X509Certificate};

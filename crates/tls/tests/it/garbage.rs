@@ -2,8 +2,9 @@
 use std::sync::LazyLock;
 
 use proconsul_tls::{
-    Automatic, MinVersion, Outgoing, PeerCertificate, Policy, Pool, Tls, Usage,
+    Automatic, MinVersion, Outgoing, PeerCertificate, Policy, Tls,
     create::{self, CaRequest, CertRequest, Pair},
+    internal::{Pool, Usage},
 };
 use proptest::{collection::vec, prelude::*, sample::Index};
 use rustls_pki_types::{CertificateDer, UnixTime};

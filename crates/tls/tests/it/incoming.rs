@@ -7,6 +7,7 @@ use std::{
 use proconsul_tls::{
     Incoming, MinVersion, PeerCertificate,
     create::{self, CaRequest, CertRequest, Pair},
+    internal::{RecheckExt as _, TlsExt as _},
 };
 use rustls::{AlertDescription, Error, HandshakeKind, ProtocolVersion};
 
@@ -239,7 +240,7 @@ fn an_expiry_alone_fails_no_check_despite_expiry_and_another_ca_does() {
     let name = "server.dc1.consul".try_into().expect("a name");
     let dials = ClientConnection::new(Client::new(&lab.ca).showing(&expired).config(), name).expect("a client");
     let (_, accepts) = support::shake(dials, ServerConnection::new(config.into()).expect("a server"));
-    let client = proconsul_tls::VerifiedPeer::of(&accepts);
+    let client = proconsul_tls::internal::VerifiedPeer::of(&accepts);
     let recheck = |time| tls.recheck_client(Incoming::TypeByte, None, &client, time);
     recheck(rustls_pki_types::UnixTime::now()).expect_err("it has expired");
     client.despite_expiry(recheck).expect("nothing else is wrong");

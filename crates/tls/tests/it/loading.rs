@@ -268,9 +268,9 @@ fn a_key_in_place_of_a_path_is_refused_and_never_printed() {
         assert!(printed.contains("its content was given") && !printed.contains(secret), "{printed}");
     }
     let errors = (
-        proconsul_tls::read_certificates(&path).expect_err("no file"),
-        proconsul_tls::read_pair(&path, &missing).expect_err("no file"),
-        proconsul_tls::read_pair(&lab.path("ca.pem"), &path).expect_err("no file"),
+        proconsul_tls::internal::read_certificates(&path).expect_err("no file"),
+        proconsul_tls::internal::read_pair(&path, &missing).expect_err("no file"),
+        proconsul_tls::internal::read_pair(&lab.path("ca.pem"), &path).expect_err("no file"),
     );
     assert!(!format!("{errors:?}").contains(secret));
 }

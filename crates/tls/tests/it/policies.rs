@@ -1,5 +1,9 @@
 //! Certificate policies of company CAs.
-use proconsul_tls::{Pool, Usage, check_certificate, create::Pair, in_words};
+use proconsul_tls::{
+    create::Pair,
+    in_words,
+    internal::{Pool, Usage, check_certificate},
+};
 use proptest::prelude::*;
 use rcgen::{BasicConstraints, CertificateParams, CustomExtension, DnType, IsCa, Issuer, KeyPair};
 use rustls_pki_types::{CertificateDer, UnixTime};

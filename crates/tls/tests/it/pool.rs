@@ -1,7 +1,7 @@
 //! Verification of chains by Go's rules, where rustls alone would be looser or stricter.
 use proconsul_tls::{
-    Pool, Usage,
     create::{self, CaRequest, CertRequest, Pair},
+    internal::{Pool, Usage},
 };
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use rustls::{CertificateError, Error};

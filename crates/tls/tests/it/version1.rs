@@ -9,7 +9,10 @@ mod der;
 use std::{fs, path::Path};
 
 use der::{SEQUENCE, take, value};
-use proconsul_tls::{Incoming, MinVersion, Outgoing, Policy, Pool, Tls, Usage};
+use proconsul_tls::{
+    Incoming, MinVersion, Outgoing, Policy, Tls,
+    internal::{Pool, Usage},
+};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     SigningKey,

@@ -1,5 +1,5 @@
 use super::{GoQuoted, WIRE_TEXTS, WireText};
-use crate::{Advice, Rejected};
+use crate::{Advice, Rejected, internal::token_limit};
 
 #[test]
 fn texts_are_those_that_were_recorded() {
@@ -35,11 +35,11 @@ fn texts_are_those_that_were_recorded() {
 #[test]
 fn the_limit_of_a_token_is_reported_without_a_retry() {
     for rejected in [Rejected::RateLimited, Rejected::RateLimitedAtLeader] {
-        let forwarded = WireText::error_making_call(&WireText::token_limit(rejected));
+        let forwarded = WireText::error_making_call(&token_limit::error(rejected));
         assert_eq!(forwarded.advice(), Advice::Report);
-        assert!(WireText::is_token_limit(forwarded.as_str().as_bytes()));
-        assert!(!WireText::is_token_limit(rejected.to_string().as_bytes()));
-        assert!(!WireText::is_token_limit(WireText::unknown_kv_operation(forwarded.as_str()).as_str().as_bytes()));
+        assert!(token_limit::is_error(forwarded.as_str().as_bytes()));
+        assert!(!token_limit::is_error(rejected.to_string().as_bytes()));
+        assert!(!token_limit::is_error(WireText::unknown_kv_operation(forwarded.as_str()).as_str().as_bytes()));
     }
 }
 

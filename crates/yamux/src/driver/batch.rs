@@ -14,7 +14,7 @@ const KEPT_BYTES: usize = 4 * 1024;
 /// Number of parts in one vectored write.
 const PARTS_PER_WRITE: usize = 32;
 
-/// Output in several buffers: the payloads that streams have [lent](super::Stream::lend), and the bytes before each.
+/// Output in several buffers: the payloads that streams have [lent](super::stream::ExchangeExt::lend), and the bytes before each.
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     queue: VecDeque<Bytes>,

@@ -2,7 +2,7 @@
 
 use super::shared::Shared;
 use super::{now, stream::Stream};
-use crate::error::OpenError;
+use crate::{error::OpenError, session::additions::AdditionsExt as _};
 use bytes::Bytes;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -41,48 +41,6 @@ impl Control {
     pub async fn open(&self) -> Result<Stream, OpenError> {
         let id = poll_fn(|cx| self.shared.lock().poll_open(cx, false, now())).await?;
         Ok(Stream::new(self.shared.clone(), id))
-    }
-
-    /// Opens a stream together with its first write, which works like [`Stream::poll_begin`]. `parts` must not be empty, and `lent` is for
-    /// [`Stream::lend`]. Returns the stream and the number of written bytes.
-    /// `is_unary`: each reply is read whole, and so gets the connection's remembered window in advance.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::NotConnected`], with an [`OpenError`].
-    #[doc(hidden)]
-    pub fn poll_open_exchange(
-        &self,
-        cx: &mut Context<'_>,
-        parts: &[IoSlice<'_>],
-        lent: Option<&Bytes>,
-        is_unary: bool,
-    ) -> Poll<io::Result<(Stream, usize)>> {
-        let opened = self.shared.lock().poll_open_exchange(cx, parts, lent, is_unary, now());
-        opened.map_ok(|(id, written)| (Stream::new(self.shared.clone(), id), written))
-    }
-
-    /// See [`Session::offer_extension`](crate::Session::offer_extension).
-    #[doc(hidden)]
-    pub fn offer_extension(&self) {
-        self.shared.lock().session.offer_extension();
-    }
-
-    /// See [`Session::has_extension`](crate::Session::has_extension).
-    #[doc(hidden)]
-    pub fn has_extension(&self) -> bool {
-        self.shared.lock().session.has_extension()
-    }
-
-    /// See [`Session::provoke_http_server`](crate::Session::provoke_http_server).
-    #[doc(hidden)]
-    pub fn provoke_http_server(&self) {
-        self.shared.lock().provoke_http_server();
-    }
-
-    /// Returns true if the peer has responded to any ping.
-    #[doc(hidden)]
-    pub fn has_pong(&self) -> bool {
-        self.shared.lock().session.has_pong()
     }
 
     /// Pings the peer, and returns the round-trip time.
@@ -133,7 +91,6 @@ impl Control {
     }
 
     /// Returns true if the peer has sent a go-away, also after the session has ended.
-    #[doc(hidden)]
     pub fn is_remote_gone(&self) -> bool {
         self.shared.lock().session.is_remote_gone()
     }
@@ -146,6 +103,64 @@ impl Control {
     /// Returns the number of streams, including those that wait for the peer's FIN.
     pub fn streams(&self) -> usize {
         self.shared.lock().session.streams()
+    }
+}
+
+/// The methods of a [`Control`] for net/rpc's client.
+pub trait ControlExt {
+    /// Opens a stream together with its first write, which works like [`poll_begin`](super::stream::ExchangeExt::poll_begin). `parts` must not be empty, and `lent` is for
+    /// [`lend`](super::stream::ExchangeExt::lend). Returns the stream and the number of written bytes.
+    /// `is_unary`: each reply is read whole, and so gets the connection's remembered window in advance.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::NotConnected`], with an [`OpenError`].
+    fn poll_open_exchange(
+        &self,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+        lent: Option<&Bytes>,
+        is_unary: bool,
+    ) -> Poll<io::Result<(Stream, usize)>>;
+
+    /// See [`AdditionsExt::offer_extension`].
+    fn offer_extension(&self);
+
+    /// See [`AdditionsExt::has_extension`].
+    fn has_extension(&self) -> bool;
+
+    /// See [`AdditionsExt::provoke_http_server`].
+    fn provoke_http_server(&self);
+
+    /// Returns true if the peer has responded to any ping.
+    fn has_pong(&self) -> bool;
+}
+
+impl ControlExt for Control {
+    fn poll_open_exchange(
+        &self,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+        lent: Option<&Bytes>,
+        is_unary: bool,
+    ) -> Poll<io::Result<(Stream, usize)>> {
+        let opened = self.shared.lock().poll_open_exchange(cx, parts, lent, is_unary, now());
+        opened.map_ok(|(id, written)| (Stream::new(self.shared.clone(), id), written))
+    }
+
+    fn offer_extension(&self) {
+        self.shared.lock().session.offer_extension();
+    }
+
+    fn has_extension(&self) -> bool {
+        self.shared.lock().session.has_extension()
+    }
+
+    fn provoke_http_server(&self) {
+        self.shared.lock().provoke_http_server();
+    }
+
+    fn has_pong(&self) -> bool {
+        self.shared.lock().session.has_pong()
     }
 }
 

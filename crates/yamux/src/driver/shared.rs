@@ -8,10 +8,13 @@ mod streams; // operations of a stream's handle: read, write, close
 mod wakers; // tasks that wait for the same event
 
 use super::batch::Parts;
-use crate::config::{Config, Side};
 use crate::deadlines::Deadlines;
 use crate::error::OpenError;
 use crate::session::{NextRead, PingId, Session, StreamKey};
+use crate::{
+    config::{Config, Side},
+    session::additions::AdditionsExt as _,
+};
 use bytes::BytesMut;
 pub use replies::ReplyBuffer;
 use slab::Slab;
@@ -112,7 +115,7 @@ struct Cell {
     /// This side has reset the stream at its open timeout or its close timeout.
     is_overdue: bool,
     exchange: exchanges::Exchange,
-    /// See [`super::Stream::lend`]. Few streams have a loan, and the others pay for one pointer.
+    /// See [`super::stream::ExchangeExt::lend`]. Few streams have a loan, and the others pay for one pointer.
     loans: Option<Box<loans::Loans>>,
     /// The reader waits for a [reply](replies).
     reply_buffer: Option<ReplyBuffer>,

@@ -35,6 +35,14 @@ impl Stream {
         inner.session.stream_id(inner.stream_key(self.cell)?)
     }
 
+    /// Ends the stream in both directions at once.
+    pub fn reset(&mut self) {
+        self.shared.lock().reset(self.cell);
+    }
+}
+
+/// The methods of a [`Stream`] that carries one request and its reply after another.
+pub trait ExchangeExt {
     /// Writes as `poll_write_vectored` does, unless the peer has sent a go-away or the session is over: for a stream that is used for one
     /// exchange after another. What this has written was sent before the answer to any ping behind a go-away.
     ///
@@ -42,18 +50,40 @@ impl Stream {
     /// [`io::ErrorKind::NotConnected`]: nothing was written for that reason; otherwise as `poll_write`. Later reads and writes fail with
     /// that kind too, if the peer has certainly not acted on this exchange: the session ended before the first byte had left, or a proconsul
     /// server has finished a graceful stop without a response.
-    #[doc(hidden)]
-    pub fn poll_begin(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        self.shared.lock().poll_begin(self.cell, cx, parts, now())
-    }
+    fn poll_begin(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>>;
 
     /// Appends all received bytes to `into`, and returns their number. An empty `into` is replaced by the stream's own buffer, which
     /// saves a copy. It reports the end of the stream and errors as `poll_read` does.
     ///
-    /// With a `reply_buffer`, the next byte begins a reply. If it accepts that reply, the
-    /// stream is ready only when all of the reply has arrived, or the stream has ended.
-    #[doc(hidden)]
-    pub fn poll_read_reply(
+    /// With a `reply_buffer`, the next byte begins a reply. If it accepts that reply, the stream is ready only when all of the reply
+    /// has arrived, or the stream has ended.
+    fn poll_read_reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        into: &mut BytesMut,
+        reply_buffer: Option<ReplyBuffer>,
+    ) -> Poll<io::Result<usize>>;
+
+    /// Lets the next writes share `bytes` instead of copying them, if their last part is the rest of `bytes`. The loan ends when such a
+    /// write takes all its parts. A stream may have several loans. Such a write may go on while it is pending, so repeat it until it
+    /// is ready, or give the stream up.
+    fn lend(&mut self, bytes: &Bytes);
+
+    /// Returns true if an idle stream may carry another exchange. It may not if it has bytes or an end to read, or if an earlier reply has
+    /// left it a larger window than the next reply should begin with: yamux cannot take a window back.
+    fn is_reusable(&self) -> bool;
+
+    /// As [`reset`](Stream::reset), for an exchange whose caller has gone. Bytes that have not left are withdrawn, and a Consul server gets the
+    /// reset only when that cannot end its session.
+    fn cancel(&mut self);
+}
+
+impl ExchangeExt for Stream {
+    fn poll_begin(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        self.shared.lock().poll_begin(self.cell, cx, parts, now())
+    }
+
+    fn poll_read_reply(
         &mut self,
         cx: &mut Context<'_>,
         into: &mut BytesMut,
@@ -74,31 +104,16 @@ impl Stream {
         polled
     }
 
-    /// Lets the next writes share `bytes` instead of copying them, if their last part is the rest of `bytes`. The loan ends when such a
-    /// write takes all its parts. A stream may have several loans. Such a write may go on while it is pending, so repeat it until it
-    /// is ready, or give the stream up.
-    #[doc(hidden)]
-    pub fn lend(&mut self, bytes: &Bytes) {
+    fn lend(&mut self, bytes: &Bytes) {
         self.shared.lock().lend(self.cell, bytes);
     }
 
-    /// Returns true if an idle stream may carry another exchange. It may not if it has bytes or an end to read, or if an earlier reply has
-    /// left it a larger window than the next reply should begin with: yamux cannot take a window back.
-    #[doc(hidden)]
-    pub fn is_reusable(&self) -> bool {
+    fn is_reusable(&self) -> bool {
         self.shared.lock().is_reusable(self.cell)
     }
 
-    /// As [`reset`](Self::reset), for an exchange whose caller has gone. Bytes that have not left are withdrawn, and a Consul server gets the
-    /// reset only when that cannot end its session.
-    #[doc(hidden)]
-    pub fn cancel(&mut self) {
+    fn cancel(&mut self) {
         self.shared.lock().cancel(self.cell, now());
-    }
-
-    /// Ends the stream in both directions at once.
-    pub fn reset(&mut self) {
-        self.shared.lock().reset(self.cell);
     }
 }
 

@@ -35,54 +35,66 @@ impl Extension {
 }
 
 impl<T> Session<T> {
+    /// Returns true once the peer has [announced](AdditionsExt::announce_drained) that it is drained.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn is_remote_drained(&self) -> bool {
+        self.remote_drained
+    }
+}
+
+/// The methods of a [`Session`] for proconsul's own flags.
+pub trait AdditionsExt {
     /// Sends a ping whose ID is a blank line. An HTTP server waits silently for the end of a request line, and responds to
     /// this one with an error. So it can be told from a yamux server that is paused.
-    #[doc(hidden)]
-    pub fn provoke_http_server(&mut self) {
+    fn provoke_http_server(&mut self);
+
+    /// Returns true if the peer has responded to any ping.
+    fn has_pong(&self) -> bool;
+
+    /// Accepts the extension if a ping of the peer offers it.
+    fn support_extension(&mut self);
+
+    /// Offers the extension in the following pings.
+    fn offer_extension(&mut self);
+
+    /// Returns true once the peer has accepted the [offer](Self::offer_extension).
+    fn has_extension(&self) -> bool;
+
+    /// Sends the last frame of a graceful stop. It promises that every request without a response was not begun, and never will be.
+    fn announce_drained(&mut self);
+
+    /// Returns true if `input`, the next bytes for [`receive`](Session::receive), has a frame that resets a stream.
+    fn has_reset(&self, input: &[u8]) -> bool;
+}
+
+impl<T> AdditionsExt for Session<T> {
+    fn provoke_http_server(&mut self) {
         self.control(Kind::Ping, Flags::SYN, 0, u32::from_be_bytes(*b"\r\n\r\n"));
     }
 
-    /// Returns true if the peer has responded to any ping.
-    #[doc(hidden)]
-    pub fn has_pong(&self) -> bool {
+    fn has_pong(&self) -> bool {
         self.has_pong
     }
 
-    /// Accepts the extension if a ping of the peer offers it.
-    #[doc(hidden)]
-    pub fn support_extension(&mut self) {
+    fn support_extension(&mut self) {
         self.extension = Extension::Supported;
     }
 
-    /// Offers the extension in the following pings.
-    #[doc(hidden)]
-    pub fn offer_extension(&mut self) {
+    fn offer_extension(&mut self) {
         if self.extension != Extension::Accepted {
             self.extension = Extension::Offered;
         }
     }
 
-    /// Returns true once the peer has accepted the [offer](Self::offer_extension).
-    #[doc(hidden)]
-    pub fn has_extension(&self) -> bool {
+    fn has_extension(&self) -> bool {
         self.extension == Extension::Accepted
     }
 
-    /// Sends the last frame of a graceful stop. It promises that every request without a response was not begun, and never will be.
-    #[doc(hidden)]
-    pub fn announce_drained(&mut self) {
+    fn announce_drained(&mut self) {
         self.control(Kind::GoAway, Flags::DRAINED, 0, Code::Normal.to_wire());
     }
 
-    /// Returns true once the peer has [announced](Self::announce_drained) that it is drained.
-    #[doc(hidden)]
-    pub fn is_remote_drained(&self) -> bool {
-        self.remote_drained
-    }
-
-    /// Returns true if `input`, the next bytes for [`receive`](Self::receive), has a frame that resets a stream.
-    #[doc(hidden)]
-    pub fn has_reset(&self, input: &[u8]) -> bool {
+    fn has_reset(&self, input: &[u8]) -> bool {
         if self.partial_len > 0 {
             // A header in two pieces is rare, and the caller only takes more care.
             return true;

@@ -12,48 +12,6 @@ use crate::config::ADAPTIVE_WINDOW;
 use crate::stream::Reading;
 
 impl<T> Session<T> {
-    /// As [`consumed`](Self::consumed), and fits the stream's window to its reader's rate, with a [`least`](Progress::least) size.
-    /// `circumstances` is called once for many bytes. It returns the time, and the limit on [`promised_bytes`](Self::promised_bytes).
-    #[doc(hidden)]
-    #[inline]
-    pub fn consumed_adaptively(
-        &mut self,
-        key: StreamKey,
-        bytes: usize,
-        least: u32,
-        circumstances: impl FnOnce() -> (Instant, usize),
-    ) {
-        let Some(stream) = self.stream(key) else { return };
-        let read = bytes.min(stream.recv.held() as usize) as u32;
-        let outstanding = stream.recv.outstanding() - read;
-        let is_reply = stream.reading != Reading::Items;
-        let measurable = self.windows.measurable(read, outstanding, is_reply);
-        if let Some(bytes) = measurable.filter(|_| stream.state.can_receive()) {
-            let (stream, is_used_up) = (stream.id.0, stream.recv.is_used_up());
-            let (initial, unread) = (self.config.window(), self.unread_bytes.saturating_sub(read) as usize);
-            let (now, allowance) = circumstances();
-            let progress =
-                Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, is_used_up, least, now };
-            self.windows.record(progress);
-        }
-        self.consumed(key, bytes);
-    }
-
-    /// Returns the bytes by which growth lets the unread data of all streams exceed their initial windows.
-    #[doc(hidden)]
-    pub fn promised_bytes(&self) -> usize {
-        self.windows.promised()
-    }
-
-    /// Pings the peer once, if the round trip is needed and unknown. A side that opens streams learns it from ACKs.
-    #[doc(hidden)]
-    #[inline]
-    pub fn probe_round_trip(&mut self, now: impl FnOnce() -> Instant) {
-        if !self.windows.knows_round_trip() && self.config.window_bytes == ADAPTIVE_WINDOW && self.pings.is_empty() {
-            self.ping(now());
-        }
-    }
-
     /// Prepares a stream for another reply. Small replies hardly use its window, so they rarely cause an update.
     #[cfg(feature = "tokio")]
     #[inline]
@@ -124,6 +82,71 @@ impl<T> Session<T> {
     pub(super) fn observe_round_trip(&mut self, time: Duration) {
         if self.config.window_bytes == ADAPTIVE_WINDOW {
             self.windows.observe_round_trip(time);
+        }
+    }
+}
+
+/// The methods of a [`Session`] with which its embedder lets receive windows grow.
+pub trait GrowthExt {
+    /// Lets the peer send `bytes` beyond the window, once. The same update restores the configured window. So no other one follows before `bytes`
+    /// have arrived, which would wake the sender once more.
+    fn reopen_and_grant_ahead(&mut self, stream: StreamKey, bytes: u32);
+
+    /// As [`consumed`](Session::consumed), and fits the stream's window to its reader's rate, with a [`least`](Progress::least) size.
+    /// `circumstances` is called once for many bytes. It returns the time, and the limit on [`promised_bytes`](Self::promised_bytes).
+    fn consumed_adaptively(
+        &mut self,
+        key: StreamKey,
+        bytes: usize,
+        least: u32,
+        circumstances: impl FnOnce() -> (Instant, usize),
+    );
+
+    /// Returns the bytes by which growth lets the unread data of all streams exceed their initial windows.
+    fn promised_bytes(&self) -> usize;
+
+    /// Pings the peer once, if the round trip is needed and unknown. A side that opens streams learns it from ACKs.
+    fn probe_round_trip(&mut self, now: impl FnOnce() -> Instant);
+}
+
+impl<T> GrowthExt for Session<T> {
+    fn reopen_and_grant_ahead(&mut self, stream: StreamKey, bytes: u32) {
+        let used = self.stream(stream).map_or(0, |entry| self.config.window().saturating_sub(entry.recv.outstanding()));
+        self.grant_ahead(stream, bytes.saturating_add(used));
+    }
+
+    #[inline]
+    fn consumed_adaptively(
+        &mut self,
+        key: StreamKey,
+        bytes: usize,
+        least: u32,
+        circumstances: impl FnOnce() -> (Instant, usize),
+    ) {
+        let Some(stream) = self.stream(key) else { return };
+        let read = bytes.min(stream.recv.held() as usize) as u32;
+        let outstanding = stream.recv.outstanding() - read;
+        let is_reply = stream.reading != Reading::Items;
+        let measurable = self.windows.measurable(read, outstanding, is_reply);
+        if let Some(bytes) = measurable.filter(|_| stream.state.can_receive()) {
+            let (stream, is_used_up) = (stream.id.0, stream.recv.is_used_up());
+            let (initial, unread) = (self.config.window(), self.unread_bytes.saturating_sub(read) as usize);
+            let (now, allowance) = circumstances();
+            let progress =
+                Progress { stream, bytes, initial, outstanding, unread, allowance, is_reply, is_used_up, least, now };
+            self.windows.record(progress);
+        }
+        self.consumed(key, bytes);
+    }
+
+    fn promised_bytes(&self) -> usize {
+        self.windows.promised()
+    }
+
+    #[inline]
+    fn probe_round_trip(&mut self, now: impl FnOnce() -> Instant) {
+        if !self.windows.knows_round_trip() && self.config.window_bytes == ADAPTIVE_WINDOW && self.pings.is_empty() {
+            self.ping(now());
         }
     }
 }

@@ -19,11 +19,19 @@ pub enum NextRead {
     Payload(StreamKey, usize),
 }
 
-impl<T> Session<T> {
+/// The methods of a [`Session`] for reading large frames in place.
+pub trait InPlaceExt {
     /// Returns what to read next. `None`: as much as there is.
-    #[doc(hidden)]
+    fn next_read(&self) -> Option<NextRead>;
+
+    /// Takes note of the bytes that were `read` for a [`NextRead::Payload`], and returns how many of them stay where they are. They count
+    /// as an [`Event::Data`](super::Event::Data) with `more`. Pass the others to [`receive`](Session::receive).
+    fn receive_in_place(&mut self, read: usize, now: Instant) -> usize;
+}
+
+impl<T> InPlaceExt for Session<T> {
     #[inline]
-    pub fn next_read(&self) -> Option<NextRead> {
+    fn next_read(&self) -> Option<NextRead> {
         match (self.is_frame_large, self.body.remaining()) {
             (false, _) => None,
             (true, 0) => Some(NextRead::Header),
@@ -31,10 +39,7 @@ impl<T> Session<T> {
         }
     }
 
-    /// Takes note of the bytes that were `read` for a [`NextRead::Payload`], and returns how many of them stay where they are. They count
-    /// as an [`Event::Data`](super::Event::Data) with `more`. Pass the others to [`receive`](Self::receive).
-    #[doc(hidden)]
-    pub fn receive_in_place(&mut self, read: usize, now: Instant) -> usize {
+    fn receive_in_place(&mut self, read: usize, now: Instant) -> usize {
         let count = read.min(self.body.remaining().saturating_sub(1));
         if let Some(stream) = self.body.stream.filter(|_| count > 0) {
             (self.clock, self.last_input) = (now, now);

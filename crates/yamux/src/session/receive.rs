@@ -2,10 +2,10 @@
 
 use super::in_place::LARGE_FRAME_BYTES;
 use super::{PingId, Session, StreamKey, live};
-use crate::config::Code;
 use crate::error::SessionError;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
 use crate::stream::{Flag, Reading, StreamId, StreamState, Violation, on_flag};
+use crate::{config::Code, session::send::BatchingExt as _};
 use std::time::{Duration, Instant};
 
 /// Event of a session.
@@ -175,21 +175,12 @@ impl<T> Session<T> {
     }
 
     /// Lets the peer send `bytes` beyond the stream's window, once. The window has its configured size again when they have arrived.
-    #[doc(hidden)]
-    pub fn grant_ahead(&mut self, stream: StreamKey, bytes: u32) {
+    pub(super) fn grant_ahead(&mut self, stream: StreamKey, bytes: u32) {
         let Some(entry) = self.stream_mut(stream).filter(|entry| entry.state.can_receive()) else { return };
         if entry.recv.grant_ahead(bytes) {
             let id = entry.id;
             self.control(Kind::WindowUpdate, Flags::NONE, id.0, bytes);
         }
-    }
-
-    /// As [`grant_ahead`](Self::grant_ahead), and the same update restores the configured window. So no other one follows before `bytes`
-    /// have arrived, which would wake the sender once more.
-    #[doc(hidden)]
-    pub fn reopen_and_grant_ahead(&mut self, stream: StreamKey, bytes: u32) {
-        let used = self.stream(stream).map_or(0, |entry| self.config.window().saturating_sub(entry.recv.outstanding()));
-        self.grant_ahead(stream, bytes.saturating_add(used));
     }
 
     #[inline]

@@ -121,58 +121,6 @@ impl<T> Session<T> {
         }
     }
 
-    /// From now on, a write puts at most [one frame](Self::frame_bytes_max) into the output, however much the peer has
-    /// granted. The rest waits in the stream's backlog for [`send_deferred`](Self::send_deferred).
-    #[doc(hidden)]
-    pub fn defer_large_writes(&mut self) {
-        self.defers_large_writes = true;
-    }
-
-    /// Returns the bytes that a stream may send in one turn. They follow the [writes](Self::after_write) of the connection.
-    #[doc(hidden)]
-    #[inline]
-    pub fn frame_bytes_max(&self) -> usize {
-        self.batch().bytes().min(INITIAL_WINDOW_BYTES as usize)
-    }
-
-    /// Returns true if the next batch of data is due, and not yet full. The embedder holds `unwritten` bytes beside the output.
-    #[doc(hidden)]
-    #[inline]
-    pub fn has_room(&self, unwritten: usize) -> bool {
-        unwritten + self.output.len() < self.batch().output_limit()
-    }
-
-    /// Returns false if [`send_deferred`](Self::send_deferred) certainly has nothing to send.
-    #[doc(hidden)]
-    #[inline]
-    pub fn has_deferred(&self) -> bool {
-        self.transfers.as_ref().is_some_and(|transfers| !transfers.deferred.is_empty())
-    }
-
-    /// Queues a stream for a turn in [`send_deferred`](Self::send_deferred). The embedder does that once for output
-    /// that it holds itself.
-    #[doc(hidden)]
-    pub fn defer(&mut self, stream: StreamKey) {
-        let Self { transfers, streams, .. } = self;
-        if let Some(transfers) = transfers.as_mut().filter(|it| it.deferred.len() > 2 * streams.len() + FORGET_FROM) {
-            transfers.deferred.retain(|key| live(streams, *key).is_some());
-        }
-        self.transfers().deferred.push_back(stream);
-    }
-
-    /// Sends one frame of the backlog whose turn it is, and returns its stream, which may have no backlog or be gone.
-    ///
-    /// With `payload`, a large shared payload goes there instead of the output. The embedder
-    /// must send it right behind the output, before the session adds anything to that.
-    #[doc(hidden)]
-    pub fn send_deferred(&mut self, payload: Option<&mut Bytes>) -> Option<StreamKey> {
-        let key = self.transfers.as_mut()?.deferred.pop_front()?;
-        if self.drain_backlog(key, payload) {
-            self.remove(key);
-        }
-        Some(key)
-    }
-
     fn frame_length(&self, length: usize) -> usize {
         if !self.defers_large_writes {
             return length;
@@ -282,6 +230,69 @@ impl<T> Session<T> {
         let Some(timeout) = self.config.stream_close_timeout else { return };
         let Self { closes, streams, clock, .. } = self;
         closes.push(*clock + timeout, stream, streams.len(), |key| waits_for_fin(streams, key));
+    }
+}
+
+/// The methods of a [`Session`] with which streams take turns in its output.
+pub trait BatchingExt {
+    /// From now on, a write puts at most [one frame](Self::frame_bytes_max) into the output, however much the peer has
+    /// granted. The rest waits in the stream's backlog for [`send_deferred`](Self::send_deferred).
+    fn defer_large_writes(&mut self);
+
+    /// Returns the bytes that a stream may send in one turn. They follow the [writes](super::writes::WritesExt::after_write) of the connection.
+    fn frame_bytes_max(&self) -> usize;
+
+    /// Returns true if the next batch of data is due, and not yet full. The embedder holds `unwritten` bytes beside the output.
+    fn has_room(&self, unwritten: usize) -> bool;
+
+    /// Returns false if [`send_deferred`](Self::send_deferred) certainly has nothing to send.
+    fn has_deferred(&self) -> bool;
+
+    /// Queues a stream for a turn in [`send_deferred`](Self::send_deferred). The embedder does that once for output
+    /// that it holds itself.
+    fn defer(&mut self, stream: StreamKey);
+
+    /// Sends one frame of the backlog whose turn it is, and returns its stream, which may have no backlog or be gone.
+    ///
+    /// With `payload`, a large shared payload goes there instead of the output. The embedder
+    /// must send it right behind the output, before the session adds anything to that.
+    fn send_deferred(&mut self, payload: Option<&mut Bytes>) -> Option<StreamKey>;
+}
+
+impl<T> BatchingExt for Session<T> {
+    fn defer_large_writes(&mut self) {
+        self.defers_large_writes = true;
+    }
+
+    #[inline]
+    fn frame_bytes_max(&self) -> usize {
+        self.batch().bytes().min(INITIAL_WINDOW_BYTES as usize)
+    }
+
+    #[inline]
+    fn has_room(&self, unwritten: usize) -> bool {
+        unwritten + self.output.len() < self.batch().output_limit()
+    }
+
+    #[inline]
+    fn has_deferred(&self) -> bool {
+        self.transfers.as_ref().is_some_and(|transfers| !transfers.deferred.is_empty())
+    }
+
+    fn defer(&mut self, stream: StreamKey) {
+        let Self { transfers, streams, .. } = self;
+        if let Some(transfers) = transfers.as_mut().filter(|it| it.deferred.len() > 2 * streams.len() + FORGET_FROM) {
+            transfers.deferred.retain(|key| live(streams, *key).is_some());
+        }
+        self.transfers().deferred.push_back(stream);
+    }
+
+    fn send_deferred(&mut self, payload: Option<&mut Bytes>) -> Option<StreamKey> {
+        let key = self.transfers.as_mut()?.deferred.pop_front()?;
+        if self.drain_backlog(key, payload) {
+            self.remove(key);
+        }
+        Some(key)
     }
 }
 

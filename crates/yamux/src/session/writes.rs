@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// State of a session that has carried a large transfer, or has found its connection full. Most sessions never do.
 pub(super) struct Transfers {
     pub(super) batch: BatchSize,
-    /// Streams that have output and window, in the order of their turns in [`Session::send_deferred`].
+    /// Streams that have output and window, in the order of their turns in [`send_deferred`](super::send::BatchingExt::send_deferred).
     pub(super) deferred: VecDeque<StreamKey>,
     /// The last write has left bytes.
     is_blocked: bool,
@@ -21,37 +21,6 @@ pub(super) struct Transfers {
 }
 
 impl<T> Session<T> {
-    /// Records an attempt to write: the connection has taken `written` bytes, and has left `unwritten` bytes. Call it
-    /// after each write, and write after each [`handle_timeout`](Self::handle_timeout). `now` is called only if bytes
-    /// wait or have waited.
-    #[doc(hidden)]
-    #[inline]
-    pub fn after_write(&mut self, written: usize, unwritten: usize, now: impl Fn() -> Instant) {
-        let mut has_progressed = false;
-        if self.transfers.is_some() || unwritten > 0 || written >= self.batch().bytes() {
-            let clock = self.clock;
-            let transfers = self.transfers();
-            transfers.batch.after_write(written, unwritten, &now);
-            transfers.last_output = clock;
-            // A connection with room takes bytes whether or not the peer lives.
-            has_progressed = std::mem::replace(&mut transfers.is_blocked, unwritten > 0) && written > 0;
-            if has_progressed {
-                transfers.last_progress = Some(now());
-            }
-        }
-        self.follow_ping(written, unwritten, has_progressed);
-    }
-
-    /// Returns the longest time without write progress, unless the user has shortened `write_timeout`. It is the keepalive's
-    /// time, or without a keepalive the wait for a pong, and at least `write_timeout`.
-    ///
-    /// A stalled write does not show that the peer has stopped reading: after a link has narrowed or dropped out, TCP
-    /// takes nothing until it has delivered the bytes in flight. The limit also holds for a peer that sends all the time.
-    #[doc(hidden)]
-    pub fn stall_limit(&self, write_timeout: Duration) -> Option<Duration> {
-        (write_timeout >= WRITE_TIMEOUT).then(|| self.keepalive_time().unwrap_or(self.patience()).max(write_timeout))
-    }
-
     /// Returns the latest time at which the peer sent bytes, or took bytes that had waited for it.
     pub(super) fn last_sign_of_life(&self) -> Instant {
         let last_progress = self.transfers.as_ref().and_then(|transfers| transfers.last_progress);
@@ -80,5 +49,43 @@ impl<T> Session<T> {
                 last_output,
             })
         })
+    }
+}
+
+/// The methods of a [`Session`] that follow the progress of its connection's writes.
+pub trait WritesExt {
+    /// Records an attempt to write: the connection has taken `written` bytes, and has left `unwritten` bytes. Call it
+    /// after each write, and write after each [`handle_timeout`](Session::handle_timeout). `now` is called only if bytes
+    /// wait or have waited.
+    fn after_write(&mut self, written: usize, unwritten: usize, now: impl Fn() -> Instant);
+
+    /// Returns the longest time without write progress, unless the user has shortened `write_timeout`. It is the keepalive's
+    /// time, or without a keepalive the wait for a pong, and at least `write_timeout`.
+    ///
+    /// A stalled write does not show that the peer has stopped reading: after a link has narrowed or dropped out, TCP
+    /// takes nothing until it has delivered the bytes in flight. The limit also holds for a peer that sends all the time.
+    fn stall_limit(&self, write_timeout: Duration) -> Option<Duration>;
+}
+
+impl<T> WritesExt for Session<T> {
+    #[inline]
+    fn after_write(&mut self, written: usize, unwritten: usize, now: impl Fn() -> Instant) {
+        let mut has_progressed = false;
+        if self.transfers.is_some() || unwritten > 0 || written >= self.batch().bytes() {
+            let clock = self.clock;
+            let transfers = self.transfers();
+            transfers.batch.after_write(written, unwritten, &now);
+            transfers.last_output = clock;
+            // A connection with room takes bytes whether or not the peer lives.
+            has_progressed = std::mem::replace(&mut transfers.is_blocked, unwritten > 0) && written > 0;
+            if has_progressed {
+                transfers.last_progress = Some(now());
+            }
+        }
+        self.follow_ping(written, unwritten, has_progressed);
+    }
+
+    fn stall_limit(&self, write_timeout: Duration) -> Option<Duration> {
+        (write_timeout >= WRITE_TIMEOUT).then(|| self.keepalive_time().unwrap_or(self.patience()).max(write_timeout))
     }
 }

@@ -8,7 +8,10 @@ mod oracle; // the `yamux` crate on the other end
 mod output; // gathered writes, lent buffers, a full connection
 mod stalls; // outages, narrow links, pauses of the process
 
-use proconsul_yamux::{Config, Connection, ConnectionError, Control, Flags, Header, Incoming, Kind, Side};
+use proconsul_yamux::{
+    Config, Connection, ConnectionError, Control, Incoming, Side,
+    internal::{Flags, Header, Kind},
+};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;

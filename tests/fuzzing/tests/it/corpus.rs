@@ -11,7 +11,7 @@ use std::{
 };
 
 use proconsul_fuzzing::TARGETS;
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 
 fn corpus() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fuzz/corpus")

@@ -3,7 +3,7 @@ use std::{fs, panic, path::Path};
 
 use proconsul_fuzzing::structure;
 use proconsul_structs::registry;
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 
 /// Approximate number of truncated copies of a recording, and of changed copies for each replacement byte.
 const STEPS: usize = 5;

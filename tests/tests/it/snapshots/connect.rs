@@ -1,6 +1,7 @@
 //! The certificate authority in Consul's snapshot.
 use proconsul_ca::{Certificate, KeyKind, Names, PrivateKey};
 use proconsul_server::{Config, PortAt, read_snapshot};
+use proconsul_tls::internal::TlsExt as _;
 use serde_json::json;
 
 use super::{call, rich};

@@ -17,8 +17,8 @@ use proconsul_mux::{
     driver::dial::{Cause, DialError, Step},
 };
 use proconsul_netrpc::{
-    Answer, Call, Dispatch, Fault, Registry, Reply, ReplyTo, SendAnswer, read_request_header, write_error,
-    write_response_header,
+    Answer, Call, Dispatch, Fault, Registry, Reply,
+    internal::{SendAnswer, read_request_header, reply_to, write_error, write_response_header},
 };
 use proconsul_services::{
     Appended, Context, Leadership, LeadershipFacts, Log, SESSION_TTL_MIN, SessionClock,
@@ -114,7 +114,7 @@ impl Cluster {
             }
             Answer::Later(park) => {
                 let (told, answer) = oneshot::channel();
-                let _hold = park.park(ReplyTo::new(Arc::new(OneAnswer(Mutex::new(Some(told)))), 0));
+                let _hold = park.park(reply_to(Arc::new(OneAnswer(Mutex::new(Some(told)))), 0));
                 answer.await.expect("every call is answered")
             }
         }

@@ -14,7 +14,7 @@ use proconsul_mux::{
     Route,
     driver::dial::{Cause, DialError, Step},
 };
-use proconsul_netrpc::{read_request_header, write_error, write_response_header};
+use proconsul_netrpc::internal::{read_request_header, write_error, write_response_header};
 use proconsul_yamux::{Config, Connection, Side, Stream};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, duplex},

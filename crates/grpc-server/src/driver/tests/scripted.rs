@@ -7,7 +7,7 @@ use std::{
 use proconsul_http2::socket::READ_BYTES;
 
 use super::*;
-use crate::http2::test_frames::*;
+use crate::{http2::test_frames::*, surface::SurfaceExt as _};
 
 /// Socket that records each write.
 #[derive(Default)]
@@ -114,7 +114,8 @@ async fn the_calls_of_one_read_take_one_write_no_wake_up_and_leave_no_buffer() {
 async fn a_connection_lets_short_tasks_finish_before_it_writes_and_waits_for_no_long_ones() {
     let (connection, _, probe) = server();
     let services = vec![("t.T", Arc::new(TestService(Arc::clone(&probe))) as Arc<dyn Handler>)];
-    let surface = Surface::for_application(External, crate::Application { services, ..Default::default() });
+    let surface =
+        Surface::for_application(External, crate::application::Application { services, ..Default::default() });
     let mut script = Script::of((connection, Arc::new(surface), probe), 1 << 20);
     let responses = [[HEADERS, DATA, HEADERS].repeat(2)];
     assert!(script.exchange(&[call(1, "Unary"), call(3, "Unary")].concat()).is_empty());

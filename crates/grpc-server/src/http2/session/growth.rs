@@ -5,7 +5,7 @@
 use std::time::Instant;
 
 use proconsul_flow::{Progress, ReceiveWindows};
-use proconsul_layers::WindowGrowth;
+use proconsul_layers::internal::WindowGrowth;
 
 use super::Session;
 

@@ -6,7 +6,7 @@ use std::{mem::take, time::Instant};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use proconsul_http2::{Chunks, PeerSettings};
-use proconsul_layers::RequestMemory;
+use proconsul_layers::internal::RequestMemory;
 
 use super::{Event, NewRequest, PartialBlock, Pressure, ReceiveWindow, SHUTDOWN_PING, Session, Shutdown, Stream};
 use crate::http2::{

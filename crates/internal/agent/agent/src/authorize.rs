@@ -14,7 +14,7 @@ use proconsul_structs::{
     methods::intention::{Check, Match},
     query::QueryOptions,
 };
-use proconsul_types::{
+use proconsul_types::internal::{
     GoQuoted,
     intention::{Effect, Source},
 };

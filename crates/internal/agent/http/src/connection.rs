@@ -19,7 +19,10 @@ pub use http2::check_http2_frames;
 pub(crate) use incoming::IncomingBody;
 use parking_lot::Mutex;
 use proconsul_budget::Account;
-use proconsul_tls::{Incoming, Tls, VerifiedPeer};
+use proconsul_tls::{
+    Incoming, Tls,
+    internal::{RecheckExt as _, VerifiedPeer},
+};
 use rustls::{PeerMisbehaved, ServerConfig};
 pub(crate) use stream::Stream;
 use tokio::sync::watch;
@@ -138,8 +141,8 @@ async fn accept_tls(
 fn log_failed_handshake(connection: &Connection, error: &io::Error) {
     static WARNED_AT: Mutex<Option<Instant>> = Mutex::new(None);
     let is_invalid_name =
-        proconsul_tls::tls_error(error) == Some(&PeerMisbehaved::ServerNameMustContainOneHostName.into());
-    let error = proconsul_tls::io_in_words(error);
+        proconsul_tls::internal::tls_error(error) == Some(&PeerMisbehaved::ServerNameMustContainOneHostName.into());
+    let error = proconsul_tls::internal::io_in_words(error);
     if is_invalid_name && WARNED_AT.lock().is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
         *WARNED_AT.lock() = Some(Instant::now());
         tracing::warn!(from = %Peer(connection.peer), %error, "TLS handshake error");

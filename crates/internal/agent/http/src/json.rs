@@ -7,7 +7,7 @@ pub(crate) use proconsul_go_json::has_items;
 #[doc(inline)]
 pub use proconsul_go_json::{BodyError, Document, EncodeError, Style, parse, query_meta, raw};
 use proconsul_go_json::{UnknownFields, to_wire, untyped_object, untyped_value};
-use proconsul_msgpack::{Shaped, Value, decoding_request, from_slice, to_vec};
+use proconsul_msgpack::{Shaped, Value, from_slice, internal::decoding_request, to_vec};
 use proconsul_structs::config_entry::ConfigEntry;
 use serde::{Serialize, de::DeserializeOwned};
 

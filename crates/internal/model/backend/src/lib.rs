@@ -17,7 +17,7 @@ pub use kind::ErrorKind;
 pub use late_writes::could_overwrite;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method, RpcInfo};
-use proconsul_types::WireText;
+use proconsul_types::{WireText, internal::token_limit};
 use serde::{Serialize, de::DeserializeOwned};
 pub use shared::{EncodedBackend, EncodedCall, EncodedReply, SharedBackend};
 pub use watch::Watch;
@@ -119,6 +119,6 @@ impl CallError {
 
     /// Returns true if the call's token has exceeded `limits.token_limits`. The request was not applied.
     pub fn is_token_limit(&self) -> bool {
-        matches!(self, Self::Failed(text) if WireText::is_token_limit(text))
+        matches!(self, Self::Failed(text) if token_limit::is_error(text))
     }
 }

@@ -16,7 +16,7 @@ use conditions::Conditions;
 use gateway::Gateway;
 use proconsul_msgpack::{GoStr, Time};
 use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind, ConfigEntryOp, ResourceReference};
-use proconsul_types::fold::fold;
+use proconsul_types::internal::fold::fold;
 use route::Route;
 
 /// Kinds of the entries that [`plan`] needs.

@@ -9,7 +9,7 @@ use proconsul_structs::{
     intention::Intention,
     proxy::EnvoyExtension,
 };
-use proconsul_types::intention::is_inbound_callout;
+use proconsul_types::internal::intention::is_inbound_callout;
 
 use crate::refusal::items;
 

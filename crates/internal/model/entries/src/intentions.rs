@@ -16,7 +16,7 @@ use proconsul_structs::{
     gateway::GatewayServiceKind,
     intention::{Intention, IntentionPermission, SourceIntention},
 };
-use proconsul_types::fold;
+use proconsul_types::internal::fold;
 
 use crate::{
     REPEATED_BYTES_MAX,

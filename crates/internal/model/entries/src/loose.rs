@@ -5,7 +5,7 @@ mod scalar; // numbers, text, truth values, durations and times
 
 use proconsul_msgpack::{GoStr, Shape, Shaped, StructShape, Value};
 use proconsul_structs::{json::same_name, newer::entry_fields, proxy::Opaque};
-use proconsul_types::{ColdSort, WireText};
+use proconsul_types::{WireText, internal::ColdSort};
 use serde::de::DeserializeOwned;
 
 use crate::refusal::{Within, require};

@@ -1,6 +1,6 @@
 //! Reads the body of a request.
 use proconsul_msgpack::{Shape, Value, from_slice, to_vec};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use crate::{
     assign::{assign, untyped},

@@ -5,7 +5,7 @@ use proconsul_structs::{
     json::{Form, from_wire, to_wire},
     newer::entry_fields::extended,
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use serde_json::{Map, Value};
 
 /// Rows of structures, by their names in Rust, and of fields, by their keys on the wire. Spaces separate names, and `*` stands for all.

@@ -1,7 +1,7 @@
 //! The names and texts that Go's errors have for values, types and fields.
 //!
 //! They follow Go 1.24 and later. Earlier versions leave embedded structures out of a field's path.
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use crate::{
     parse::Json,

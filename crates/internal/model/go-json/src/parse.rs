@@ -1,7 +1,7 @@
 //! Parses JSON as Go's `json.Decoder` does, with its texts for syntax errors.
 use std::borrow::Cow;
 
-use proconsul_types::GoQuotedChar;
+use proconsul_types::internal::GoQuotedChar;
 
 use crate::BodyError;
 

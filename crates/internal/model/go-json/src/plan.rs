@@ -7,7 +7,7 @@ use std::{
 use parking_lot::RwLock;
 use proconsul_msgpack::{FieldShape, Layout, OneOf, Shape, StructShape};
 use proconsul_structs::{json::same_name, newer::entry_fields::extended};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use crate::{
     omitted::OMIT_EMPTY,

@@ -1,5 +1,5 @@
 //! Numbers in Go's notation.
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 /// Parses a signed integer with an optional base prefix.
 ///

@@ -1,7 +1,7 @@
 //! Words of an expression.
 use std::fmt;
 
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 /// Operators and punctuation, each before its own prefixes.
 const SIGNS: &[&str] = &[

@@ -1,5 +1,5 @@
 //! Values and their conversions.
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use crate::go_number;
 

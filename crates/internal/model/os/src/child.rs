@@ -18,7 +18,7 @@ use std::{
     sync::{LazyLock, OnceLock},
 };
 
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use rustix::{
     fs::{Access, access},
     process::{Resource, Rlimit, getrlimit, setrlimit},

@@ -8,7 +8,7 @@ use proconsul_structs::{
     service::NodeService,
     service_config::ServiceConfig,
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use crate::registration::identity;
 

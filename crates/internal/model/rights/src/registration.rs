@@ -2,7 +2,7 @@
 use proconsul_msgpack::GoStr;
 pub use proconsul_netrpc::Fault;
 use proconsul_structs::service::{NodeService, ServiceKind};
-use proconsul_types::fold::same;
+use proconsul_types::internal::fold::same;
 
 pub use crate::proxy_code::ProxyCode;
 use crate::{

@@ -324,7 +324,7 @@ pub fn denied(accessor: Option<&GoStr>, access: Access<'_>) -> Fault {
         _ => access.subject().filter(|subject| !subject.is_empty()).map(|subject| subject.to_str_lossy()),
     };
     if let Some(subject) = subject {
-        text.push_str(&format!(" on {}", proconsul_types::GoQuoted(&subject)));
+        text.push_str(&format!(" on {}", proconsul_types::internal::GoQuoted(&subject)));
     }
     if anonymous {
         text.push_str(". The anonymous token is used implicitly when a request does not specify a token.");

@@ -8,7 +8,7 @@ use proconsul_structs::{
     config_entry::{ConfigEntry, ConfigEntryKind as Kind},
     service::ServiceKind,
 };
-use proconsul_types::fold::{fold, same};
+use proconsul_types::internal::fold::{fold, same};
 
 use crate::{Access, Rights};
 

@@ -2,7 +2,7 @@
 use std::{io::ErrorKind, sync::Arc, time::Duration};
 
 use proconsul_grpc_server::{Connection, ConnectionError, MethodFilter, Surface};
-use proconsul_mux::{HTTP2_PREFACE, Reason, driver::Accepted};
+use proconsul_mux::{Reason, driver::Accepted, internal::HTTP2_PREFACE};
 use proconsul_types::Stop;
 
 use super::{OpenConnections, Stoppable};

@@ -20,5 +20,5 @@ mod opaque; // free-form settings
 pub use config_entry::narrowed::narrowed;
 pub use error::{ConvertError, Reason};
 pub use instance::{encode_instance, encode_nested};
-pub use mirror::Mirror;
+pub use mirror::{Mirror, Optional, Part};
 pub use newer::{add_ports, read_ports};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use proconsul_mux::{ForeignProtocol, Posture, Route, Row, Then, Verdict, by_first_bytes, row_of_byte};
+use proconsul_mux::{ForeignProtocol, Posture, Route, Row, Then, Verdict, by_first_bytes, internal::row_of_byte};
 
 use crate::{
     Direction, EventKind,

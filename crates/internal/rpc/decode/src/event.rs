@@ -4,7 +4,7 @@ use std::{borrow::Cow, net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use proconsul_types::{GrpcRow, MethodRow};
-use proconsul_yamux::Header;
+use proconsul_yamux::internal::Header;
 
 /// Number of a connection within a recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

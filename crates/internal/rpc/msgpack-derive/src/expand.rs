@@ -30,7 +30,7 @@ pub(crate) fn wire(input: &DeriveInput) -> Result<TokenStream> {
     Ok(quote! {
         #[allow(clippy::all, unused_qualifications)]
         const _: () = {
-            use ::proconsul_msgpack::__private as __p;
+            use ::proconsul_msgpack::internal::derive as __p;
             use __p::serde as __serde;
             #body
             #shape

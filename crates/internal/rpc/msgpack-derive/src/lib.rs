@@ -1,6 +1,6 @@
 //! Derive of proconsul-msgpack: fields written sorted by key, read by key or by position.
 //!
-//! The attributes are described at [`macro@Wire`]. The generated code uses `proconsul_msgpack::__private`.
+//! The attributes are described at [`macro@Wire`]. The generated code uses `proconsul_msgpack::internal::derive`.
 
 mod attr; // facts about a field, from its attribute and its type
 mod carrier; // generates the code that attaches unknown fields to a string

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_types::key_text::is_file_content;
+use proconsul_types::internal::key_text::is_file_content;
 
 use crate::{Environment, Error, Result, aws, azure, gce, k8s, srv};
 

@@ -9,7 +9,7 @@ use proconsul_http_client::bounded::{
     Client, Failure, Method, Request, RequestBuilder, Response, Route, Settings, StatusCode, Tls, Trust,
     header::CONTENT_TYPE,
 };
-use proconsul_types::backoff::pause_after;
+use proconsul_types::internal::backoff::pause_after;
 use serde_json::Value;
 use tokio::time::sleep;
 use url::{Host, Url};

@@ -29,7 +29,7 @@ type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
     fn new(text: impl Into<String>) -> Self {
-        Self(proconsul_types::key_text::hide_keys(&text.into()).into_owned())
+        Self(proconsul_types::internal::key_text::hide_keys(&text.into()).into_owned())
     }
 
     /// Puts the step that failed before the cause.

@@ -11,13 +11,17 @@ use bytes::Bytes;
 use http::{HeaderMap, Request, Response, header::USER_AGENT, request::Parts};
 use http_body::Frame;
 use proconsul_backend::audit::{Auditor, CallRecord};
-use proconsul_grpc_server::{Peer, Refusal, code_name};
+use proconsul_grpc_server::{
+    Peer,
+    internal::{code_name, status_of_rejection},
+};
 use proconsul_services::{
     Context,
     acl::{OpenUse, ResolvedCall, Ticket, TokenUse},
 };
 use proconsul_structs::Token;
-use proconsul_types::{Category, GrpcRow, WireText};
+use proconsul_trace::internal::ContextExt as _;
+use proconsul_types::{Category, GrpcRow, internal::token_limit};
 use tonic::{Code, Status, body::Body};
 
 use crate::{Handler, options::TOKEN_KEY};
@@ -108,7 +112,7 @@ pub(crate) async fn count(context: &Context, call: ResolvedCall<'_>) -> Result<T
             if let Some(callers) = context.authorizers.callers() {
                 callers.hold_refusal(call.peer).await;
             }
-            Err(Status::new(Refusal::status_of(rejected).code(), WireText::token_limit(rejected)))
+            Err(Status::new(status_of_rejection(rejected).code(), token_limit::error(rejected)))
         }
     }
 }

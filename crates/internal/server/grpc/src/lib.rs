@@ -39,11 +39,11 @@ pub use legacy::LeaderChannel;
 pub use other_datacenters::{OtherDatacenters, UnknownDatacenter};
 pub use peers::{PeerNetwork, PeeringDuty};
 pub use proconsul_grpc_server::{
-    Answer, BUILTIN_METHODS, CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, CLIENT_PING_STRIKES_MAX, CallDescription,
-    Connection, ConnectionError, EXTERNAL_KEEPALIVE_TIMEOUT, EXTERNAL_MESSAGE_BYTES_MAX, EXTERNAL_STREAMS_MAX,
-    GrpcCall, HEADER_LIST_BYTES_MAX, Handler, INTERNAL_MESSAGE_BYTES_MAX, INTERNAL_STREAMS_MAX, KEEPALIVE_INTERVAL,
-    KEEPALIVE_TIMEOUT, MethodFilter, PASSED_ON_BYTES_MAX, PENDING_RESETS_MAX, Peer, Refusal, Surface,
-    UNFINISHED_BYTES_MAX,
+    BUILTIN_METHODS, CLIENT_PING_MIN, CLIENT_PING_MIN_AT_REST, CLIENT_PING_STRIKES_MAX, CallDescription, Connection,
+    ConnectionError, EXTERNAL_KEEPALIVE_TIMEOUT, EXTERNAL_MESSAGE_BYTES_MAX, EXTERNAL_STREAMS_MAX,
+    HEADER_LIST_BYTES_MAX, Handler, INTERNAL_MESSAGE_BYTES_MAX, INTERNAL_STREAMS_MAX, KEEPALIVE_INTERVAL,
+    KEEPALIVE_TIMEOUT, MethodFilter, PASSED_ON_BYTES_MAX, PENDING_RESETS_MAX, Peer, Surface, UNFINISHED_BYTES_MAX,
+    internal::SurfaceExt,
 };
 pub use reach::Reach;
 pub use registered::{Deps, Surfaces};

@@ -3,7 +3,7 @@ use proconsul_backend::ErrorKind;
 use proconsul_netrpc::Fault;
 use proconsul_services::{Access, Context, Rights};
 use proconsul_structs::{GoDuration, Token};
-use proconsul_types::{ColdSort, WireText};
+use proconsul_types::{WireText, internal::ColdSort};
 use tonic::{Status, metadata::MetadataMap};
 
 /// Metadata key of the token: Consul's.

@@ -17,7 +17,7 @@ use proconsul_proto::pbpeering::{
 };
 use proconsul_services::{Access, Context};
 use proconsul_state::{Snapshot, WatchSet};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use tonic::{
     Request, Response, Status,
     metadata::{MetadataMap, MetadataValue},

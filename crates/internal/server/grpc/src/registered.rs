@@ -18,9 +18,9 @@ use proconsul_proto_public::{
 };
 use proconsul_services::{Consensus, Context, Features, ReadWaiters, ServerBackend, Services, SoleServer};
 use proconsul_types::{
-    ColdSort,
     GrpcListener::{External, Internal, RaftForwarding},
     GrpcRow,
+    internal::ColdSort,
 };
 use tonic_reflection::server::Error;
 

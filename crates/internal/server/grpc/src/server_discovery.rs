@@ -15,7 +15,7 @@ use proconsul_proto_public::pbserverdiscovery::{
 use proconsul_services::{Consensus, ConsensusFuture, Context, autopilot::ready_servers};
 use proconsul_state::{Peer, WatchSet};
 use proconsul_structs::Token;
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tonic::{Request, Response, Status};
 

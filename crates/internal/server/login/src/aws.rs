@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use proconsul_http_client::bounded::{Redirects, StatusCode, Trust};
 use proconsul_msgpack::{GoStr, Value};
-use proconsul_types::backoff::RetryBackoff;
+use proconsul_types::internal::backoff::RetryBackoff;
 use settings::Settings;
 use signed::Signed;
 

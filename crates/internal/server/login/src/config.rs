@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use proconsul_msgpack::{GoStr, Value};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use crate::gotext;
 

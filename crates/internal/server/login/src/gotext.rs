@@ -8,7 +8,7 @@ pub(crate) use proconsul_hil::{
     go_number::parse_int,
     go_value::{list, type_name, value},
 };
-use proconsul_types::GoQuotedChar;
+use proconsul_types::internal::GoQuotedChar;
 use serde::de::DeserializeOwned;
 
 /// Decodes base64 with or without padding.

@@ -5,7 +5,7 @@ use proconsul_http_client::bounded::{
     Client, Failure, Method, Redirects, Request, Response, Route, Settings, StatusCode, Tls, Trust,
     header::{CACHE_CONTROL, CONTENT_TYPE},
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use tokio::sync::Semaphore;
 use url::Url;
 

@@ -2,7 +2,7 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use proconsul_bexpr::{EvalError, Evaluation, Filter, FilterError, Selectable, selectable};
-use proconsul_types::fold::fold;
+use proconsul_types::internal::fold::fold;
 
 use crate::interpolation::Scope;
 

@@ -6,7 +6,7 @@ use proconsul_http_client::bounded::{
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue},
 };
 use proconsul_msgpack::GoStr;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde_json::{Value, json};
 use url::Url;
 

@@ -21,7 +21,7 @@ use proconsul_state::{Exports, Peer, RecordTable, Tables, Watch, WatchSet};
 use proconsul_structs::{
     config_entry::ConfigEntry, connect_ca::CaRoot, health::CheckServiceNode, service::CONSUL_SERVICE,
 };
-use proconsul_types::fold::fold;
+use proconsul_types::internal::fold::fold;
 use prost::Message;
 
 use crate::{Key, Kind, MESSAGE_BYTES_MAX, addresses, resource::PROXY_SUFFIX};

@@ -14,7 +14,7 @@ use proconsul_proto::{
 };
 use proconsul_state::{Entry, Peer, PeeringFacts, Tables, WatchSet};
 use proconsul_structs::connect_ca::CaRoot;
-use proconsul_types::{GoQuoted, fold::fold};
+use proconsul_types::internal::{GoQuoted, fold::fold};
 
 use crate::{
     Kind, addresses, entry,

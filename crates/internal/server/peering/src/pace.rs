@@ -1,7 +1,7 @@
 //! Rate of the work that one peer causes, and pauses between dials.
 use std::time::{Duration, Instant};
 
-use proconsul_types::backoff::pause_after;
+use proconsul_types::internal::backoff::pause_after;
 
 /// Time that a message or a log entry costs: 2,000 a second.
 const STEP: Duration = Duration::from_micros(500);

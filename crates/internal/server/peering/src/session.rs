@@ -18,7 +18,7 @@ use proconsul_proto::{
     pbstatus,
 };
 use proconsul_state::PeeringFacts;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use prost::Message;
 
 use crate::{Key, Kind, Moment, Progress, Refusal, Resource, resource::shortened};

@@ -65,7 +65,7 @@ mod store; // the newest snapshot
 mod tables; // the tables and their changes
 mod watch; // dependencies of queries, and the search for waiters
 
-use proconsul_types::fold;
+use proconsul_types::internal::fold;
 
 pub use entry::{Entry, EntryError};
 pub use outcome::{Applied, LockDelay, Outcome, ResourceChange, ResourceEvent};

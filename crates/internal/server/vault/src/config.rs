@@ -129,7 +129,7 @@ impl fmt::Debug for Config {
 }
 
 pub(crate) fn invalid(text: impl Into<String>) -> Error {
-    Error::Config(proconsul_types::key_text::hide_keys(&text.into()).into_owned())
+    Error::Config(proconsul_types::internal::key_text::hide_keys(&text.into()).into_owned())
 }
 
 /// Finds the value of the first of `names` that is set. The exact spelling wins over another letter case.

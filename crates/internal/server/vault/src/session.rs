@@ -2,7 +2,7 @@
 use std::{env, fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use proconsul_http_client::bounded::Method;
-use proconsul_types::backoff::RetryBackoff;
+use proconsul_types::internal::backoff::RetryBackoff;
 use serde_json::{Value, json};
 use tokio::{
     sync::Mutex,

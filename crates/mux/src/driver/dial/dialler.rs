@@ -56,7 +56,7 @@ impl Dialler {
         Self { tls: Some(Dial { config, name: server_name }), ..self }
     }
 
-    /// Writes this type byte before the handshake of [`tls`](Self::tls): [3](crate::TLS_BYTE) for Consul, and 4 for Nomad.
+    /// Writes this type byte before the handshake of [`tls`](Self::tls): 3 for Consul, and 4 for Nomad.
     /// Without `tls`, the dial fails.
     #[cfg(feature = "tls")]
     pub fn tls_after_byte(self, byte: u8) -> Self {

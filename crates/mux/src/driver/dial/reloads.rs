@@ -6,7 +6,10 @@ use std::{
     task::Context,
 };
 
-use proconsul_tls::{Tls, VerifiedPeer, in_words};
+use proconsul_tls::{
+    Tls, in_words,
+    internal::{RecheckExt as _, VerifiedPeer},
+};
 use tokio::sync::watch;
 use tokio_rustls::rustls::pki_types::ServerName;
 
@@ -31,11 +34,18 @@ struct DialledServer {
     verified: Arc<VerifiedPeer>,
 }
 
-#[doc(hidden)]
-impl Dialled {
+/// The methods of a [`Dialled`] for verifying its server again.
+pub trait DialledExt {
     /// Makes reads and writes fail once a reload of `tls` would refuse this connection, which was dialled by `via`.
     #[must_use]
-    pub fn following_reloads(mut self, tls: &Tls, via: &Via) -> Self {
+    fn following_reloads(self, tls: &Tls, via: &Via) -> Self;
+
+    /// Returns the record of the server's handshake, which lasts as long as the connection. A connection in clear has none.
+    fn verified_server(&self) -> Weak<VerifiedPeer>;
+}
+
+impl DialledExt for Dialled {
+    fn following_reloads(mut self, tls: &Tls, via: &Via) -> Self {
         let server =
             match via {
                 Via::Plain => None,
@@ -52,8 +62,7 @@ impl Dialled {
         self
     }
 
-    /// Returns the record of the server's handshake, which lasts as long as the connection. A connection in clear has none.
-    pub fn verified_server(&self) -> Weak<VerifiedPeer> {
+    fn verified_server(&self) -> Weak<VerifiedPeer> {
         match &self.io {
             Io::Plain(_) => Weak::new(),
             Io::Tls(io) => io.server.as_ref().map(Arc::downgrade).unwrap_or_default(),

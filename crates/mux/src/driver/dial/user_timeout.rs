@@ -9,15 +9,32 @@ use std::{
 use socket2::{SockRef, Socket};
 use tokio::net::TcpStream;
 
+use super::{Dialled, Io};
+
 /// Sets the time for which sent data may stay unacknowledged. After it the kernel drops the connection, with its
 /// undelivered bytes.
 ///
 /// This is Linux's `TCP_USER_TIMEOUT`, which gRPC sets too (gRFC A18). It has no effect on other systems.
-/// [`Dialled::user_timeout`](super::Dialled::user_timeout) creates it, and it does not keep the connection open.
+/// It does not keep the connection open.
 #[derive(Clone, Debug)]
 pub struct UserTimeout(Weak<SecondDescriptor>);
 
 impl UserTimeout {
+    /// Returns a handle that limits the retransmissions of a connection, also after it was moved to its task. The
+    /// first call takes a second file descriptor, and its `after_close` is the limit once the connection is dropped.
+    ///
+    /// # Errors
+    /// The process has no file descriptor left.
+    pub fn of(dialled: &mut Dialled, after_close: Duration) -> io::Result<Self> {
+        let descriptor = match (dialled.second_descriptor.take(), &mut dialled.io) {
+            (Some(descriptor), _) => descriptor,
+            (None, Io::Plain(socket)) => SecondDescriptor::of(socket, after_close)?,
+            #[cfg(feature = "tls")]
+            (None, Io::Tls(io)) => SecondDescriptor::of(io.socket_mut(), after_close)?,
+        };
+        Ok(dialled.second_descriptor.insert(descriptor).user_timeout())
+    }
+
     /// Sets the limit, also for data that is already on its way. `None` restores the system's default.
     ///
     /// # Errors
@@ -46,11 +63,11 @@ pub(super) struct SecondDescriptor {
 }
 
 impl SecondDescriptor {
-    pub(super) fn of(stream: &TcpStream, after_close: Duration) -> io::Result<Arc<Self>> {
+    fn of(stream: &TcpStream, after_close: Duration) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self { socket: SockRef::from(stream).try_clone()?, after_close }))
     }
 
-    pub(super) fn user_timeout(self: &Arc<Self>) -> UserTimeout {
+    fn user_timeout(self: &Arc<Self>) -> UserTimeout {
         UserTimeout(Arc::downgrade(self))
     }
 }

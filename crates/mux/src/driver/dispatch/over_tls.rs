@@ -9,10 +9,12 @@ use super::Dispatcher;
 use crate::{
     Needs, Posture, Row, Then, TlsPolicy,
     driver::{
-        Choice, Entry, PortRules, Stream, Transport,
-        detect::{Failed, read_choice},
+        Entry, Stream,
+        detect::{Choice, Failed, read_choice},
         entry::Handshaken,
+        rules::PortRules,
         tls::{Established, Handshake},
+        transport::Transport,
     },
 };
 

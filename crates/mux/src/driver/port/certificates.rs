@@ -5,7 +5,7 @@ use proconsul_tls::{Incoming, Tls};
 use tokio_rustls::rustls::ServerConfig;
 
 use super::{RouteTable, table::HTTP_NAMES};
-use crate::driver::servable;
+use crate::driver::tls::servable;
 
 /// What [`Port::tls`](super::Port::tls) takes: a [`ServerConfig`], also in an `Arc`, or a [`Tls`].
 ///

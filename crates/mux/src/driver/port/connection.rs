@@ -117,7 +117,7 @@ impl Connected for Connection {
         let remote_addr = Some(self.peer).filter(|peer| !peer.ip().is_unspecified());
         let info = TcpConnectInfo { local_addr: self.local, remote_addr };
         #[cfg(feature = "tls")]
-        return crate::driver::tls_connect_info(info, &self.certificates);
+        return crate::driver::peer_certs::tls_connect_info(info, &self.certificates);
         #[cfg(not(feature = "tls"))]
         info
     }

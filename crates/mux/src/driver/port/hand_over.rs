@@ -11,7 +11,12 @@ use super::PortTls;
 use super::{Connection, Match, RouteTable, reached};
 use crate::{
     Posture, Reason,
-    driver::{Admission, Admit, Choice, Entry, PortRules, ServingOwn, Settings, Stream},
+    driver::{
+        Entry, ServingOwn, Settings, Stream,
+        admission::{Admission, Admit},
+        detect::Choice,
+        rules::PortRules,
+    },
 };
 
 #[derive(Debug)]

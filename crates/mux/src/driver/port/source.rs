@@ -12,7 +12,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
-use crate::driver::{Transport, configure_tcp};
+use crate::driver::{accept::configure_tcp, transport::Transport};
 
 /// Stands for the address of a peer that has none.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);

@@ -1,8 +1,8 @@
 //! The routes of a [`Port`](super::Port), and the decisions that follow from them.
 use crate::{
-    ForeignProtocol, H2, HTTP2_PREFACE, Posture, Reason, TLS_BYTE,
+    ForeignProtocol, Posture, Reason,
     driver::detect::{Choice, begins_http1},
-    row_of_byte,
+    routes::{H2, HTTP2_PREFACE, TLS_BYTE, row_of_byte},
     verdict::CLIENT_HELLO,
 };
 

@@ -12,7 +12,7 @@ use std::{
 use proconsul_tls::{
     Dial, Incoming, Outgoing, Policy, Settings, Tls,
     create::{self, CaRequest, CertRequest, Kind},
-    tls_error,
+    internal::tls_error,
 };
 use proptest::prelude::*;
 use tokio_rustls::rustls::{AlertDescription, ClientConfig, ClientConnection, Error};

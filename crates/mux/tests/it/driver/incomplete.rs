@@ -2,8 +2,9 @@
 use std::sync::Arc;
 
 use proconsul_mux::{
-    HTTP2_PREFACE, Reason, Route,
+    Reason, Route,
     driver::{Entry, dial::Via},
+    internal::HTTP2_PREFACE,
 };
 use tokio::io::AsyncWriteExt;
 use tokio_rustls::rustls::{ClientConnection, client::Resumption};

@@ -5,6 +5,7 @@ use proconsul_mux::{
         Settings,
         dial::{Dialled, Via},
     },
+    internal::DialledExt as _,
 };
 use proconsul_tls::{
     MinVersion, Policy, Tls,
@@ -32,7 +33,7 @@ fn start(change: impl FnOnce(&mut Policy)) -> (Port, Tls) {
 /// Returns a connection that its handler has greeted.
 async fn open(port: &Port, route: Route, via: &Via) -> Dialled {
     let mut io = port.dial(route, via).await.unwrap();
-    says(&mut io, format!("{}:", proconsul_mux::row_of(route).unwrap().label).as_bytes()).await;
+    says(&mut io, format!("{}:", proconsul_mux::internal::row_of(route).unwrap().label).as_bytes()).await;
     io
 }
 
@@ -120,7 +121,7 @@ async fn a_higher_minimum_version_closes_older_connections() {
     let (port, tls) = start(|_| {});
     let mut dial = lab().dial(Holder::Nobody);
     let builder = ClientConfig::builder_with_protocol_versions(&[&TLS12]).dangerous();
-    let verifier = std::sync::Arc::new(proconsul_tls::ServerVerifier::AcceptAny);
+    let verifier = std::sync::Arc::new(proconsul_tls::internal::ServerVerifier::AcceptAny);
     dial.config = builder.with_custom_certificate_verifier(verifier).with_no_client_auth().into();
     let mut newer = open(&port, Route::RpcMulti, &lab().type_byte(Holder::Nobody)).await;
     let mut older = open(&port, Route::RpcMulti, &Via::TypeByte(dial)).await;

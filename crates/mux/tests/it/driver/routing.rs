@@ -1,7 +1,8 @@
 //! Routes by type byte and ALPN name, and the certificates that they need.
 use proconsul_mux::{
-    HTTP2_PREFACE, Reason, Route,
+    Reason, Route,
     driver::dial::{Cause, Step, Via},
+    internal::HTTP2_PREFACE,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::rustls::{AlertDescription, Error};

@@ -7,21 +7,20 @@ use tokio::io::AsyncWrite;
 use super::SessionServer;
 use crate::server::now;
 
-impl<IO: AsyncWrite + Unpin, S, F> SessionServer<IO, S, F> {
-    /// Cancels the pending calls. The future writes the unsent output, which may end within a frame, and then a
-    /// `GoAway` with an error code, which ends a yamux session. It waits for the peer to read, so the caller limits its
-    /// time.
-    ///
-    /// # Errors
-    /// The connection's error.
-    #[doc(hidden)]
-    pub fn abort(self) -> impl Future<Output = io::Result<()>> {
-        let Self { mut io, mut session, mut unsent, .. } = self;
-        session.go_away(Code::InternalError);
-        let mut output = std::mem::take(session.output_mut());
-        poll_fn(move |cx| {
-            unsent.write(&mut io, &mut output, now(), cx)?;
-            if unsent.len() > 0 { Poll::Pending } else { Pin::new(&mut io).poll_flush(cx) }
-        })
-    }
+/// Cancels the pending calls. The future writes the unsent output, which may end within a frame, and then a
+/// `GoAway` with an error code, which ends a yamux session. It waits for the peer to read, so the caller limits its
+/// time.
+///
+/// # Errors
+/// The connection's error.
+pub fn abort_session<IO: AsyncWrite + Unpin, S, F>(
+    server: SessionServer<IO, S, F>,
+) -> impl Future<Output = io::Result<()>> {
+    let SessionServer { mut io, mut session, mut unsent, .. } = server;
+    session.go_away(Code::InternalError);
+    let mut output = std::mem::take(session.output_mut());
+    poll_fn(move |cx| {
+        unsent.write(&mut io, &mut output, now(), cx)?;
+        if unsent.len() > 0 { Poll::Pending } else { Pin::new(&mut io).poll_flush(cx) }
+    })
 }

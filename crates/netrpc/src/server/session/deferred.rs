@@ -3,10 +3,11 @@
 //! A client on a long link grants each call megabytes of window. If such a response went into the output whole, every
 //! other call would wait behind it on a narrow link. So its rest is *deferred* to the stream's backlog. There, the
 //! responses of blocking queries also share their bytes, and count towards the [limits](super::pressure). Items wait in
-//! their call's [own buffer](crate::server::Duplex).
+//! their call's [own buffer](crate::server::duplex::Duplex).
 use std::{future::Future, task::Context, time::Instant};
 
 use bytes::Bytes;
+use proconsul_yamux::internal::BatchingExt as _;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::SessionServer;

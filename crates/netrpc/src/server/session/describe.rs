@@ -2,7 +2,7 @@
 use std::time::Instant;
 
 use super::{SessionServer, Stream};
-use crate::server::{Description, STREAMS_DESCRIBED_MAX};
+use crate::server::describe::{Description, STREAMS_DESCRIBED_MAX};
 
 impl<IO, S, F> SessionServer<IO, S, F> {
     /// Describes the session at `now`. The streams with a pending call come first.

@@ -1,13 +1,20 @@
-//! Moves bytes between a session's streams and the calls that have [taken them over](crate::server::Duplex).
+//! Moves bytes between a session's streams and the calls that have [taken them over](crate::server::duplex::Duplex).
 use std::future::Future;
 
-use proconsul_yamux::StreamKey;
+use proconsul_yamux::{
+    StreamKey,
+    internal::{BatchingExt as _, GrowthExt as _},
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::SessionServer;
 use crate::{
     Answer, Fault,
-    server::{Flow, MemoryAccount, RpcService, now},
+    server::{
+        RpcService,
+        memory::{Flow, MemoryAccount},
+        now,
+    },
 };
 
 /// Least window of an upload that its window has held back. It is the window with which a gRPC server begins.

@@ -8,7 +8,10 @@ use std::{
 };
 
 use bytes::BufMut;
-use proconsul_yamux::{HEADER_BYTES, NextRead, StreamKey};
+use proconsul_yamux::{
+    StreamKey,
+    internal::{HEADER_BYTES, InPlaceExt as _, NextRead},
+};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 use super::SessionServer;

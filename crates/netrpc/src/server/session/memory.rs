@@ -3,7 +3,7 @@
 //! The session never stops reading for it. A message is slowed by its stream's window alone, so pings and cancellations always pass.
 use std::{future::Future, task::Context, time::Instant};
 
-use proconsul_yamux::StreamKey;
+use proconsul_yamux::{StreamKey, internal::GrowthExt as _};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{SessionServer, StreamEntry};

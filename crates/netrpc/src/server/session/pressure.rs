@@ -41,7 +41,12 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::{BACKLOG_BYTES_STOP_SERVING, HELD_BYTES_MAX, SessionServer};
 use crate::{
     Answer, Fault,
-    server::{ResetCause, RpcService, StreamReset, calls::millis_since, turn::AnswerSink},
+    server::{
+        RpcService,
+        calls::millis_since,
+        reset::{ResetCause, StreamReset},
+        turn::AnswerSink,
+    },
 };
 
 /// Interval between two searches for abandoned streams while calls wait for the backlogs to shrink.

@@ -3,7 +3,9 @@ use bytes::Bytes;
 use proconsul_yamux::{Session, StreamKey};
 
 use super::{BACKLOG_BYTES_STOP_SERVING, StreamEntry};
-use crate::server::{AccountStream, LARGE_BYTES_PER_TURN, OUTPUT_BYTES_STOP_SERVING, turn::AnswerSink};
+use crate::server::{
+    large_answers::LARGE_BYTES_PER_TURN, memory::AccountStream, output::OUTPUT_BYTES_STOP_SERVING, turn::AnswerSink,
+};
 
 /// Size up to which a shared response is copied behind its header. A larger response is sent in a separate frame.
 const COPY_BYTES_MAX: usize = 4 * 1024;

@@ -2,7 +2,7 @@
 //!
 //! The extra window is a promise to accept bytes, so it is charged to the server's memory from the moment of the grant. The bytes that
 //! arrive next take its place in that charge. It never exceeds what the request has announced, so none is left for a later request.
-use proconsul_yamux::StreamKey;
+use proconsul_yamux::{StreamKey, internal::GrowthExt as _};
 
 use super::SessionServer;
 use crate::server::memory::HALF_WINDOW_BYTES;

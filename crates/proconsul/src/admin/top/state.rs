@@ -1,6 +1,6 @@
 //! Displayed data, and the effects of keys. Nothing here blocks.
 use proconsul_admin::view::{ConnState, Snapshot, TokensView};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::{

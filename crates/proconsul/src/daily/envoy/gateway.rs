@@ -3,7 +3,7 @@ use std::net::{IpAddr, TcpListener};
 
 use anyhow::{Context, Result, ensure};
 use proconsul_discover::sockaddr::{Machine, expand};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde_json::{Map, Value, json};
 
 use super::{Arguments, xds_address::split_host_port};

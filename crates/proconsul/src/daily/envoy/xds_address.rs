@@ -2,7 +2,7 @@
 use std::{fs, io, net::IpAddr, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use tokio::net::{TcpStream, UnixStream, lookup_host};
 
 use super::{Arguments, flags::flag_or_variable};

@@ -2,7 +2,7 @@
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use proconsul_bexpr::{Filter, selectable};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde_json::{Value, json};
 
 use crate::{

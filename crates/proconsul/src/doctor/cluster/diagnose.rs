@@ -2,7 +2,7 @@
 use std::collections::BTreeSet;
 
 use proconsul_structs::operator::SerfStatus;
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::{Facts, Failure, Peer, stored_only, versions};
 use crate::doctor::finding::{Cause, Finding, note, problem, warning};

@@ -1,5 +1,5 @@
 //! Findings about the server's certificates: dates, CA, names, purposes, strength.
-use proconsul_tls::Usage;
+use proconsul_tls::internal::Usage;
 
 use super::View;
 use crate::doctor::{

@@ -1,5 +1,5 @@
 //! Findings about the files of the command line, independent of any server.
-use proconsul_tls::Usage;
+use proconsul_tls::internal::Usage;
 
 use super::View;
 use crate::doctor::{

@@ -45,7 +45,7 @@ fn kind(way: Way) -> &'static str {
 /// Every server serves this route. HTTP/2 without a type byte is an addition of proconsul, and retired routes are served by none.
 fn always_served(probe: &Probe) -> bool {
     ROUTES.iter().any(|row| {
-        row.label == probe.route && row.alpn != Some(proconsul_mux::H2) && matches!(row.then, Then::Serve(_))
+        row.label == probe.route && row.alpn != Some(proconsul_mux::internal::H2) && matches!(row.then, Then::Serve(_))
     })
 }
 

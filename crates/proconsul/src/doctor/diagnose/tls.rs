@@ -29,7 +29,7 @@ fn in_front(view: &View<'_>) -> Option<Finding> {
     let natives: Vec<&Reading> = view.native(false).map(|(_, reading)| reading).collect();
     let unknown = |reading: &&Reading| matches!(reading, Reading::RefusedWith(Alert::NoApplicationProtocol));
     let all_unknown = !natives.is_empty() && natives.iter().all(unknown);
-    let h2 = Way::Native(proconsul_mux::H2);
+    let h2 = Way::Native(proconsul_mux::internal::H2);
     if all_unknown && shaken(h2) {
         return Some(problem(
             Cause::TlsTerminated,

@@ -2,7 +2,7 @@
 use std::collections::HashSet;
 
 use proconsul_msgpack::{Arm, FieldShape, Shape, StructShape};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use serde_json::{Map, Value, json};
 
 use super::{message, plain::plain};

@@ -4,8 +4,8 @@ use std::{future::pending, io, thread, time::Duration};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use proconsul_netrpc::{
-    Arity, Form,
     client::{CallError, REPLY_BYTES_MAX},
+    internal::{Arity, Form},
 };
 use proconsul_rpc::internal::{
     Codec, Definition, ErrorBody, Frame, Frames, OPENED, Role, STANDARD_MSGPACK, is_compact,

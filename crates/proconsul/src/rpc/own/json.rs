@@ -6,7 +6,7 @@
 mod tests;
 
 use anyhow::{Context, Result, bail, ensure};
-use proconsul_msgpack::base64::{self, Base64};
+use proconsul_msgpack::internal::base64::{self, Base64};
 use proconsul_rpc::{
     Schema,
     internal::{Definition, Member, Role, SchemaExt, Type},

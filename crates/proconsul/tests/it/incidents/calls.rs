@@ -71,7 +71,7 @@ impl Host {
     /// Sends a call of net/rpc on a new connection.
     pub(super) fn begin_rpc(&self, method: &str, body: &impl Serialize) -> TcpStream {
         let mut bytes = vec![NETRPC];
-        proconsul_netrpc::write_request_header(&mut bytes, method, RequestSeq(1), None);
+        proconsul_netrpc::internal::write_request_header(&mut bytes, method, RequestSeq(1), None);
         bytes.extend(to_vec(body).unwrap());
         raw::dial(self.listening("rpc").parse().unwrap(), &bytes)
     }

@@ -7,14 +7,14 @@ use std::{
 
 use proconsul_msgpack::{GoStr, Value};
 use proconsul_types::RequestSeq;
-use proconsul_yamux::{Flags, HEADER_BYTES, Header, Kind};
+use proconsul_yamux::internal::{Flags, HEADER_BYTES, Header, Kind};
 
 use super::PROMPTLY;
 
 /// A request whose argument has these fields.
 pub(crate) fn request(method: &str, fields: &[(&str, Value)]) -> Vec<u8> {
     let mut out = Vec::new();
-    proconsul_netrpc::write_request_header(&mut out, method, RequestSeq(1), None);
+    proconsul_netrpc::internal::write_request_header(&mut out, method, RequestSeq(1), None);
     let body = Value::Map(fields.iter().map(|(name, value)| (GoStr::from(*name), value.clone())).collect());
     out.extend(proconsul_msgpack::to_vec(&body).expect("the argument has an encoding"));
     out
@@ -130,7 +130,8 @@ impl Session {
     pub(crate) fn reply(&self, stream: u32) -> Option<Value> {
         let bytes = self.streams.get(&stream)?;
         let mut decoder = proconsul_msgpack::Decoder::new(bytes);
-        let header: proconsul_netrpc::ResponseHeader = decoder.decode().expect("an answer begins with its header");
+        let header: proconsul_netrpc::internal::ResponseHeader =
+            decoder.decode().expect("an answer begins with its header");
         assert_eq!(header.error, GoStr::from(""), "an answer without error");
         Some(decoder.decode().expect("a whole reply"))
     }

@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use proconsul_xds::ResourceType;
 use serde_json::{Value, json};
 use tempfile::TempDir;

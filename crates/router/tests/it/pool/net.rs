@@ -120,9 +120,9 @@ async fn answer_once(mut io: tokio::io::DuplexStream) {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut input = Vec::new();
     while io.read_buf(&mut input).await.is_ok_and(|count| count > 0) {
-        if let Ok(Some((header, _))) = proconsul_netrpc::read_request_header(&input) {
+        if let Ok(Some((header, _))) = proconsul_netrpc::internal::read_request_header(&input) {
             let mut out = Vec::new();
-            proconsul_netrpc::write_response_header(&mut out, b"", header.seq, &header.method);
+            proconsul_netrpc::internal::write_response_header(&mut out, b"", header.seq, &header.method);
             out.push(0xc3);
             io.write_all(&out).await.expect("it is read");
         }

@@ -1,7 +1,7 @@
 //! The server's end of a session, over memory: yamux and net/rpc as they are, with answers that a test writes.
 use std::sync::{Arc, Mutex};
 
-use proconsul_netrpc::{read_request_header, write_response_header};
+use proconsul_netrpc::internal::{read_request_header, write_response_header};
 use proconsul_router::{RpcSession, RpcSessionOptions};
 use proconsul_types::RequestSeq;
 use proconsul_yamux::{Config, Connection, Control, Side, Stream};

@@ -1,11 +1,8 @@
 //! Single incidents on the virtual clock: a datacenter that dies, a server that is cut off, an election.
 use proconsul_gossip::MemberChange;
 use proconsul_mux::Route;
-use proconsul_router::{
-    Area, HOLD, NoRoute, Policy, ServerMeta,
-    internal::{PolicyExt, until_stream_moves},
-};
-use proconsul_types::{Rejected, WireText};
+use proconsul_router::{Area, HOLD, NoRoute, Policy, ServerMeta, internal::{PolicyExt, until_stream_moves}};
+use proconsul_types::{Rejected, WireText, internal::token_limit};
 use tokio::{io::AsyncReadExt, task::JoinHandle};
 
 use super::{
@@ -280,7 +277,7 @@ async fn an_agent_changes_its_server_after_every_error_but_a_tokens_own_limit() 
         (WireText::PERMISSION_DENIED, true),
         (WireText::ACL_NOT_FOUND, true),
         (forwarded("Must provide key"), true),
-        (WireText::token_limit(Rejected::RateLimitedAtLeader), false),
+        (token_limit::error(Rejected::RateLimitedAtLeader), false),
     ] {
         for write in [None, Some(1)] {
             let run = Run::agent();

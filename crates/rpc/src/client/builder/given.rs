@@ -1,7 +1,7 @@
 //! A client of one connection that the program already has, and the keepalive of net/rpc connections.
 use std::{future::pending, io, sync::Arc, time::Duration};
 
-use proconsul_mux::{Route, driver::Transport, preamble};
+use proconsul_mux::{Route, internal::Transport, preamble};
 use proconsul_router::{RpcSession, RpcSessionOptions};
 use proconsul_yamux::Config;
 use tokio::{

@@ -3,7 +3,7 @@ use std::sync::Weak;
 
 use parking_lot::Mutex;
 use proconsul_router::{Peer, Router, internal::RouterExt};
-use proconsul_tls::{VerifiedPeer, in_words};
+use proconsul_tls::{in_words, internal::VerifiedPeer};
 use tokio::time::Instant;
 use tokio_rustls::rustls::pki_types::ServerName;
 

@@ -3,7 +3,7 @@ use std::net::SocketAddr;
 
 use http::Extensions;
 use proconsul_grpc_server::MethodFilter;
-use proconsul_mux::driver::Stream;
+use proconsul_mux::{driver::Stream, internal::AttachmentExt as _};
 use proconsul_types::GrpcRow;
 use tonic::{
     Status,
@@ -30,7 +30,7 @@ impl ConnectInfo {
         #[cfg(feature = "tls")]
         if grpc.has_peer_certs && !io.peer_certificates().is_empty() {
             let addresses = extensions.get().cloned().unwrap_or(TcpConnectInfo { local_addr: None, remote_addr: None });
-            extensions.insert(proconsul_mux::driver::tls_connect_info(addresses, io.peer_certificates()));
+            extensions.insert(proconsul_mux::internal::tls_connect_info(addresses, io.peer_certificates()));
         }
         Self { caller, addresses: extensions.remove(), others: (!extensions.is_empty()).then_some(extensions) }
     }

@@ -9,10 +9,11 @@ use futures_util::FutureExt;
 use http::{StatusCode, header};
 use hyper::{server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
-use proconsul_grpc_server::MethodFilter;
+use proconsul_grpc_server::{MethodFilter, internal::SurfaceExt as _};
 use proconsul_mux::{
     Reason,
-    driver::{Entry, Stream, close_lingering},
+    driver::{Entry, Stream},
+    internal::close_lingering,
 };
 use proconsul_types::Stop;
 use tonic::body::Body;

@@ -3,7 +3,7 @@ use std::{any::Any, convert::Infallible, sync::Arc};
 
 use axum::extract::MatchedPath;
 use http::{Request, Response};
-use proconsul_grpc_server::{Handler, HttpOrigin, HttpRoute};
+use proconsul_grpc_server::{Handler, HttpRoute, internal::HttpOrigin};
 use tonic::{body::Body, codegen::BoxFuture};
 use tower::util::MapRequestLayer;
 

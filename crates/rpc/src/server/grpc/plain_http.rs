@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, future::ready, sync::Arc};
 
 use futures_util::FutureExt;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header, uri::PathAndQuery};
-use proconsul_grpc_server::{Handler, split_path};
+use proconsul_grpc_server::{Handler, internal::split_path};
 use tonic::body::Body;
 
 use super::{context_of, routes::Responding};

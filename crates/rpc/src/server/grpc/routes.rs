@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{Request, Response};
-use proconsul_grpc_server::{Handler, Mark};
+use proconsul_grpc_server::{Handler, internal::Mark};
 use tonic::{Code, Status, body::Body, codegen::BoxFuture};
 use tower::{ServiceExt, service_fn, util::BoxCloneSyncService};
 use tower_service::Service;

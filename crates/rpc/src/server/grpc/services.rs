@@ -3,7 +3,11 @@ use std::{collections::BTreeMap, future::ready, sync::Arc};
 
 use futures_util::FutureExt;
 use http::{Request, Response, StatusCode, Version, header::CONTENT_TYPE, uri::PathAndQuery};
-use proconsul_grpc_server::{Handler, Mark, go_status::unknown_service, is_grpc_web, split_path};
+use proconsul_grpc_server::{
+    Handler,
+    go_status::unknown_service,
+    internal::{Mark, is_grpc_web, split_path},
+};
 use tonic::{Code, Status, body::Body};
 
 use super::{

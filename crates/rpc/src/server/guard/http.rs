@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, header::CONTENT_TYPE};
 use http_body::{Frame, SizeHint};
-use proconsul_grpc_server::{Handler, Mark};
+use proconsul_grpc_server::{Handler, internal::Mark};
 use tokio::sync::watch;
 use tonic::{Status, body::Body};
 

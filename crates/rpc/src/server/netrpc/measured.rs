@@ -9,7 +9,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use proconsul_layers::{CallTimer, MethodMetrics, RpcType, server_span, set_server_status};
+use proconsul_layers::internal::{CallTimer, MethodMetrics, RpcType, server_span, set_server_status};
 use proconsul_netrpc::{Answer, Call, Fault};
 use proconsul_router::{Code, internal::code_of_error};
 use proconsul_trace::Span;

@@ -3,13 +3,13 @@
 //! A connection charges a request while it arrives. Its call charges it until the handler has taken it.
 use std::{sync::Arc, task};
 
-use proconsul_layers::{
+use proconsul_layers::internal::{
     ConnectionMemory, MemoryCharge, MemoryRefusal, MessageProgress, Pace, PartialMessages, RequestMemory, WindowGrowth,
 };
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{
     Call, Fault,
-    server::{AccountStream, Admission, Flow, MemoryAccount, MessageKind, OpenAccount, Unfinished},
+    internal::{AccountStream, Admission, Flow, MemoryAccount, MessageKind, OpenAccount, Unfinished},
 };
 
 use crate::{Context, error_texts};

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use proconsul_netrpc::{Arity, Fault};
+use proconsul_netrpc::{Fault, internal::Arity};
 use serde::de::DeserializeOwned;
 
 use super::{Requests, memory::CallCharge};

@@ -15,8 +15,11 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, future::BoxFuture, stream};
 use parking_lot::Mutex;
-use proconsul_layers::{CallTimer, MethodMetrics, RequestMemory, set_server_status};
-use proconsul_netrpc::{Answer, Fault, Park, Parked, ReplyTo, server::Duplex};
+use proconsul_layers::internal::{CallTimer, MethodMetrics, RequestMemory, set_server_status};
+use proconsul_netrpc::{
+    Answer, Fault, Park, Parked, ReplyTo,
+    internal::{Duplex, ReplyToExt as _},
+};
 use proconsul_router::Code;
 use proconsul_types::{MethodRow, Rejected};
 use tokio::{

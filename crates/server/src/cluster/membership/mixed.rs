@@ -14,7 +14,7 @@ use proconsul_services::{
     autopilot::{Member, Presence},
     duties,
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::Membership;
 use crate::{

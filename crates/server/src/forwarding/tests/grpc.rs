@@ -10,7 +10,7 @@ use proconsul_router::{
     Dialler, Io,
     grpc::{GrpcChannel, GrpcOptions},
 };
-use proconsul_types::{GrpcListener, GrpcMethod, Rejected};
+use proconsul_types::{GrpcListener, GrpcMethod, Rejected, internal::token_limit};
 use tokio::sync::Notify;
 use tonic::{Status, body::Body};
 
@@ -126,7 +126,7 @@ async fn a_write_is_sent_again_only_if_the_leader_has_rejected_it() {
         (WireText::RATE_LIMITED_AT_LEADER.to_string(), [true, true]),
         (WireText::RATE_LIMITED.to_string(), [false, true]),
         (CLOSE.to_owned(), [false, true]),
-        (WireText::token_limit(Rejected::RateLimitedAtLeader).to_string(), [false, false]),
+        (token_limit::error(Rejected::RateLimitedAtLeader).to_string(), [false, false]),
         (format!("no peering is named {}", WireText::NO_LEADER), [false, false]),
         ("failed to write peering: node is not the leader".to_owned(), [false, false]),
     ] {

@@ -3,8 +3,8 @@ use std::sync::Arc;
 
 use proconsul_grpc::Surfaces;
 use proconsul_mux::{
-    driver,
-    driver::{Settings, serve},
+    driver::{self, Settings, serve},
+    internal::RegistryExt as _,
 };
 use proconsul_types::Listener;
 use tokio::{

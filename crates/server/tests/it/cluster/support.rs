@@ -138,7 +138,7 @@ pub(crate) async fn call(server: &Server, method: &str, request: Value) -> Resul
     let reply = promptly(method, single(server, &Via::Plain).await.call_raw(method, &body, None)).await;
     let reply = reply.map_err(|error| error.to_string())?;
     // Hashes are bytes, which JSON cannot hold.
-    Ok(proconsul_msgpack::decoding_leniently(|| proconsul_msgpack::from_slice(&reply)).unwrap())
+    Ok(proconsul_msgpack::internal::decoding_leniently(|| proconsul_msgpack::from_slice(&reply)).unwrap())
 }
 
 pub(crate) async fn set(server: &Server, key: &str, value: &str) {

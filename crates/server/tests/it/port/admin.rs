@@ -7,7 +7,7 @@ use proconsul_admin::{
     },
 };
 use proconsul_mux::{Route, driver::dial::Via};
-use proconsul_netrpc::{client::Client, server::BACKLOG_BYTES_STOP_SERVING, write_request_header};
+use proconsul_netrpc::{client::Client, internal::write_request_header, server::BACKLOG_BYTES_STOP_SERVING};
 use proconsul_server::{AdminAt, Config, PortAt, Server, StartError};
 use proconsul_types::RequestSeq;
 use serde_json::{Value, json};

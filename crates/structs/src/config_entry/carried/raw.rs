@@ -3,7 +3,8 @@
 use std::{fmt, marker::PhantomData};
 
 use proconsul_msgpack::{
-    DecodeError, Decoder, EncodeError, GoStr, Layout, RAW_VALUE, Shape, Shaped, StructShape, Wire, encode_into,
+    DecodeError, Decoder, EncodeError, GoStr, Layout, Shape, Shaped, StructShape, Wire, encode_into,
+    internal::RAW_VALUE,
 };
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -203,7 +204,7 @@ impl<'de, T: Sequence> Visitor<'de> for RawVisitor<T> {
     }
 
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<T, E> {
-        proconsul_msgpack::decoding_leniently(|| T::read(&mut Decoder::new(bytes)))
+        proconsul_msgpack::internal::decoding_leniently(|| T::read(&mut Decoder::new(bytes)))
             .map_err(|error| E::custom(error.wire_text()))
     }
 

@@ -1,9 +1,12 @@
 //! Operations of the driver on the shared state: input, timeouts, end.
 
 use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, Phase, Status, wake};
-use crate::driver::{OUTPUT_WRITERS_MAX, batch::Batch};
 use crate::error::SessionError;
 use crate::session::{Event, StreamKey, earliest};
+use crate::{
+    driver::{OUTPUT_WRITERS_MAX, batch::Batch},
+    session::{in_place::InPlaceExt as _, send::BatchingExt as _},
+};
 use std::task::Waker;
 use std::time::Instant;
 

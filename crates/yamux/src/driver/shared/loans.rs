@@ -1,4 +1,4 @@
-//! Large writes whose bytes are [lent](crate::Stream::lend), and so are not copied.
+//! Large writes whose bytes are [lent](crate::driver::stream::ExchangeExt::lend), and so are not copied.
 //!
 //! A stream adds one frame to each batch of output. If its task had to be woken for every frame, those wake-ups would cost more than
 //! the copy that the loan saves. So when such a write has to wait, the driver *continues* it: each time that it takes the output, it adds

@@ -5,9 +5,12 @@
 //! room for the reply. The reader would take all of it into memory anyway, so the driver opens the window by itself as the bytes arrive.
 
 use super::{Cell, CellId, Inner};
-use crate::driver::now;
 use crate::frame::HEADER_BYTES;
 use crate::session::{Session, StreamKey};
+use crate::{
+    driver::now,
+    session::{growth::GrowthExt as _, in_place::InPlaceExt as _},
+};
 use bytes::BytesMut;
 use std::task::Waker;
 
@@ -81,7 +84,7 @@ impl Inner {
         if cell.is_within_reply() { None } else { cell.reader.take() }
     }
 
-    /// Takes the buffer of a reply for a [read in place](crate::NextRead::Payload) of so many bytes, if they are all for that reply.
+    /// Takes the buffer of a reply for a [read in place](crate::session::NextRead::Payload) of so many bytes, if they are all for that reply.
     pub(in crate::driver) fn take_reply(&mut self, key: StreamKey, bytes: usize) -> Option<BytesMut> {
         let cell = self.cell_of(key).filter(|cell| cell.is_within_reply())?;
         let end = cell.input.len() + bytes;

@@ -1,9 +1,12 @@
 //! Operations of a stream's handle on the shared state: read, write, close.
 
 use super::{Cell, CellId, Inner, over, unread, was_reset};
-use crate::driver::{OUTPUT_WRITERS_MAX, now};
 use crate::frame::HEADER_BYTES;
 use crate::session::StreamKey;
+use crate::{
+    driver::{OUTPUT_WRITERS_MAX, now},
+    session::{growth::GrowthExt as _, send::BatchingExt as _},
+};
 use bytes::{Buf, Bytes, BytesMut};
 use std::io::{self, IoSlice};
 use std::task::{Context, Poll};

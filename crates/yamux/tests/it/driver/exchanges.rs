@@ -2,7 +2,10 @@
 
 use super::{content, header, next, send, soon, start};
 use bytes::Bytes;
-use proconsul_yamux::{Config, Control, Flags, Kind, Side, Stream};
+use proconsul_yamux::{
+    Config, Control, Side, Stream,
+    internal::{ControlExt as _, ExchangeExt as _, Flags, Kind},
+};
 use std::future::poll_fn;
 use std::io::{ErrorKind, IoSlice};
 use std::time::Duration;

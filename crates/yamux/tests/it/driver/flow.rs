@@ -1,7 +1,7 @@
 //! Data, half-close, windows and wake-ups.
 
 use super::*;
-use proconsul_yamux::{ACCEPT_BACKLOG, INITIAL_WINDOW_BYTES, Stream};
+use proconsul_yamux::{ACCEPT_BACKLOG, INITIAL_WINDOW_BYTES, Stream, internal::ExchangeExt as _};
 use std::io::ErrorKind;
 
 async fn round_trip(mut stream: Stream, bytes: Vec<u8>) {

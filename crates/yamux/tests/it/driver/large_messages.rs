@@ -3,7 +3,10 @@
 use super::*;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use proconsul_yamux::{Event, INITIAL_WINDOW_BYTES, Session, Stream};
+use proconsul_yamux::{
+    Event, INITIAL_WINDOW_BYTES, Session, Stream,
+    internal::{ControlExt as _, ExchangeExt as _, GrowthExt as _},
+};
 use std::future::poll_fn;
 use std::io::IoSlice;
 use std::pin::pin;

@@ -3,7 +3,7 @@
 use super::*;
 use bytes::{Buf, Bytes};
 use futures_util::FutureExt;
-use proconsul_yamux::{KEEPALIVE_INTERVAL, OUTPUT_WRITERS_MAX, Stream, WRITE_TIMEOUT};
+use proconsul_yamux::{KEEPALIVE_INTERVAL, OUTPUT_WRITERS_MAX, Stream, WRITE_TIMEOUT, internal::ExchangeExt as _};
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};

@@ -2,7 +2,7 @@
 
 use super::*;
 use futures_util::FutureExt;
-use proconsul_yamux::{KEEPALIVE_INTERVAL, SessionError, Stream, WRITE_TIMEOUT};
+use proconsul_yamux::{KEEPALIVE_INTERVAL, SessionError, Stream, WRITE_TIMEOUT, internal::ExchangeExt as _};
 use std::future::poll_fn;
 use std::io::ErrorKind;
 use tokio::time::{Instant, advance, sleep};

@@ -1,6 +1,9 @@
 //! Frames and events in a form that tests can write down.
 
-use proconsul_yamux::{Config, Event, Flags, HEADER_BYTES, Header, Kind, Session, SessionError, Side, StreamKey};
+use proconsul_yamux::{
+    Config, Event, Session, SessionError, Side, StreamKey,
+    internal::{Flags, HEADER_BYTES, Header, Kind},
+};
 use std::time::{Duration, Instant};
 
 pub(crate) const SYN: Flags = Flags::SYN;

@@ -59,9 +59,9 @@ fn frames_for_unknown_streams_are_dropped_with_their_data() {
 fn unknown_flags_are_ignored() {
     // unknown-flags-ignored
     let mut server = Peer::server();
-    server.feed(&[ping(proconsul_yamux::Flags(0x8001), 5)]);
+    server.feed(&[ping(proconsul_yamux::internal::Flags(0x8001), 5)]);
     assert_eq!(server.output(), ping(ACK, 5));
-    let key = server.feed_opening(&[window(proconsul_yamux::Flags(0xfff1), 1, 0)]);
+    let key = server.feed_opening(&[window(proconsul_yamux::internal::Flags(0xfff1), 1, 0)]);
     assert_eq!(server.session.state(key), Some(StreamState::Established));
 }
 

@@ -1,7 +1,10 @@
 //! Hostile peers: no input causes a panic, and memory stays within bounds that do not grow with declared lengths.
 
 use super::common::*;
-use proconsul_yamux::{Config, Event, Flags, Header, INITIAL_WINDOW_BYTES, Kind, STREAMS_MAX, Session, Side};
+use proconsul_yamux::{
+    Config, Event, INITIAL_WINDOW_BYTES, STREAMS_MAX, Session, Side,
+    internal::{Flags, Header, Kind},
+};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::time::{Duration, Instant};

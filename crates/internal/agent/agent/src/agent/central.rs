@@ -8,7 +8,7 @@ use proconsul_structs::{
     methods::config_entry::ResolveServiceConfig,
     service_config::{ServiceConfig, ServiceConfigRequest},
 };
-use proconsul_types::{GoQuoted, backoff::RetryBackoff};
+use proconsul_types::internal::{GoQuoted, backoff::RetryBackoff};
 use tokio_util::sync::DropGuard;
 
 use super::{Agent, commit::Limits};

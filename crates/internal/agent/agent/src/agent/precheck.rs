@@ -12,7 +12,7 @@ use proconsul_structs::{
     service::NodeService,
     txn::{RecordOp, TxnOp, TxnRequest, TxnServiceOp},
 };
-use proconsul_types::fold::fold;
+use proconsul_types::internal::fold::fold;
 
 use super::Agent;
 use crate::{RegistrationError, definition::NewService};

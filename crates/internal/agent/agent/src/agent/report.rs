@@ -7,7 +7,7 @@ use std::{
 use proconsul_backend::{Backend, CallError, Origin};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{catalog::NodeSpecificRequest, methods::catalog::NodeServiceList, query::QueryOptions};
-use proconsul_types::{WireText, fold::same};
+use proconsul_types::{WireText, internal::fold::same};
 use tokio::time::timeout;
 
 use super::{Agent, now};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use proconsul_msgpack::GoStr;
 use proconsul_os::{NotSaved, SAVE_WAIT_MAX};
 use proconsul_structs::{Token, service::ServiceDefinition};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::{Agent, commit::Limits, now, unix_time};
 use crate::{

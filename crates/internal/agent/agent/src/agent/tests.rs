@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply};
 use proconsul_structs::{Token, query::QueryMeta};
-use proconsul_types::{Rejected, WireText};
+use proconsul_types::{Rejected, internal::token_limit};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -72,7 +72,7 @@ impl EncodedBackend for Fake {
             match behaviour {
                 Behaviour::Limit if String::from_utf8_lossy(&call.body).contains("noisy") => {
                     sleep(REFUSAL_DELAY).await;
-                    Err(CallError::Failed(WireText::token_limit(Rejected::RateLimitedAtLeader).as_str().into()))
+                    Err(CallError::Failed(token_limit::error(Rejected::RateLimitedAtLeader).as_str().into()))
                 }
                 Behaviour::Succeed | Behaviour::Slow | Behaviour::Limit => {
                     let meta = QueryMeta { known_leader: true, ..QueryMeta::default() };

@@ -6,7 +6,7 @@ use proconsul_structs::{
     Token,
     check::{CRITICAL, HealthCheck, PASSING, WARNING},
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use tokio::time::{sleep, timeout};
 
 use super::{CheckSpec, Status, remote_nodes::RemoteNodes, runner::Reporter};

@@ -2,7 +2,7 @@
 use bytes::Bytes;
 use http::Request;
 use percent_encoding::percent_decode;
-use proconsul_types::{GRPC_PREFIX_BYTES, GoQuoted};
+use proconsul_types::internal::{GRPC_PREFIX_BYTES, GoQuoted};
 use prost::Message;
 use tokio::time::Instant;
 

@@ -15,7 +15,7 @@ use proconsul_structs::{
     methods::{catalog::NodeServices, health::NodeChecks},
     query::QueryOptions,
 };
-use proconsul_types::backoff::pause_after;
+use proconsul_types::internal::backoff::pause_after;
 use tokio::{
     sync::{Notify, OnceCell, watch},
     task::AbortHandle,

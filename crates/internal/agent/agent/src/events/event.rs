@@ -154,7 +154,7 @@ impl UserEvent {
     pub(super) fn decode(received: &GossipEvent) -> Option<Self> {
         let GossipForm { id, name, payload, node_filter, service_filter, tag_filter, version } =
             proconsul_msgpack::from_slice(&received.payload).ok()?;
-        let is_valid = proconsul_types::is_uuid(&id) && name.to_str_lossy() == received.name;
+        let is_valid = proconsul_types::internal::is_uuid(&id) && name.to_str_lossy() == received.name;
         is_valid.then_some(Self {
             id,
             name,

@@ -2,6 +2,7 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use proconsul_msgpack::GoStr;
+use proconsul_tls::internal::TlsExt as _;
 use rustls::client::ResolvesClientCert;
 
 /// The node, as it registers itself in the catalog.

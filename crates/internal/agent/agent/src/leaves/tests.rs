@@ -6,7 +6,7 @@ use std::{
 use proconsul_backend::{EncodedBackend, EncodedCall, EncodedReply};
 use proconsul_msgpack::Time;
 use proconsul_structs::{Shared, Token, connect_ca::CaRoot};
-use proconsul_types::{Rejected, WireText};
+use proconsul_types::{Rejected, internal::token_limit};
 use tokio::sync::watch;
 
 use super::{cache::LEAVES_MAX, *};
@@ -67,7 +67,7 @@ impl EncodedBackend for Servers {
                     == Token::new("noisy")
                 {
                     sleep(Duration::from_millis(300)).await;
-                    return Err(CallError::Failed(WireText::token_limit(Rejected::RateLimited).as_str().into()));
+                    return Err(CallError::Failed(token_limit::error(Rejected::RateLimited).as_str().into()));
                 }
                 sleep(Duration::from_secs(self.0.signing_secs.load(SeqCst))).await;
                 return Ok(proconsul_msgpack::to_vec(&self.0.sign()?).unwrap().into());

@@ -12,7 +12,7 @@ use proconsul_structs::{
     query::WriteRequest,
     service::{CONSUL_SERVICE, NodeService},
 };
-use proconsul_types::fold::same;
+use proconsul_types::internal::fold::same;
 
 use super::LocalState;
 use crate::{host::TokenKind, registrations::Source};

@@ -9,7 +9,7 @@ use http::{
     },
 };
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use url::{Position, Url};
 
 use super::{

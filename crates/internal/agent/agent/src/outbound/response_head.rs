@@ -2,7 +2,7 @@
 //!
 //! Go accepts heads that hyper refuses: any version `HTTP/X.Y`, spaces in a field's name or before the status code, any number of fields,
 //! and a `Transfer-Encoding` in HTTP/1.0, which it ignores. The new head has only the status and the fields that a check needs.
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 /// Size of a response's status line and header fields, with those of interim responses. It is Go's limit.
 pub(super) const HEAD_BYTES_MAX: u32 = 10 << 20;

@@ -4,7 +4,10 @@
 use std::{io, net::Ipv4Addr, sync::Arc};
 
 use parking_lot::Mutex;
-use proconsul_tls::{Pool, ServerVerifier, TargetVerifier, io_in_words, provider, tls_error};
+use proconsul_tls::{
+    internal::{Pool, ServerVerifier, TargetVerifier, io_in_words, tls_error},
+    provider,
+};
 use rustls::{
     CertificateError, ClientConfig, Error,
     client::{Resumption, danger::ServerCertVerifier},

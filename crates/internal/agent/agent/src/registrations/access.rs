@@ -15,7 +15,7 @@ use proconsul_structs::{
     service::{CONSUL_SERVICE, NodeService},
     service_config::ServiceConfig,
 };
-use proconsul_types::{
+use proconsul_types::internal::{
     GoQuoted,
     fold::{fold, same},
 };

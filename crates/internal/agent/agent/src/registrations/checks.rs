@@ -7,7 +7,7 @@ use proconsul_structs::{
     Token,
     check::{CRITICAL, CheckType, HealthCheck},
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::{CheckEntry, Registrations, Source};
 use crate::{

@@ -9,7 +9,7 @@ use std::{
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{service::ServiceDefinition, service_config::ServiceConfig};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::{CheckEntry, Registrations, ServiceEntry, Source, maintenance_id};
 use crate::{

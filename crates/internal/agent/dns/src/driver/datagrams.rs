@@ -8,7 +8,7 @@ use std::{
 };
 
 use nix::sys::socket::{getsockopt, setsockopt, sockopt::RcvBuf};
-use proconsul_mux::listen;
+use proconsul_mux::internal::listen;
 use tokio::net::UdpSocket;
 
 /// Size that is requested for the receive buffer. When a destination is given up, all its queries are answered at once, and new queries

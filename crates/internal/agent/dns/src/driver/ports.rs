@@ -13,8 +13,8 @@ use futures_util::{
     stream::{self, FuturesUnordered},
 };
 use proconsul_budget::Work;
-use proconsul_mux::listen;
-use proconsul_types::{backoff::RetryBackoff, metric};
+use proconsul_mux::internal::listen;
+use proconsul_types::{internal::backoff::RetryBackoff, metric};
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpListener, TcpStream},

@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_types::WireText;
+use proconsul_types::internal::token_limit;
 use tokio::time::Instant;
 
 use super::count_rejection;
@@ -43,7 +43,7 @@ struct Refusal {
 impl RecentRefusals {
     /// Returns true if this error is the refusal of a token's limit.
     pub(crate) fn is_refusal(error: &Error) -> bool {
-        error.text.len() <= REFUSAL_BYTES_MAX && error.text.ends_with(WireText::TOKEN_LIMIT_SUFFIX.as_bytes())
+        error.text.len() <= REFUSAL_BYTES_MAX && error.text.ends_with(token_limit::SUFFIX.as_bytes())
     }
 
     /// Caches the refusal of the requests with this key.
@@ -87,7 +87,7 @@ mod tests {
     async fn a_refusal_is_repeated_briefly_and_only_for_its_own_key() {
         let refusals = RecentRefusals::default();
         let passed = |key: &str| (0..10).filter(|_| refusals.check(|| key).is_ok()).count();
-        refusals.insert("noisy", &WireText::token_limit(Rejected::RateLimited).into());
+        refusals.insert("noisy", &token_limit::error(Rejected::RateLimited).into());
         assert_eq!(["noisy", "noisy", "quiet"].map(passed), [1, 0, 10]);
         advance(PROBE_INTERVAL).await;
         assert_eq!(passed("noisy"), 1);

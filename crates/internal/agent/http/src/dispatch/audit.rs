@@ -4,7 +4,7 @@ use http::{
     header::{HOST, USER_AGENT},
 };
 use proconsul_backend::audit::{Auditor, CallRecord, Ids};
-use proconsul_types::is_uuid;
+use proconsul_types::internal::is_uuid;
 
 use super::{HttpResponse, ResponseFuture, url::hide_tokens};
 use crate::{

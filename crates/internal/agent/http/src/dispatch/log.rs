@@ -5,7 +5,7 @@ use http::Method;
 use percent_encoding::percent_encode;
 use proconsul_backend::audit::{Ids, hide_ids};
 use proconsul_structs::GoDuration;
-use proconsul_types::is_uuid;
+use proconsul_types::internal::is_uuid;
 
 use super::{
     audit::ids_in_path,

@@ -2,7 +2,7 @@
 use std::{future::poll_fn, task::Poll};
 
 use http::{HeaderName, Method};
-use proconsul_trace::{Context, STATE_KEY, Span, TraceParent};
+use proconsul_trace::{Context, Span, TraceParent, internal::STATE_KEY};
 
 use super::{HttpResponse, ResponseFuture, Target};
 use crate::request::{Request, abandonment::CANCELLED_STATUS};

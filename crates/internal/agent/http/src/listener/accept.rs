@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_types::backoff::RetryBackoff;
+use proconsul_types::internal::backoff::RetryBackoff;
 use rustix::process::{Resource, getrlimit};
 use tokio::{
     net::{TcpListener, UnixListener},
@@ -73,7 +73,7 @@ impl Listener {
         Ok(match self {
             Self::Tcp(listener) => {
                 let (tcp, peer) = listener.accept().await?;
-                (tcp.as_raw_fd(), Stream::new(tcp), Some(proconsul_mux::listen::canonical(peer)))
+                (tcp.as_raw_fd(), Stream::new(tcp), Some(proconsul_mux::internal::listen::canonical(peer)))
             }
             Self::Unix { listener, .. } => {
                 let (unix, _) = listener.accept().await?;

@@ -5,6 +5,7 @@ use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use proconsul_tls::{
     Automatic, EcdhCurves, Incoming, LoadError, Tls,
+    internal::TlsExt as _,
     watch::{EVERY_MIN, Look, Watch},
 };
 use rustls::ServerConfig;

@@ -61,7 +61,7 @@ impl BoundSocket {
 
 /// Accepted connections inherit `TCP_NODELAY` and keepalive from the listener.
 fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    let listener = proconsul_mux::listen::tcp(address, BACKLOG)?;
+    let listener = proconsul_mux::internal::listen::tcp(address, BACKLOG)?;
     let options = SockRef::from(&listener);
     options.set_tcp_nodelay(true)?;
     options.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))?;

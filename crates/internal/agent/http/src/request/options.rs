@@ -7,7 +7,7 @@ use proconsul_structs::{
     GoDuration, HasCaller, HasQueryOptions, Map, Token,
     query::{QueryOptions, QuerySource},
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::Request;
 use crate::error::{Error, Result};

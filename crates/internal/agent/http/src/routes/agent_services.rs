@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use proconsul_agent::{DEFINITION_BYTES_MAX, RegistrationError, host::Access};
 use proconsul_bexpr::{CREATE_PREFIX, Filter, FilterError, Selectable, go_bool};
 use proconsul_structs::{filter::Consul, service::ServiceDefinition};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use crate::prelude::*;
 

@@ -7,7 +7,7 @@ use proconsul_structs::{
     GoDuration,
     query::{QueryMeta, QueryOptions},
 };
-use proconsul_types::{GoQuoted, GrpcMethod, MethodRow, WireText};
+use proconsul_types::{GrpcMethod, MethodRow, WireText, internal::GoQuoted};
 use prost::Message;
 use serde::de::DeserializeOwned;
 

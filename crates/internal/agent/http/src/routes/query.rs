@@ -9,7 +9,7 @@ use proconsul_structs::{
     },
     query::{DcSpecificRequest, QuerySource},
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::{
     read::{Query, Read, serve},

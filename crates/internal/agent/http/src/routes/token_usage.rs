@@ -12,7 +12,7 @@ use proconsul_structs::{
     acl::{AclTokenListRequest, AclTokenListStub},
     methods::acl::TokenList,
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use serde_json::{Value, json};
 
 use crate::prelude::*;

@@ -8,7 +8,7 @@ use proconsul_structs::{
     query::WriteRequest,
     txn::{RecordOp, TxnOp, TxnReadRequest, TxnReadResponse, TxnRequest, TxnResponse},
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::kv::{limited_body, validate_key};
 use crate::{

@@ -15,7 +15,7 @@ use proconsul_structs::{
     query::DcSpecificRequest,
     service::ServiceKind,
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::{
     catalog::parse_gateway,

@@ -16,7 +16,7 @@ use proconsul_structs::{
     intention::{IndexedIntentionMatches, Intention, IntentionQueryRequest},
     methods::intention::Match,
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use prost::Message;
 
 use super::{

@@ -10,7 +10,10 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
-use proconsul_types::{WireText, backoff::pause_after, metric};
+use proconsul_types::{
+    internal::{backoff::pause_after, token_limit},
+    metric,
+};
 use tokio::{
     runtime::Handle,
     sync::Notify,
@@ -307,7 +310,7 @@ impl Runner {
                 return Err(error);
             }
             let result = match self.fetch.fetch(process, token.clone(), index).await {
-                Err(error) if WireText::is_token_limit(error.text.as_bytes()) => {
+                Err(error) if token_limit::is_error(error.text.as_bytes()) => {
                     self.principal.note_refusal(&token);
                     refusals.insert(token, error);
                     // A change while the refusal was held may not have raised the index.

@@ -4,7 +4,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use http_body_util::BodyExt;
 use proconsul_grpc_server::EXTERNAL_MESSAGE_BYTES_MAX;
-use proconsul_types::GRPC_PREFIX_BYTES;
+use proconsul_types::internal::GRPC_PREFIX_BYTES;
 use tonic::{Status, body::Body};
 
 use super::DeltaResponse;

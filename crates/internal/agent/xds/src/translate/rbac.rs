@@ -30,7 +30,7 @@ use proconsul_structs::{
     config_entry::{JwtProvider, Mesh},
     intention::{Intention, IntentionAction},
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use self::principals::{Callers, Source};
 use super::{

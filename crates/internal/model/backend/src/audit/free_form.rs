@@ -4,7 +4,7 @@
 use std::{borrow::Cow, collections::HashMap, fmt};
 
 use parking_lot::RwLock;
-use proconsul_types::is_uuid;
+use proconsul_types::internal::is_uuid;
 
 use crate::audit::secrets::{SECRET_BYTES_MIN, label, may_be_secret};
 

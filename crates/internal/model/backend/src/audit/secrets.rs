@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use proconsul_structs::Token;
-use proconsul_types::is_uuid;
+use proconsul_types::internal::is_uuid;
 
 const HIDDEN: &str = "<hidden>";
 

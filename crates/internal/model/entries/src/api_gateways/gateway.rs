@@ -12,7 +12,7 @@ use proconsul_structs::{
     },
     newer::entry_fields::speaks_http2,
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::{
     Route,

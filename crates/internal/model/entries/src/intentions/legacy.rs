@@ -9,7 +9,10 @@ use proconsul_structs::{
     config_entry::{ConfigEntry, ServiceIntentions},
     intention::{Intention, IntentionAction, IntentionSourceType},
 };
-use proconsul_types::{ColdSort, WireText, fold};
+use proconsul_types::{
+    WireText,
+    internal::{ColdSort, fold},
+};
 
 use super::{DEFAULT, Listed, WILDCARD, by_precedence, source_of};
 use crate::refusal::{Faults, Verdict, Within, items};

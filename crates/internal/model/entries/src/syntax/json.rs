@@ -1,5 +1,5 @@
 //! Syntax of JSON, with the texts of Go's `encoding/json` for faults.
-use proconsul_types::GoQuotedChar;
+use proconsul_types::internal::GoQuotedChar;
 
 use crate::refusal::{Verdict, refusal, require};
 

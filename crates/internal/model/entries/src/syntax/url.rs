@@ -1,5 +1,5 @@
 //! Syntax of URLs, with the verdicts and texts of Go's `net/url`, which takes much that browsers refuse.
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use crate::refusal::{Verdict, Within, quoted, refusal, require};
 

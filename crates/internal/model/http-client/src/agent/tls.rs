@@ -6,8 +6,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use proconsul_tls::{Dial, Pool, ServerVerifier, provider, read_certificates, read_pair};
-use proconsul_types::key_text::shown_path;
+use proconsul_tls::{
+    Dial,
+    internal::{Pool, ServerVerifier, read_certificates, read_pair},
+    provider,
+};
+use proconsul_types::internal::key_text::shown_path;
 use rustls::{
     ClientConfig,
     pki_types::{CertificateDer, ServerName},

@@ -1,7 +1,10 @@
 //! The certificates that an outside service may present, and the certificate that is presented to it.
 use std::sync::{Arc, LazyLock};
 
-use proconsul_tls::{Pool, ServerVerifier, TargetVerifier, provider};
+use proconsul_tls::{
+    internal::{Pool, ServerVerifier, TargetVerifier},
+    provider,
+};
 use rustls::{
     ClientConfig, DigitallySignedStruct, Error, InconsistentKeys, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -135,7 +138,7 @@ impl ServerCertVerifier for NamedVerifier {
         leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        proconsul_tls::proves_tls12(message, leaf, signed)
+        proconsul_tls::internal::proves_tls12(message, leaf, signed)
     }
 
     fn verify_tls13_signature(
@@ -144,7 +147,7 @@ impl ServerCertVerifier for NamedVerifier {
         leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        proconsul_tls::proves_tls13(message, leaf, signed)
+        proconsul_tls::internal::proves_tls13(message, leaf, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

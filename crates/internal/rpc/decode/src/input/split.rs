@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use proconsul_msgpack::{Scan, Scanner};
-use proconsul_yamux::{Flags, HEADER_BYTES, Header, Kind};
+use proconsul_yamux::internal::{Flags, HEADER_BYTES, Header, Kind};
 
 use crate::{Direction, STREAMS_MAX, layer::looks_like};
 

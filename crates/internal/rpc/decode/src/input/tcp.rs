@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::{
     TLS,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proconsul_proto::methods;
-use proconsul_types::{GRPC_PREFIX_BYTES, GrpcRow};
+use proconsul_types::{GrpcRow, internal::GRPC_PREFIX_BYTES};
 
 use crate::{
     Body, Direction, Encoding, EventKind, GrpcEnd, GrpcOutcome, MESSAGE_BYTES_MAX,

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use loona_hpack::Decoder as Hpack;
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use crate::{
     Direction, EventKind, Http2Kind,
@@ -21,7 +21,7 @@ pub const HEADER_BLOCK_BYTES_MAX: usize = 256 * 1024;
 /// Largest HPACK table that a peer may use. The default is 4 KiB, which gRPC's peers do not change.
 const HEADER_TABLE_BYTES_MAX: usize = 64 * 1024;
 
-const PREFACE: &[u8] = proconsul_mux::HTTP2_PREFACE;
+const PREFACE: &[u8] = proconsul_mux::internal::HTTP2_PREFACE;
 const FRAME_HEADER_BYTES: usize = 9;
 
 const DATA: u8 = 0;

@@ -1,6 +1,6 @@
 //! Recognises protocols by their content, for bytes that do not begin with their connection.
 
-use proconsul_yamux::{Flags, HEADER_BYTES, Header, Kind};
+use proconsul_yamux::internal::{Flags, HEADER_BYTES, Header, Kind};
 
 use crate::Direction;
 

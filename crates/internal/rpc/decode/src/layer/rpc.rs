@@ -4,7 +4,10 @@ use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use proconsul_msgpack::from_slice;
-use proconsul_netrpc::{HEADER_BYTES_MAX, ResponseHeader, read_request_header};
+use proconsul_netrpc::{
+    HEADER_BYTES_MAX,
+    internal::{ResponseHeader, read_request_header},
+};
 use proconsul_structs::{METHODS, methods};
 use proconsul_types::MethodRow;
 

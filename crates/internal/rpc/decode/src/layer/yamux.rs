@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use proconsul_types::ColdSort;
-use proconsul_yamux::{Flags, HEADER_BYTES, Header, Kind};
+use proconsul_types::internal::ColdSort;
+use proconsul_yamux::internal::{Flags, HEADER_BYTES, Header, Kind};
 
 use crate::{
     Direction, EventKind,

@@ -6,7 +6,7 @@ use proconsul_proto_public::pbdataplane::{
 use proconsul_services::{Access, Context, Rights, central::in_service};
 use proconsul_state::{Peer, Snapshot, WatchSet};
 use proconsul_structs::service::ServiceKind;
-use proconsul_types::is_uuid;
+use proconsul_types::internal::is_uuid;
 use tonic::Status;
 
 use super::access_logs;

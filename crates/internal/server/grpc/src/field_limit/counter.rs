@@ -1,5 +1,5 @@
 //! Counts the elements of repeated fields in gRPC messages that arrive in pieces. Malformed messages are left to the decoder.
-use proconsul_types::GRPC_PREFIX_BYTES;
+use proconsul_types::internal::GRPC_PREFIX_BYTES;
 
 use super::{MESSAGE_ELEMENTS_MAX, schema::Schema};
 

@@ -11,7 +11,7 @@ use proconsul_proto::{
 };
 use proconsul_services::connect;
 use proconsul_state::{PeeringFacts, WatchSet};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 use uuid::Uuid;

@@ -8,7 +8,7 @@ use proconsul_proto_public::pbresource::{Id, Resource, Type};
 use proconsul_services::Context;
 use proconsul_state::{Entry, Outcome, ResourceMissing, ResourceQuery, Snapshot, WatchSet};
 use proconsul_structs::peering::StorageLog;
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 use prost::Message;
 use tonic::metadata::MetadataMap;
 

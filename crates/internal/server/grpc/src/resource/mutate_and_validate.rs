@@ -1,6 +1,6 @@
 //! MutateAndValidate, and the first half of Write: all checks of a resource that do not need the stored one.
 use proconsul_proto_public::pbresource::{Id, Resource};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::{

@@ -5,7 +5,7 @@
 use std::{future::Future, time::Duration};
 
 use super::backend::StorageError;
-use proconsul_types::backoff::RetryBackoff;
+use proconsul_types::internal::backoff::RetryBackoff;
 use tonic::Status;
 
 /// Attempts, the first included.

@@ -1,6 +1,6 @@
 //! Decoding of a resource's data.
 use proconsul_grpc_server::go_status::UNREADABLE;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use prost::Message;
 use prost_types::Any;
 

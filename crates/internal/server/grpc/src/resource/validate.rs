@@ -1,7 +1,7 @@
 //! Checks of a request's fields.
 use proconsul_proto_public::pbresource::{Id, Reference, Tenancy, Type};
 use proconsul_state::WILDCARD;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use tonic::{Code, Status};
 
 use super::{

@@ -1,5 +1,5 @@
 //! Answers of STS and IAM.
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use roxmltree::{Document, Node};
 
 use crate::identity::Entity;

@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use proconsul_msgpack::{GoStr, Value};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use url::Url;
 
 use crate::config;

@@ -6,7 +6,7 @@ use proconsul_http_client::bounded::{
     Method, Request,
     header::{HOST, HeaderMap, HeaderName, HeaderValue},
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde::Deserialize;
 use url::{Position, Url, form_urlencoded};
 

@@ -3,7 +3,7 @@ use std::time::SystemTime;
 
 use proconsul_http_client::bounded::StatusCode;
 use proconsul_msgpack::Time;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 

@@ -7,7 +7,7 @@ use std::{
 
 use parking_lot::RwLock;
 use proconsul_http_client::bounded::StatusCode;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde_json::Value;
 use tokio::{
     sync::{Mutex, Semaphore},

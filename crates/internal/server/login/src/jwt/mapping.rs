@@ -1,5 +1,5 @@
 //! From the claims of a token to the facts of an identity.
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use serde::Deserialize;
 use serde_json::Value;
 

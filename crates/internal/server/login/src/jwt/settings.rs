@@ -2,7 +2,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use proconsul_http_client::bounded::{Redirects, Trust};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::{
     discovery::Discovery,

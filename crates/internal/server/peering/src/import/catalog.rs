@@ -11,7 +11,7 @@ use proconsul_structs::{
     node::Node,
     txn::{RecordOp, TxnNodeOp, TxnOp, TxnRequest},
 };
-use proconsul_types::fold::fold;
+use proconsul_types::internal::fold::fold;
 
 use super::decode::registration;
 use crate::entry;

@@ -4,7 +4,7 @@ use std::{fmt::Display, iter};
 use proconsul_convert::{Mirror, read_ports};
 use proconsul_proto::pbservice;
 use proconsul_structs::{catalog::RegisterRequest, check::HealthCheck, node::Node, service::NodeService};
-use proconsul_types::fold::same;
+use proconsul_types::internal::fold::same;
 use prost::{
     Message,
     encoding::{DecodeContext, WireType, decode_key, skip_field},

@@ -14,7 +14,10 @@ use std::{
 use metrics::Counter;
 use parking_lot::Mutex;
 use proconsul_backend::ErrorKind;
-use proconsul_layers::{CallerLimits, CallerRates, Charge, LimitMode, RequestLimits};
+use proconsul_layers::{
+    CallerRates, LimitMode, RequestLimits,
+    internal::{CallerLimits, Charge, RequestLimitsExt as _},
+};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::acl::ANONYMOUS_ACCESSOR;

@@ -3,7 +3,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 pub(crate) use proconsul_state::acl::is_identity_name;
 pub(super) use proconsul_state::entry_rules::quoted;
-pub(crate) use proconsul_types::is_uuid;
+pub(crate) use proconsul_types::internal::is_uuid;
 use uuid::Uuid;
 
 use crate::call::faults::require;

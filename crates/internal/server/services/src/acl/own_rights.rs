@@ -11,7 +11,7 @@ use proconsul_structs::{
     },
     query::QueryMeta,
 };
-use proconsul_types::{WireText, fold::fold};
+use proconsul_types::{WireText, internal::fold::fold};
 
 use super::{
     Identity,

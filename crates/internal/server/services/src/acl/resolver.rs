@@ -41,7 +41,11 @@ use proconsul_structs::{
     acl::{AclPolicy, AclToken},
     system_metadata::SystemMetadataEntry,
 };
-use proconsul_types::{GoQuoted, MethodRow, Rejected, WireText, metric};
+use proconsul_types::{
+    MethodRow, Rejected, WireText,
+    internal::{GoQuoted, token_limit},
+    metric,
+};
 use tokio::sync::{Notify, OnceCell};
 
 use self::{
@@ -512,7 +516,7 @@ impl Authorizers for Resolver {
     }
 
     fn note_forwarded_error(&self, method: &MethodRow, text: &[u8]) {
-        if WireText::is_token_limit(text) {
+        if token_limit::is_error(text) {
             self.callers.iter().for_each(|callers| callers.give_back(method));
         }
     }

@@ -14,7 +14,7 @@ use proconsul_structs::{
     },
     methods::acl::{TokenBatchRead, TokenList, TokenRead},
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::{
     AclSettings,

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
 use proconsul_budget::spent;
-use proconsul_msgpack::without_defaults_and;
+use proconsul_msgpack::internal::without_defaults_and;
 use proconsul_netrpc::{Fault, Reply, encoded};
 use proconsul_state::{Snapshot, Store, Watch, WatchSet};
 use proconsul_structs::{

@@ -7,8 +7,11 @@ use proconsul_backend::Origin;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Answer, Fault};
 use proconsul_structs::Token;
-use proconsul_trace::{ErrorType, Hops, Span};
-use proconsul_types::{AnsweredBy, Category, MethodRow, Outcome, Rejected, WireText};
+use proconsul_trace::{
+    ErrorType, Span,
+    internal::{ContextExt as _, Hops},
+};
+use proconsul_types::{AnsweredBy, Category, MethodRow, Outcome, Rejected, internal::token_limit};
 
 use super::{Admitted, Attempt, Consistency, Failure, Response, Route, backend::call_info, record};
 use crate::{
@@ -110,7 +113,7 @@ fn is_undecided(context: &Context, hops: &Hops, token: Option<&Token>) -> bool {
 /// Ends a call of `peer` that was not admitted. If it has exceeded its token's rate, it is held back first.
 #[cold]
 pub(super) fn refuse(context: &Context, peer: SocketAddr, failure: Failure) -> Attempt<Response> {
-    let is_limited = matches!(&failure, Failure::Refused(fault) if WireText::is_token_limit(&fault.text));
+    let is_limited = matches!(&failure, Failure::Refused(fault) if token_limit::is_error(&fault.text));
     let Some(callers) = context.authorizers.callers().filter(|_| is_limited) else { return Attempt::failed(failure) };
     let held = callers.hold_refusal(peer);
     Attempt::pending(async {
@@ -270,7 +273,7 @@ impl Plan {
 
 /// Unlike the refusal of a layer, this one leaves the stream open: the request has been read.
 fn over_limit(rejected: Rejected) -> Fault {
-    Fault::answer(String::from(WireText::token_limit(rejected)))
+    Fault::answer(String::from(token_limit::error(rejected)))
 }
 
 #[cold]

@@ -7,7 +7,10 @@ use parking_lot::Mutex;
 use proconsul_backend::{Backend, CallError, Callable, EncodedBackend, EncodedCall, EncodedReply, Origin};
 use proconsul_budget::Work;
 use proconsul_msgpack::DecodeError;
-use proconsul_netrpc::{Answer, Call, Fault, Reply, ReplyTo, SendAnswer, encoded};
+use proconsul_netrpc::{
+    Answer, Call, Fault, Reply, encoded,
+    internal::{SendAnswer, reply_to},
+};
 use proconsul_structs::{Method, RpcInfo};
 use proconsul_trace::Span;
 use proconsul_types::{CallInfo, MethodRow, WireText};
@@ -224,7 +227,7 @@ pub(crate) async fn reply_bytes(answer: Answer) -> Result<Bytes, Fault> {
         Answer::Later(parking) => parking,
     };
     let (sender, receiver) = oneshot::channel();
-    let parked = parking.park(ReplyTo::new(Arc::new(ReplySender(Mutex::new(Some(sender)))), 0));
+    let parked = parking.park(reply_to(Arc::new(ReplySender(Mutex::new(Some(sender)))), 0));
     let reply = receiver.await.map_err(|_| WireText::SHUTTING_DOWN)?;
     parked.done(reply.is_ok());
     reply

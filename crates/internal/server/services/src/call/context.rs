@@ -256,7 +256,7 @@ impl Context {
     }
 
     /// Lets a caller with these permissions see the hops of its call, if it has `operator:read`.
-    pub fn decide_on_hops(&self, hops: &proconsul_trace::Hops, rights: &Rights) {
+    pub fn decide_on_hops(&self, hops: &proconsul_trace::internal::Hops, rights: &Rights) {
         if rights.allows(crate::Access::OperatorRead) {
             hops.permit(&format!("{}.{}", self.node, self.datacenter));
         }

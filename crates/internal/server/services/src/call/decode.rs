@@ -1,5 +1,5 @@
 //! Requests from msgpack.
-use proconsul_msgpack::{DecodeError, Decoder, decoding_request};
+use proconsul_msgpack::{DecodeError, Decoder, internal::decoding_request};
 use proconsul_netrpc::Fault;
 use proconsul_structs::{Method, methods, newer};
 use proconsul_types::{Listener, MethodRow, Operation, WireText};

@@ -2,7 +2,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use proconsul_types::GRPC_PREFIX_BYTES;
+use proconsul_types::internal::GRPC_PREFIX_BYTES;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
 /// Largest message with several events, in bytes: the limit of a gRPC client that sets none. Consul's agents accept 8 MiB. A message

@@ -4,7 +4,7 @@ use std::{future::Future, time::Duration};
 use metrics::Gauge;
 use proconsul_netrpc::Fault;
 use proconsul_structs::query::QueryOptions;
-use proconsul_types::backoff::RetryBackoff;
+use proconsul_types::internal::backoff::RetryBackoff;
 use proconsul_types::metric::Metric;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -14,7 +14,7 @@ use proconsul_structs::{
     auto_config::{AutoConfigRequest, AutoConfigResponse},
     methods::auto_config::InitialConfiguration,
 };
-use proconsul_types::{GoQuoted, MethodRow, WireText};
+use proconsul_types::{MethodRow, WireText, internal::GoQuoted};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 

@@ -12,7 +12,7 @@ use proconsul_structs::{
     methods::internal::{ExportedPeeredServices, ExportedServicesForPeer, PeeredUpstreams},
     query::DcSpecificRequest,
 };
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 use crate::{
     Access, View,

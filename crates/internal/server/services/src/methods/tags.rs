@@ -3,7 +3,7 @@ use std::{borrow::Cow, collections::HashSet};
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::catalog::ServiceSpecificRequest;
-use proconsul_types::fold::fold;
+use proconsul_types::internal::fold::fold;
 
 /// Number of tags up to which repetitions cost less than removing them.
 const FEW_TAGS: usize = 8;

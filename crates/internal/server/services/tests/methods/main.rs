@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 
 use proconsul_msgpack::Value;
 use proconsul_structs::{METHODS, catalog::IndexedNodes, methods};
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use server::{Called, Server};
 
 /// Methods that are served so far. Every test below runs over this list, so a new method must be added here.

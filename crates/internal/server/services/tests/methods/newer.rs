@@ -28,7 +28,7 @@ async fn call(server: &Server, method: &str, mut request: Value) -> Called {
 async fn reply(server: &Server, method: &str, request: Value) -> Value {
     let reply = call(server, method, request).await.replied();
     // Hashes are bytes, which JSON cannot hold.
-    proconsul_msgpack::decoding_leniently(|| from_slice(&reply)).unwrap()
+    proconsul_msgpack::internal::decoding_leniently(|| from_slice(&reply)).unwrap()
 }
 
 fn entry_request(op: &str, entry: &Value) -> Vec<u8> {

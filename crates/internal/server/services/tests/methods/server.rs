@@ -9,7 +9,10 @@ use std::{
 };
 
 use proconsul_msgpack::Value;
-use proconsul_netrpc::{Answer, Call, Dispatch, Fault, Parked, Registry, Reply, ReplyTo, SendAnswer};
+use proconsul_netrpc::{
+    Answer, Call, Dispatch, Fault, Parked, Registry, Reply,
+    internal::{SendAnswer, reply_to},
+};
 use proconsul_services::{
     AllowAll, Appended, Authorizers, Consensus, Context, Entrance, Features, Leadership, LeadershipFacts, Log,
     SESSION_TTL_MIN, Services, SessionClock, SoleServer,
@@ -231,7 +234,7 @@ impl Server {
                 value.encode(&mut bytes).unwrap();
                 Called::Replied(bytes)
             }
-            Ok(Answer::Later(park)) => Called::Parked(park.park(ReplyTo::new(Arc::clone(&self.inbox) as _, 0))),
+            Ok(Answer::Later(park)) => Called::Parked(park.park(reply_to(Arc::clone(&self.inbox) as _, 0))),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use proconsul_acl::Template;
 use proconsul_structs::acl::AclTemplatedPolicyVariables;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 /// Longest name of a service or node identity.
 const IDENTITY_BYTES_MAX: usize = 256;

@@ -12,7 +12,7 @@ use std::sync::{Arc, LazyLock, Weak};
 
 use foldhash::fast::RandomState;
 use parking_lot::Mutex;
-use proconsul_msgpack::{Carrier, GoStr, encode_into, same_unknown_fields};
+use proconsul_msgpack::{Carrier, GoStr, encode_into, internal::same_unknown_fields};
 use proconsul_structs::{List, check::HealthCheck, service::NodeService};
 
 /// Capacity below which the table does not shrink.

@@ -1,7 +1,7 @@
 //! Converts records to tables.
 
 use bytes::Bytes;
-use proconsul_msgpack::{DecodeError, Value};
+use proconsul_msgpack::{DecodeError, internal::decoding_stored};
 use proconsul_proto_public::pbresource::Resource;
 use proconsul_structs::raft::MessageType;
 use proconsul_structs::{peering, protobuf::ProtoMessage};
@@ -67,7 +67,7 @@ impl Restore {
     pub fn feed(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
         self.records.push(bytes);
         // A snapshot holds what was committed, so the limits for requests do not apply to it.
-        Value::decoding_stored(|| self.restore_whole_records())
+        decoding_stored(|| self.restore_whole_records())
     }
 
     fn restore_whole_records(&mut self) -> Result<(), RestoreError> {

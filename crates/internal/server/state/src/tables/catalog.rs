@@ -9,7 +9,7 @@ use proconsul_structs::catalog::{DeregisterRequest, RegisterRequest};
 use proconsul_structs::check::HealthCheck;
 use proconsul_structs::node::Node;
 use proconsul_structs::service::NodeService;
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 impl Transaction<'_> {
     /// Registers the node, service and checks of one request, all or nothing. They belong to the request's peer, whose name the

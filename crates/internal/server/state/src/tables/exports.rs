@@ -9,7 +9,7 @@ use proconsul_structs::config_entry::{ConfigEntry, ExportedService};
 use proconsul_structs::discovery_chain::{DiscoveryChainRequest, DiscoveryTarget};
 use proconsul_structs::exported::PeeredServiceName;
 use proconsul_structs::service::{CONSUL_SERVICE, ServiceKind};
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 use super::records::PeeringFacts;
 use super::{Record, Tables};

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use proconsul_msgpack::{Carrier, GoStr, SHARED_BYTES_MIN};
 use proconsul_structs::kvs::{DirEntry, KvOp, KvsRequest};
 use proconsul_structs::raft::{TombstoneOp, TombstoneRequest};
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 use std::sync::Arc;
 
 /// Entries by key; keys by the session that locks them; and deleted keys and prefixes with the index of their deletion.

@@ -14,7 +14,7 @@ use proconsul_structs::Shared;
 use proconsul_structs::check::{CRITICAL, SERF_CHECK_ID};
 use proconsul_structs::conditions::satisfies;
 use proconsul_structs::node::Node;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

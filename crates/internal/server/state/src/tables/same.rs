@@ -8,7 +8,7 @@
 //! Unknown fields count, though `==` does not see them.
 
 use crate::fold;
-use proconsul_msgpack::{Carrier, same_unknown_fields};
+use proconsul_msgpack::{Carrier, internal::same_unknown_fields};
 use proconsul_structs::check::HealthCheck;
 use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::node::Node;

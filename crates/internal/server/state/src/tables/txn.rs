@@ -16,7 +16,7 @@ use proconsul_structs::intention::IntentionOp;
 use proconsul_structs::txn::{
     RecordOp, TxnError, TxnIntentionOp, TxnOp, TxnRequest, TxnResponse, TxnResult, TxnSessionOp,
 };
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 /// Number of results that one transaction may have. One step can list all keys, and a transaction has room for thousands of
 /// steps. A committed transaction with more takes effect, and its response has neither results nor errors.

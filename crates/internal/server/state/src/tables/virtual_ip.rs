@@ -23,7 +23,7 @@ use proconsul_structs::catalog::ServiceName;
 use proconsul_structs::exported::PeeredServiceName;
 use proconsul_structs::internal::{AssignServiceManualVipsResponse, FreeVirtualIp, IpBytes, ServiceVirtualIp};
 use proconsul_structs::raft::RaftIndex;
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use fastrand::Rng;
 use proconsul_convert::methods::AnyMethod;
 use proconsul_http::Route;
 use proconsul_msgpack::{Decoder, Value};
-use proconsul_netrpc::ResponseHeader;
+use proconsul_netrpc::internal::ResponseHeader;
 use proconsul_types::{GrpcListener, Listener};
 use serde_json::json;
 

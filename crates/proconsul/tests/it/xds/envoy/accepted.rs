@@ -4,7 +4,7 @@
 //! the definition with that name. `PROPTEST_RNG_SEED` and `PROPTEST_CASES` choose other and more rounds.
 use std::{collections::BTreeMap, env, fs, path::Path};
 
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use serde_json::{Value, json};
 
 use super::{Envoy, application, register, server};

@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 use proconsul_rights::Rights;
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 
 use super::*;
 use crate::local::compare::{is_same_check, is_same_service};

@@ -14,7 +14,7 @@ use proconsul_structs::{
     query::DcSpecificRequest,
     service::{CONSUL_SERVICE, ServiceAddress},
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::LocalService;
 use crate::needs::{InstanceQuery, Instances, Reader, Registration, TrustBundles, UpstreamChain};

@@ -32,7 +32,7 @@ use proconsul_structs::{
     service::NodeService,
     service_config::{ServiceConfig, ServiceConfigResponse},
 };
-use proconsul_types::{Rejected, WireText};
+use proconsul_types::{Rejected, WireText, internal::token_limit};
 use serde::Serialize;
 use tokio::sync::watch;
 
@@ -164,7 +164,7 @@ impl State {
             return Err(CallError::NoLeader);
         }
         if self.limited.contains(text(request, "Token")) {
-            return Err(CallError::Failed(WireText::token_limit(Rejected::RateLimited).as_str().into()));
+            return Err(CallError::Failed(token_limit::error(Rejected::RateLimited).as_str().into()));
         }
         let rights = self.rights(&text(request, "Token").into())?;
         Ok(match method {

@@ -2,7 +2,7 @@
 use proconsul_entries::loose::{self, Mode};
 use proconsul_envoy::{cluster::cluster::DiscoveryType, core::TcpKeepalive};
 use proconsul_structs::{Map, service::ServiceAddress};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use prost_types::Duration;
 
 use crate::{

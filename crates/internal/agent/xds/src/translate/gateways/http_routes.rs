@@ -19,7 +19,7 @@ use proconsul_structs::{
     },
     newer::entry_fields::INVERT,
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::edge::{EdgePort, domains};
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use proconsul_msgpack::base64;
+use proconsul_msgpack::internal::base64;
 
 use super::section::{Origin, Piece, Section};
 

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use proconsul_budget::{TURN, give_up_turn, repeatable};
 use proconsul_msgpack::GoStr;
 use proconsul_state::{Entry, Outcome, Peer, Store, Tables, WatchSet, query_name};
-use proconsul_types::{WireText, fold};
+use proconsul_types::{WireText, internal::fold};
 
 use super::{
     registration,

@@ -14,7 +14,7 @@ use proconsul_structs::{
     prepared_query::PreparedQuery,
     service::NodeService,
 };
-use proconsul_types::{WireText, fold};
+use proconsul_types::{WireText, internal::fold};
 
 use super::{
     Denial,

@@ -17,7 +17,7 @@ use proconsul_structs::{
     methods::acl::{PolicyResolve, RoleResolve, TokenRead},
     query::QueryOptions,
 };
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 use tokio::{
     sync::OnceCell,
     time::{sleep, timeout},

@@ -9,7 +9,7 @@ use std::{
 
 use proconsul_acl::{Decision, Level, Policy, PolicySet, Question, Resource, Scope};
 use proconsul_netrpc::Fault;
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::shared::InUse;
 use crate::acl::Source;

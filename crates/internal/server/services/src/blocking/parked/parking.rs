@@ -1,7 +1,7 @@
 //! Query that is about to be parked.
 use std::{num::NonZeroU64, sync::Arc};
 
-use proconsul_msgpack::without_defaults_and;
+use proconsul_msgpack::internal::without_defaults_and;
 use proconsul_netrpc::{Park, Parked, ReplyTo};
 use proconsul_state::WatchSet;
 use tokio::time::Instant;

@@ -11,7 +11,10 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Park, Parked, Reply, ReplyTo, SendAnswer};
+use proconsul_netrpc::{
+    Answer, Call, Fault, HandlerFuture, Park, Parked, Reply,
+    internal::{SendAnswer, reply_to},
+};
 use proconsul_state::{Entry, Snapshot, Store, WatchSet};
 use proconsul_structs::{
     GoDuration, Method,
@@ -211,7 +214,7 @@ impl Server {
     }
 
     pub(super) fn park(&self, slot: u64, park: Box<dyn Park>) -> Box<dyn Parked> {
-        park.park(ReplyTo::new(Arc::clone(&self.inbox) as _, slot))
+        park.park(reply_to(Arc::clone(&self.inbox) as _, slot))
     }
 
     pub(super) fn ask_until(

@@ -13,7 +13,7 @@ use proconsul_structs::{
     service::{CONSUL_SERVICE, NodeService, ServiceConnect, ServiceKind},
     session::SessionOp,
 };
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::{

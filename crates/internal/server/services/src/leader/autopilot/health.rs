@@ -5,7 +5,7 @@ use proconsul_structs::{
     GoDuration,
     operator::{AutopilotServer, AutopilotServerState, AutopilotState, NodeStatus, NodeType, RaftRole},
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::{History, Observation, Peer, Presence};
 

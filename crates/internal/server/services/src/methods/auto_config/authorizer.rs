@@ -5,7 +5,7 @@ use proconsul_login::{Identity, Validator, interpolation::interpolate};
 use proconsul_msgpack::{GoStr, Value};
 use proconsul_netrpc::Fault;
 use proconsul_proto::pbautoconf::AutoConfigRequest;
-use proconsul_types::{GoQuoted, fold::fold};
+use proconsul_types::internal::{GoQuoted, fold::fold};
 
 use crate::call::faults::{because, require};
 

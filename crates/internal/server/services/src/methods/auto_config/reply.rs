@@ -11,7 +11,7 @@ use proconsul_structs::{
     GoDuration, Token,
     acl::{AclNodeIdentity, AclToken, AclTokenBatchSetRequest},
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::Network;
 use crate::{

@@ -15,7 +15,7 @@ use proconsul_structs::{
     query::WriteRequest,
     raft::RaftIndex,
 };
-use proconsul_types::{ColdSort, metric};
+use proconsul_types::{internal::ColdSort, metric};
 
 use super::{older_servers, write::stored};
 use crate::{

@@ -4,7 +4,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use proconsul_netrpc::Fault;
 use proconsul_structs::{GoDuration, Shared, connect_ca::CaRoot};
-use proconsul_types::backoff::RetryBackoff;
+use proconsul_types::internal::backoff::RetryBackoff;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 

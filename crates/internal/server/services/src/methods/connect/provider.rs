@@ -6,7 +6,7 @@ use proconsul_entries::loose::{self, Mode};
 use proconsul_msgpack::{GoStr, Value, Wire};
 use proconsul_netrpc::Fault;
 use proconsul_structs::{GoDuration, Secret, connect_ca::CaConfiguration};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::{during, fault, limit::Limit, now, vault};
 

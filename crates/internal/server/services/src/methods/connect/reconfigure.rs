@@ -39,7 +39,7 @@ async fn change(services: &Services, mut config: CaConfiguration) -> Result<(), 
         return Err(fault("CA Provider State is read-only").into());
     }
     if (&config.provider, &config.config) == (&old.provider, &old.config)
-        && proconsul_msgpack::same_unknown_fields(&config, old)
+        && proconsul_msgpack::internal::same_unknown_fields(&config, old)
     {
         return Ok(());
     }

@@ -11,7 +11,7 @@ use proconsul_structs::{
     raft::RaftIndex,
     service::ServiceKind,
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::{authority::Authority, fault, now, server_names::ServerNames, writes};
 use crate::{Access, Failure, Rights, Services};

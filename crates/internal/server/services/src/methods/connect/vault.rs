@@ -22,7 +22,7 @@ use proconsul_structs::{
     GoDuration, Map,
     connect_ca::{CaConfiguration, CaRoot},
 };
-use proconsul_types::backoff::RetryBackoff;
+use proconsul_types::internal::backoff::RetryBackoff;
 use proconsul_vault::{CaSubject, Config, IntermediateRequest, Vault};
 use tokio::{sync::Notify, time::timeout};
 

@@ -9,7 +9,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome};
 use proconsul_structs::coordinate::{Coordinate, Point};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::Log;

@@ -15,7 +15,7 @@ use proconsul_structs::{
     query::DcSpecificRequest,
     service::ServiceKind,
 };
-use proconsul_types::backoff::RetryBackoff;
+use proconsul_types::internal::backoff::RetryBackoff;
 use proconsul_types::metric;
 use tokio::time::{sleep, timeout};
 

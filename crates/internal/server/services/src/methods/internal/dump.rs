@@ -13,7 +13,7 @@ use proconsul_structs::{
     query::{DcSpecificRequest, QueryMeta},
     service::{CONSUL_SERVICE, NodeService},
 };
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 use crate::{
     Rights, View,

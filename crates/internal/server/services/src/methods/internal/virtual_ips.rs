@@ -9,7 +9,7 @@ use proconsul_structs::{
     exported::PeeredServiceName,
     internal::{AssignServiceManualVipsRequest, AssignServiceManualVipsResponse, ServiceVirtualIp},
 };
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 use crate::{Access, Caller, call::Refused};
 

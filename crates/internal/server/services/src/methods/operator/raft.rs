@@ -9,7 +9,7 @@ use proconsul_structs::{
     query::DcSpecificRequest,
     status::Empty,
 };
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use crate::{Consensus, ConsensusFuture, Context, Services, call::Route};
 

@@ -12,7 +12,7 @@ use proconsul_structs::{
     },
     query::QuerySource,
 };
-use proconsul_types::fold;
+use proconsul_types::internal::fold;
 
 use super::{failover, resolve, select};
 use crate::{

@@ -9,7 +9,7 @@ use proconsul_structs::{
     health::CheckServiceNode,
     prepared_query::ServiceQuery,
 };
-use proconsul_types::fold::fold;
+use proconsul_types::internal::fold::fold;
 
 use crate::methods::{catalog::list, forms::FormCache};
 

@@ -8,7 +8,7 @@ use proconsul_structs::{
     GoDuration,
     session::{Session, SessionBehavior, SessionOp, SessionRequest},
 };
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 use uuid::Uuid;
 
 use crate::{

@@ -17,7 +17,7 @@ use proconsul_structs::{
     service::ServiceKind,
     topology::{IntentionDecisionSummary, ServiceTopology},
 };
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::{
     Survey, allowed,

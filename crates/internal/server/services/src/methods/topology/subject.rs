@@ -3,7 +3,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{InstanceSelector, Peer, is_http};
 use proconsul_structs::{config_entry::ConfigEntry, proxy::ProxyMode, service::ServiceKind};
-use proconsul_types::GoQuoted;
+use proconsul_types::internal::GoQuoted;
 
 use super::Survey;
 

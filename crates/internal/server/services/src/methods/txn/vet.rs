@@ -7,7 +7,10 @@ use proconsul_structs::{
     kvs::{DirEntry, KvOp},
     txn::{OPS_MAX, RecordOp, TxnError, TxnOp},
 };
-use proconsul_types::{ColdSort, GoQuoted, WireText};
+use proconsul_types::{
+    WireText,
+    internal::{ColdSort, GoQuoted},
+};
 
 use crate::{
     Caller,

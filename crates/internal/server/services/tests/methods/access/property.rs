@@ -12,7 +12,7 @@ use proconsul_structs::{
     check::HealthCheck, config_entry::ConfigEntry, kvs::DirEntry, node::Node, prepared_query::PreparedQuery,
     service::NodeService, session::Session,
 };
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use serde_json::{Value, json};
 
 use super::harness::{Harness, ROOT, Request, Submitted, may_write, reply, step, txn, typed, uuid};

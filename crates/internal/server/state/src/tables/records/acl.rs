@@ -17,7 +17,7 @@ use proconsul_structs::acl::{
     AclServiceIdentity, AclToken, AclTokenBatchDeleteRequest, AclTokenBatchSetRequest, AclTokenBootstrapRequest,
     TokenLocality,
 };
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 use self::lookups::Indexed;
 pub(super) use self::lookups::Lookups;

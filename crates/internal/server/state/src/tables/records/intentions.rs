@@ -8,7 +8,7 @@ use proconsul_structs::Shared;
 use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind, ServiceIntentions};
 use proconsul_structs::intention::{Intention, IntentionMutation, IntentionOp, IntentionRequest, SourceIntention};
 use proconsul_structs::system_metadata::SystemMetadataEntry;
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 use super::{Record, entry_hash, refused};
 use crate::Outcome;

@@ -5,7 +5,7 @@ use proconsul_proto::pbpeering::{
     secrets_write_request::Request,
 };
 use proconsul_structs::peering as message;
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 use prost::Message;
 
 use super::newer::protobuf::first_field;

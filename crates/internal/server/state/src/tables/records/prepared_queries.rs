@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::prepared_query::{PreparedQuery, PreparedQueryOp, PreparedQueryRequest, QueryTemplateType};
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 use super::refusal::{Verdict, refuse_if};
 use super::{BadKey, Record, refused};

@@ -1,6 +1,6 @@
 //! Parts of the texts with which Consul refuses an entry.
 
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 use super::refused;
 

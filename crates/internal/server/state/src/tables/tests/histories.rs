@@ -5,7 +5,7 @@ use super::*;
 use crate::snapshot::{Restore, write_snapshot};
 use crate::{Snapshot, WatchIndex};
 use proconsul_structs::service::{ServiceKind, ServiceNode};
-use proconsul_types::quick_set;
+use proconsul_types::internal::quick_set;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -10,7 +10,7 @@ use proconsul_structs::check::HealthCheck;
 use proconsul_structs::node::Node;
 use proconsul_structs::service::NodeService;
 use proconsul_structs::txn::{RecordOp, TxnServiceOp};
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 /// Record that a step has read or stored, if any.
 type StepResult<T> = Result<Option<Shared<T>>, WireText>;

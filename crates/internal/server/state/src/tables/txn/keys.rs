@@ -8,7 +8,7 @@ use crate::watch::WatchSet;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::kvs::{DirEntry, KvOp, KvsRequest};
 use proconsul_structs::txn::TxnResult;
-use proconsul_types::{GoQuoted, WireText};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 impl Transaction<'_> {
     pub(super) fn key_step(&mut self, verb: &KvOp, entry: &DirEntry, results: &mut Results) -> Result<(), WireText> {

@@ -3,7 +3,7 @@
 use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::{ConfigEntryKind, ServiceIntentions};
 use proconsul_structs::intention::{IntentionJwtRequirement, IntentionSourceType};
-use proconsul_types::ColdSort;
+use proconsul_types::internal::ColdSort;
 
 use super::precedence;
 

@@ -22,7 +22,13 @@ pub fn http_error_type(status: u16) -> &'static str {
     digits.and_then(|digits| std::str::from_utf8(digits).ok()).unwrap_or("_OTHER")
 }
 
-/// Returns the name of an HTTP span without a route, from its [method's label](crate::metric::http_method_label).
+/// Returns the value of the label `http.request.method`. As in OpenTelemetry, all unknown methods share `_OTHER`.
+pub fn http_method_label(method: &str) -> &'static str {
+    const KNOWN: [&str; 9] = ["GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS", "CONNECT", "TRACE"];
+    KNOWN.into_iter().find(|known| *known == method).unwrap_or("_OTHER")
+}
+
+/// Returns the name of an HTTP span without a route, from its [method's label](http_method_label).
 pub fn http_span_name(method: &'static str) -> &'static str {
     if method == "_OTHER" { "HTTP" } else { method }
 }

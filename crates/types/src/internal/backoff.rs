@@ -19,7 +19,7 @@ pub fn doubled(pause: Duration, max: Duration) -> Duration {
 /// ```
 /// use std::time::Duration;
 ///
-/// let mut backoff = proconsul_types::backoff::RetryBackoff::new(Duration::from_secs(1), Duration::from_secs(5));
+/// let mut backoff = proconsul_types::internal::backoff::RetryBackoff::new(Duration::from_secs(1), Duration::from_secs(5));
 /// assert_eq!([(); 4].map(|()| backoff.next_pause().as_secs()), [1, 2, 4, 5]);
 /// backoff.reset();
 /// assert_eq!(backoff.next_pause().as_secs(), 1);

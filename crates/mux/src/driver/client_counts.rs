@@ -1,18 +1,15 @@
-//! Limit of connections per client.
+//! Counts the connections of each client.
 use std::{collections::HashMap, net::IpAddr};
-
-/// Default of `limits.rpc_max_conns_per_client`.
-pub const CONNECTIONS_PER_CLIENT_MAX: usize = 100;
 
 /// Counts connections by client address. Only addresses with a connection have an entry.
 #[derive(Debug, Default)]
-pub struct ClientCounts {
+pub(super) struct ClientCounts {
     counts: HashMap<IpAddr, usize>,
 }
 
 impl ClientCounts {
     /// Counts one more connection of `client`. Returns false if it has `max` already. 0 is no limit.
-    pub fn admit(&mut self, client: IpAddr, max: usize) -> bool {
+    pub(super) fn admit(&mut self, client: IpAddr, max: usize) -> bool {
         let count = self.counts.entry(client.to_canonical()).or_default();
         if max > 0 && *count >= max {
             return false;
@@ -22,7 +19,7 @@ impl ClientCounts {
     }
 
     /// Counts one connection of `client` less.
-    pub fn release(&mut self, client: IpAddr) {
+    pub(super) fn release(&mut self, client: IpAddr) {
         let client = client.to_canonical();
         if let Some(count) = self.counts.get_mut(&client) {
             *count -= 1;
@@ -30,11 +27,6 @@ impl ClientCounts {
                 self.counts.remove(&client);
             }
         }
-    }
-
-    /// Returns the number of clients with a connection.
-    pub fn clients(&self) -> usize {
-        self.counts.len()
     }
 }
 
@@ -78,6 +70,6 @@ mod tests {
             counts.release(client);
         }
         counts.release(IpAddr::from([127, 0, 0, 1]));
-        assert_eq!(counts.clients(), 0);
+        assert_eq!(counts.counts.len(), 0);
     }
 }

@@ -1,0 +1,20 @@
+//! The error of a call whose token has exceeded its rate.
+use crate::{Rejected, WireText};
+
+/// Follows Consul's error of a rate limit if the exceeded rate is the token's, and not the server's.
+pub const SUFFIX: &str = " (limits.token_limits)";
+
+/// Returns the error's text. Go peers take it for the error `rejected`.
+pub fn error(rejected: Rejected) -> WireText {
+    WireText::other(format!("{rejected}{SUFFIX}"))
+}
+
+/// Returns true for an [`error`], also after it was forwarded. The whole text must match, because other errors quote names that a user
+/// chose.
+pub fn is_error(text: &[u8]) -> bool {
+    let Some(mut text) = text.strip_suffix(SUFFIX.as_bytes()) else { return false };
+    while let Some(original) = text.strip_prefix(b"rpc error making call: ") {
+        text = original;
+    }
+    [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER].iter().any(|known| known.as_str().as_bytes() == text)
+}

@@ -1,0 +1,11 @@
+//! Items that only proconsul's own crates need. They may change in any release.
+
+#[cfg(feature = "tokio")]
+pub use crate::driver::{ReadBuffer, ReplyBuffer, control::ControlExt, stream::ExchangeExt};
+pub use crate::{
+    frame::{Flags, HEADER_BYTES, Header, Kind},
+    session::{
+        NextRead, additions::AdditionsExt, growth::GrowthExt, in_place::InPlaceExt, send::BatchingExt,
+        writes::WritesExt,
+    },
+};
