@@ -31,7 +31,7 @@ impl<S> Layer<S> for DeadlineLayer {
     }
 }
 
-/// See [`DeadlineLayer`].
+/// The service that `DeadlineLayer` makes.
 #[derive(Clone, Debug)]
 pub struct Deadline<S> {
     inner: S,

@@ -71,7 +71,7 @@ impl Shared {
     }
 }
 
-/// See [`LimitsLayer`].
+/// The service that `LimitsLayer` makes.
 #[derive(Clone)]
 pub struct Limits<S> {
     inner: S,

@@ -93,7 +93,7 @@ impl Handles {
     }
 }
 
-/// See [`MeasureLayer`].
+/// The service that `MeasureLayer` makes.
 #[derive(Clone)]
 pub struct Measure<S> {
     inner: S,

@@ -15,7 +15,7 @@ use tower_service::Service;
 
 use crate::{call_metrics::status_name, measure::RpcType};
 
-/// Runs each call inside a [`Span::server`] that continues the caller's trace. Put it in front of the [`stack`](crate::stack), so that
+/// Runs each call inside a [`Span::server`] that continues the caller's trace. Put it in front of the [`stack`](crate::stack::stack), so that
 /// refused calls have spans too. While the process has no tracer, a call without a `traceparent` costs two loads.
 #[derive(Clone, Copy, Debug)]
 pub struct TraceLayer(Option<RpcType>);

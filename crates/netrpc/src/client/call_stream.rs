@@ -64,7 +64,7 @@ impl CallStream {
         self.stream()?.poll_read_reply(cx, into, reply_buffer)
     }
 
-    /// See [`Stream::lend`].
+    /// See [`lend`](proconsul_yamux::internal::ExchangeExt::lend).
     #[inline]
     pub fn lend(&mut self, bytes: &Bytes) {
         match self {

@@ -19,7 +19,7 @@ use super::{
 /// Unwritten bytes at which no further call is answered. Requests stay unacknowledged, so that the peer's window closes.
 pub(crate) const OUTPUT_BYTES_STOP_SERVING: usize = 1024 * 1024;
 
-/// Unwritten bytes at which nothing further is read. It is above [`OUTPUT_BYTES_STOP_SERVING`], so that a peer that reads slowly
+/// Unwritten bytes at which nothing further is read. It is above `OUTPUT_BYTES_STOP_SERVING`, so that a peer that reads slowly
 /// can still send window updates and pings, and get acknowledgements.
 pub const OUTPUT_BYTES_STOP_READING: usize = 2 * OUTPUT_BYTES_STOP_SERVING;
 

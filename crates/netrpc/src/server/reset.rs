@@ -53,7 +53,7 @@ impl fmt::Display for ResetCause {
 #[derive(Clone, Default)]
 pub(super) struct ResetObserver(pub(super) Option<Arc<Observe>>);
 
-/// See [`Server::on_stream_reset`](super::hooks::ServerExt::on_stream_reset).
+/// See [`on_stream_reset`](super::hooks::ServerExt::on_stream_reset).
 type Observe = dyn Fn(&Connection, &StreamReset) + Send + Sync;
 
 impl ResetObserver {

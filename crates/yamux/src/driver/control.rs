@@ -122,13 +122,13 @@ pub trait ControlExt {
         is_unary: bool,
     ) -> Poll<io::Result<(Stream, usize)>>;
 
-    /// See [`AdditionsExt::offer_extension`].
+    /// See the session's [`offer_extension`](crate::session::additions::AdditionsExt::offer_extension).
     fn offer_extension(&self);
 
-    /// See [`AdditionsExt::has_extension`].
+    /// See the session's [`has_extension`](crate::session::additions::AdditionsExt::has_extension).
     fn has_extension(&self) -> bool;
 
-    /// See [`AdditionsExt::provoke_http_server`].
+    /// See the session's [`provoke_http_server`](crate::session::additions::AdditionsExt::provoke_http_server).
     fn provoke_http_server(&self);
 
     /// Returns true if the peer has responded to any ping.
