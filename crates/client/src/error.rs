@@ -51,8 +51,8 @@ impl CallError {
     fn is_rejection(&self) -> bool {
         let without_route = [WireText::NO_PATH_TO_DATACENTER, WireText::DATACENTER_NOT_AVAILABLE];
         self.is_denial()
-|| original_text(&self.cause).is_some_and(|text| {
-token_limit::is_error(text.as_bytes()) || without_route.iter().any(|known| text == known.as_str())
+            || original_text(&self.cause).is_some_and(|text| {
+                token_limit::is_error(text.as_bytes()) || without_route.iter().any(|known| text == known.as_str())
             })
     }
 

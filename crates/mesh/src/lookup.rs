@@ -8,7 +8,10 @@ use std::sync::Arc;
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture};
 use parking_lot::Mutex;
-use proconsul_rpc::{Certificates, Client, ClientBuilder, GrpcClientSettings, internal::{CertificatesExt, ClientBuilderExt}};
+use proconsul_rpc::{
+    Certificates, Client, ClientBuilder, GrpcClientSettings,
+    internal::{CertificatesExt, ClientBuilderExt},
+};
 use proconsul_tls::internal::Usage;
 
 pub(crate) use self::routing::{Endpoint, Routing};

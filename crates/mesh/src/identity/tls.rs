@@ -4,7 +4,10 @@
 use std::{fmt, sync::Arc, time::UNIX_EPOCH};
 
 use proconsul_rpc::{BuildError, Certificates, internal::CertificatesExt};
-use proconsul_tls::{internal::{Usage, VerifiedPeer, proves_tls12, proves_tls13}, provider};
+use proconsul_tls::{
+    internal::{Usage, VerifiedPeer, proves_tls12, proves_tls13},
+    provider,
+};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError, ServerConfig,
     SignatureScheme,

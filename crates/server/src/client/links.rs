@@ -16,7 +16,10 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_admin::view::{ConnState, ConnView, TlsView};
 use proconsul_mux::{Route, driver::dial::DialError, internal::row_of};
-use proconsul_router::{Call, Cause, Connect, Io, Peer, RpcSession, Session, TcpConnect, internal::{CallExtras, Retransmissions}};
+use proconsul_router::{
+    Call, Cause, Connect, Io, Peer, RpcSession, Session, TcpConnect,
+    internal::{CallExtras, Retransmissions},
+};
 use proconsul_tls::Tls;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 

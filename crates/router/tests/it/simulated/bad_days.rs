@@ -1,7 +1,10 @@
 //! Single incidents on the virtual clock: a datacenter that dies, a server that is cut off, an election.
 use proconsul_gossip::MemberChange;
 use proconsul_mux::Route;
-use proconsul_router::{Area, HOLD, NoRoute, Policy, ServerMeta, internal::{PolicyExt, until_stream_moves}};
+use proconsul_router::{
+    Area, HOLD, NoRoute, Policy, ServerMeta,
+    internal::{PolicyExt, until_stream_moves},
+};
 use proconsul_types::{Rejected, WireText, internal::token_limit};
 use tokio::{io::AsyncReadExt, task::JoinHandle};
 
