@@ -79,15 +79,6 @@ pub enum PoolError {
         #[source]
         source: io::Error,
     },
-    /// Not returned since 0.1.3: a member starts without a snapshot that it cannot read or write.
-    #[error("cannot use the gossip snapshot {}", path.display())]
-    Snapshot {
-        /// Path of the file.
-        path: PathBuf,
-        /// Error of the operating system.
-        #[source]
-        source: io::Error,
-    },
     /// Its tags are too long.
     #[error(transparent)]
     Tags(#[from] TagsTooLong),

@@ -1,11 +1,5 @@
 //! Settings of a server.
-use std::{
-    fmt,
-    panic::{RefUnwindSafe, UnwindSafe},
-    path::PathBuf,
-    sync::Arc,
-    time::Duration,
-};
+use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 
@@ -48,10 +42,6 @@ type Task = BoxFuture<'static, ()>;
 /// A function from a task to the task that runs in its place: [`Options::task_wrapper`].
 #[derive(Clone)]
 pub struct TaskWrapper(Arc<dyn Fn(Task) -> Task + Send + Sync>);
-
-// Version 0.1.1 promised these traits for `Options`. The function is `Sync`, so it already copes with being shared by threads that panic.
-impl UnwindSafe for TaskWrapper {}
-impl RefUnwindSafe for TaskWrapper {}
 
 impl TaskWrapper {
     /// Creates a wrapper. The task that it returns must poll the given one to its end.

@@ -36,11 +36,6 @@ pub enum StartError {
         /// Cause, with the address or path.
         source: BindError,
     },
-    /// gRPC with TLS is configured without a certificate. No longer returned: the port presents a certificate generated at the start.
-    #[error(
-        "ports.grpc_tls is set, and tls.grpc names no certificate: give it cert_file and key_file, or set the port to -1"
-    )]
-    NoGrpcCertificate,
     /// The descriptors for gRPC reflection cannot be read.
     #[error("the descriptors of the gRPC services cannot be read: this binary is damaged")]
     Reflection {
@@ -92,12 +87,6 @@ pub enum StartError {
     Admin {
         /// Cause, with the address or path.
         source: BindError,
-    },
-    /// Not returned since 0.1.3: a node starts without persisted ACL tokens that it cannot read.
-    #[error("the node's tokens cannot be loaded (acl.enable_token_persistence)")]
-    AclTokens {
-        /// Cause, with the file.
-        source: io::Error,
     },
     /// Auto-config is enabled, and cannot authorize agents.
     #[error("auto_config.authorization.static is invalid")]

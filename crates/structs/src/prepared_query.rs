@@ -80,10 +80,6 @@ pub struct ServiceQuery {
     pub sameness_group: GoStr,
     /// Failover for when no instance is healthy.
     pub failover: QueryFailoverOptions,
-    /// No field of Consul's: neither written nor read. An answer never has critical instances.
-    #[deprecated = "Consul has no such field, and it is not sent: critical instances are always left out"]
-    #[wire(skip)]
-    pub include_all: bool,
     /// Only instances whose checks all pass. Otherwise warnings are let through.
     pub only_passing: bool,
     /// Checks that do not count.
@@ -106,10 +102,6 @@ pub struct ServiceQuery {
 /// Failover for when no instance is healthy.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueryFailoverOptions {
-    /// No field of Consul's: neither written nor read. The query's own datacenter is always asked first.
-    #[deprecated = "Consul has no such field, and it is not sent: the query's own datacenter is always asked first"]
-    #[wire(skip)]
-    pub skip_local_datacenter: bool,
     /// Number of the nearest other datacenters to ask. Zero: none.
     pub nearest_n: i64,
     /// Datacenters to ask after those, in this order.

@@ -49,7 +49,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME")]
     primary_datacenter: Option<String>,
     /// Skip the search for unsupported leader tasks and features of newer versions, which downloads all data into memory.
-    #[arg(long, alias = "no-duties", conflicts_with = "primary_datacenter")]
+    #[arg(long, conflicts_with = "primary_datacenter")]
     no_leader_tasks: bool,
 }
 

@@ -4,7 +4,6 @@ mod bad_input; // bad input, as Go's decoder treats it
 mod positional; // a recorded map as the list that Go would also accept
 mod readers; // input that a peer may send and we never would
 mod secrets; // secrets, which `Debug` hides
-mod unsent; // fields of the Rust types alone
 
 use std::{fmt::Display, fs, path::PathBuf};
 

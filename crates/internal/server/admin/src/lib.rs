@@ -21,12 +21,9 @@ mod token; // token for changes over TCP
 mod write_timeout; // time limit for peers that do not read
 
 pub mod client; // client of an admin listener
-mod legacy; // superseded items
 pub mod view; // types of the JSON answers
 
 pub use events::snapshot;
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use legacy::EVERY;
 pub use {
     access::{Authorizer, Permission},
     bind::{Address, Admin, BindError, Listen, OwnSocket, bind_unix},

@@ -13,7 +13,6 @@ mod dns; // DNS for data planes
 mod field_limit; // limit on repeated fields in a request
 mod health; // health of the server
 mod implement; // implementations of the generated service traits
-mod legacy; // superseded items
 mod operator; // transfer of leadership
 mod options; // token and query options in a call's metadata
 mod other_datacenters; // calls for other datacenters
@@ -34,8 +33,6 @@ pub use client_surface::client_surface;
 pub use cluster::{CallKind, Cluster, Forwarded, LeaderForwarding};
 pub use dataplane::access_logs::of as admin_access_loggers;
 pub use health::{Health, LEADER, READY};
-#[allow(deprecated, reason = "the name stays for programs that have it")]
-pub use legacy::LeaderChannel;
 pub use other_datacenters::{OtherDatacenters, UnknownDatacenter};
 pub use peers::{PeerNetwork, PeeringDuty};
 pub use proconsul_grpc_server::{

@@ -27,9 +27,6 @@ pub use method::{Found, Query};
 pub use parked::{Counts, PARKED_LARGE_BYTES_MAX, PARKED_MAX, ParkedQueries, WaitingElsewhere};
 pub use times::{DEFAULT_QUERY_TIME, JITTER_FRACTION, MAX_QUERY_TIME, QueryTimes};
 
-#[allow(deprecated, reason = "the name stays for programs that use it")]
-pub use crate::legacy::Lot;
-
 #[cfg(test)]
 mod tests;
 pub(crate) use method::complete;

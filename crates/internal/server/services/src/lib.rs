@@ -8,7 +8,6 @@ pub mod blocking; // blocking queries: parked as data, evaluated once for identi
 pub mod call; // the path of a call: routing, token, handler forms, the typed entry
 pub mod events; // events of state changes, by topic and subject
 mod leader; // tasks that only the leader runs
-mod legacy; // superseded items
 mod methods; // the handlers, one module for each service
 #[cfg(test)]
 mod stub; // test stub of a leader that does not write
@@ -49,6 +48,3 @@ pub use methods::{
 };
 pub use proconsul_entries::central;
 pub use proconsul_rights::{Access, Authorizer, Rights};
-
-#[allow(deprecated, reason = "the names stay for programs that use them")]
-pub use legacy::{Elsewhere, Reader, Reads, is_unresolved};

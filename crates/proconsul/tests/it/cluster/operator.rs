@@ -75,7 +75,11 @@ fn a_dead_server_is_named_and_removed_and_a_living_one_leaves() {
         |raft| raft.peers.iter().all(|peer| peer.lags == (peer.id == dead)),
     );
     let remedy = format!("operator raft remove-peer --id {dead}");
-    until("the doctor names it", || nodes[0].run("doctor cluster --no-duties"), |output| out(output).contains(&remedy));
+    until(
+        "the doctor names it",
+        || nodes[0].run("doctor cluster --no-leader-tasks"),
+        |output| out(output).contains(&remedy),
+    );
     until("unhealthy", || nodes[0].run("operator autopilot health"), |output| code(output) == Some(1));
 
     assert_refused(

@@ -1,5 +1,5 @@
 //! Peerings between clusters of our servers, over TLS.
-#![allow(deprecated, reason = "these tests also hold the released `OwnCalls::call`")]
+use proconsul_backend::{Backend, Origin};
 use proconsul_client::{
     Transport,
     grpc::{GrpcChannel, GrpcOptions},
@@ -60,7 +60,7 @@ async fn configure(server: &Server, document: Value) {
     let entry = proconsul_entries::from_document(&from_slice(&to_vec(&document).unwrap()).unwrap()).unwrap();
     let (datacenter, write_request) = Default::default();
     let request = ConfigEntryRequest { op: ConfigEntryOp::Upsert, entry, datacenter, write_request };
-    server.services().calls.call::<Apply>(&request).await.unwrap();
+    server.backend().call::<Apply>(Origin::local(), request).await.unwrap();
 }
 
 async fn export(server: &Server, name: &str) {

@@ -1,10 +1,5 @@
 //! The two events of a request.
-use std::{
-    fmt,
-    panic::{RefUnwindSafe, UnwindSafe},
-    sync::Arc,
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use metrics::Counter;
@@ -29,11 +24,6 @@ impl AuditLog {
         Self { write: Arc::new(write), events: metrics::counter!(metric::AUDIT_EVENTS.name) }
     }
 }
-
-// Released configuration types hold an `AuditLog` and must stay unwind safe. A panic leaves no partial state here, because each line is
-// written with one call.
-impl UnwindSafe for AuditLog {}
-impl RefUnwindSafe for AuditLog {}
 
 impl fmt::Debug for AuditLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -35,7 +35,7 @@ impl Failure {
     /// This server is not the leader, and has not applied the request.
     pub const NOT_LEADER: Self = Self::Forward(ForwardTarget::Leader);
 
-    /// Classifies the error of a [`Log::append`](crate::Log::append) or an [`Entrance`](crate::Entrance) that another program implements.
+    /// Classifies the error of a [`Log::append`](crate::Log::append) or an [`Entrance`](crate::Entrance).
     /// These interfaces have only Consul's texts to say that a call is for another server.
     pub(crate) fn from_text(fault: Fault) -> Self {
         if fault.text == WireText::NO_LEADER.as_str() {

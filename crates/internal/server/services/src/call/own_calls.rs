@@ -8,7 +8,7 @@ use proconsul_types::{CallInfo, WireText};
 
 use super::{Attempt, DatacenterCache, Failure, ForwardTarget, Forwarding, Methods, backend};
 
-/// Handlers of a server's methods with forwarding in front, for a program that assembles a server from a net/rpc registry.
+/// Handlers of a server's methods with forwarding in front, by which tests connect services that belong to no server.
 pub type Entrance = dyn Fn(Call<'_>) -> HandlerFuture + Send + Sync;
 
 /// Link from the services back to the typed entry. It is weak, because the handlers own the services. Clones share the link.

@@ -1,15 +1,15 @@
 //! ConnectCA.
-#![allow(deprecated, reason = "these tests also hold the released `OwnCalls::call`")]
 mod leaves; // names, rights and limits of signing
 mod rotation; // configuration, rotation and pruning
 mod secondary; // intermediates from a primary datacenter
 
 use std::{sync::Arc, time::SystemTime};
 
+use proconsul_backend::{Backend, Origin};
 use proconsul_ca::{Certificate, KeyKind, Names, PrivateKey};
 use proconsul_msgpack::{Time, from_slice, to_vec};
 use proconsul_services::{
-    Features, Services,
+    Features, ServerBackend, Services,
     connect::{self, StoredCa},
 };
 use proconsul_structs::{
@@ -55,13 +55,14 @@ fn request(names: &Names) -> CaSignRequest {
     CaSignRequest { csr: key().request(names).unwrap().into(), ..CaSignRequest::default() }
 }
 
-async fn sign(services: &Services, names: &Names) -> Result<IssuedCert, String> {
-    services.calls.call::<Sign>(&request(names)).await.map_err(|fault| fault.to_string())
+async fn sign(services: &Arc<Services>, names: &Names) -> Result<IssuedCert, String> {
+    ServerBackend::of(services).call::<Sign>(Origin::local(), request(names)).await.map_err(|fault| fault.to_string())
 }
 
-async fn set(services: &Services, configuration: Value) -> Result<(), String> {
+async fn set(services: &Arc<Services>, configuration: Value) -> Result<(), String> {
     let request = from_slice(&to_vec(&json!({"Config": configuration})).unwrap()).unwrap();
-    services.calls.call::<ConfigurationSet>(&request).await.map(drop).map_err(|fault| fault.to_string())
+    let reply = ServerBackend::of(services).call::<ConfigurationSet>(Origin::local(), request).await;
+    reply.map(drop).map_err(|fault| fault.to_string())
 }
 
 async fn configure(services: &Services, config: Value) -> Result<(), String> {

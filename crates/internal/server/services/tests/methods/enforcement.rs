@@ -1,7 +1,7 @@
 //! Lists, cached answers and parked queries under real policies.
-#![allow(deprecated, reason = "these tests also hold the released `OwnCalls::call`")]
+use proconsul_backend::{Backend, Origin};
 use proconsul_msgpack::{from_slice, to_vec};
-use proconsul_services::Features;
+use proconsul_services::{Features, ServerBackend};
 use proconsul_state::Entry;
 use proconsul_structs::{
     catalog::ServiceSpecificRequest,
@@ -139,11 +139,11 @@ async fn parked_queries_follow_a_change_of_rights() {
         assert_eq!(server.counts().await.parked, 1, "two have lost their access");
         put(&server, "a-secret");
     };
-    let calls = &server.services().calls;
+    let backend = ServerBackend::of(server.services());
     let (one, list, mesh, ()) = tokio::join!(
-        calls.call::<kvs::Get>(&key),
-        calls.call::<kvs::List>(&key),
-        calls.call::<catalog::ServiceNodes>(&service),
+        backend.call::<kvs::Get>(Origin::local(), key.clone()),
+        backend.call::<kvs::List>(Origin::local(), key),
+        backend.call::<catalog::ServiceNodes>(Origin::local(), service),
         change
     );
     assert!(one.unwrap_err().to_string().ends_with("lacks permission 'key:read' on \"a\""));

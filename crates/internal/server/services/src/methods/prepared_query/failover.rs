@@ -128,7 +128,6 @@ mod tests {
             nearest_n,
             datacenters: Some(datacenters.iter().copied().map(GoStr::from).collect()),
             targets: Some(places.iter().map(place).collect()),
-            ..QueryFailoverOptions::default()
         };
         let shown = |target| match target {
             Target::Datacenter(name) => name.to_string(),

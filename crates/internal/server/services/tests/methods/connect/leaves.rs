@@ -42,7 +42,8 @@ async fn wrong_names_are_refused_before_the_log() {
     for (names, text) in
         [(twice, "number of URIs: 2"), (Names::of_uri("spiffe://other.consul"), "not valid for our domain")]
     {
-        let refusal = server.services().calls.call::<SignIntermediate>(&request(&names)).await.unwrap_err();
+        let backend = ServerBackend::of(server.services());
+        let refusal = backend.call::<SignIntermediate>(Origin::local(), request(&names)).await.unwrap_err();
         assert!(refusal.to_string().contains(text), "{refusal}");
     }
     assert_eq!(server.store().snapshot().index, index);

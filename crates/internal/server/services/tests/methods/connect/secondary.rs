@@ -1,6 +1,7 @@
 //! Intermediates from a primary datacenter.
 use std::{sync::Mutex, time::Duration};
 
+use proconsul_backend::CallError;
 use proconsul_ca::{Csr, Signer, Terms};
 use proconsul_netrpc::{Answer, Fault, HandlerFuture, Registry, Reply};
 use proconsul_services::{Context, Entrance};
@@ -61,11 +62,19 @@ fn entrance(secondary: &Arc<Services>, primary: Arc<Services>, forged: Forged) -
         if !matches!(method, "ConnectCA.Roots" | "ConnectCA.SignIntermediate") {
             return own.clone().call(call);
         }
-        let (calls, body, forged) = (primary.calls.clone(), call.body.to_vec(), forged.lock().unwrap().clone());
+        let (primary, body, forged) = (ServerBackend::of(&primary), call.body.to_vec(), forged.lock().unwrap().clone());
         HandlerFuture::pending(async move {
+            let fault = |error: CallError| Fault::answer(error.to_string());
             Ok(Answer::Now(match (method, forged) {
-                ("ConnectCA.Roots", _) => Reply::value(calls.call::<Roots>(&from_slice(&body).unwrap()).await?),
-                (_, None) => Reply::value(calls.call::<SignIntermediate>(&from_slice(&body).unwrap()).await?),
+                ("ConnectCA.Roots", _) => Reply::value(
+                    primary.call::<Roots>(Origin::local(), from_slice(&body).unwrap()).await.map_err(fault)?,
+                ),
+                (_, None) => Reply::value(
+                    primary
+                        .call::<SignIntermediate>(Origin::local(), from_slice(&body).unwrap())
+                        .await
+                        .map_err(fault)?,
+                ),
                 (_, Some(forged)) => Reply::value(forged?),
             }))
         })
