@@ -1,7 +1,7 @@
 //! Command line of `proconsul intention`.
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
-use proconsul_entries::intentions::legacy::is_default;
+use proconsul_entries::intentions::by_id::is_default;
 use proconsul_msgpack::GoStr;
 
 use crate::operator::Remote;

@@ -1,9 +1,9 @@
 //! Intentions as callers see them: one for each source of a `service-intentions` entry.
 //!
 //! Lists are in the order in which they are evaluated. A store from before Consul 1.9 has intentions in a table of their own;
-//! reads use that table until a leader has [migrated](legacy::migrated) it.
-mod decision; // the intention that decides on a connection
-pub mod legacy; // intentions with ids
+//! reads use that table until a leader has [migrated](by_id::migrated) it.
+pub mod by_id;
+mod decision; // the intention that decides on a connection // Consul's legacy intentions, which have ids
 
 use std::{cmp::Reverse, collections::HashSet, sync::Arc};
 
@@ -162,12 +162,12 @@ fn unmigrated(at: &Tables, watches: &mut WatchSet, is_wanted: impl Fn(&Intention
     if at.intentions_are_entries(watches) {
         return None;
     }
-    let (index, all) = legacy::stored(at, watches);
+    let (index, all) = by_id::stored(at, watches);
     (!all.is_empty()).then(|| (index, all.into_iter().filter(|one| is_wanted(one)).collect()))
 }
 
 fn covers(namespace: &GoStr, pattern: &GoStr, name: &GoStr) -> bool {
-    legacy::applies(namespace) && (pattern == WILDCARD || fold::same(pattern, name))
+    by_id::applies(namespace) && (pattern == WILDCARD || fold::same(pattern, name))
 }
 
 fn entries_covering(at: &Tables, destination: &GoStr, watches: &mut WatchSet) -> (u64, Vec<Arc<ConfigEntry>>) {
@@ -246,5 +246,5 @@ fn intention(entry: &ServiceIntentions, source: &SourceIntention) -> Intention {
         raft_index: entry.raft_index,
         ..Intention::default()
     };
-    Intention { hash: has_id.then(|| legacy::digest(&intention).into()), ..intention }
+    Intention { hash: has_id.then(|| by_id::digest(&intention).into()), ..intention }
 }

@@ -3,7 +3,7 @@ mod apply; // Apply
 pub(crate) mod migration; // from the table of Consul before 1.9 to config entries
 mod read; // Get, List, Match, Check, and the intentions behind a gateway
 
-use proconsul_entries::intentions::legacy;
+use proconsul_entries::intentions::by_id;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{WatchSet, entry_rules::quoted, ids::check_field_id};
@@ -40,7 +40,7 @@ pub(crate) fn register(methods: &mut Methods) {
 pub(crate) async fn demand_writable(services: &Services) -> Result<(), Failure> {
     demand_mesh(services)?;
     if migration::is_pending(services) {
-        let (_, old) = legacy::stored(&services.context.store.snapshot(), &mut WatchSet::off());
+        let (_, old) = by_id::stored(&services.context.store.snapshot(), &mut WatchSet::off());
         require!(old.is_empty(), "Intentions are read only while being upgraded to config entries");
         migration::finish(services).await.map_err(|fault| services.context.forward_if_deposed(fault))?;
     }
@@ -59,7 +59,7 @@ pub(crate) fn in_mesh<Request>(services: &Services, _: &mut Request) -> Result<R
 
 fn check_namespace(field: &str, namespace: &GoStr) -> Result<(), Fault> {
     require!(
-        legacy::is_default(namespace),
+        by_id::is_default(namespace),
         "Invalid {field} {}: Namespaces is a Consul Enterprise feature",
         quoted(namespace)
     );

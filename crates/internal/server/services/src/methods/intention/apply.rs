@@ -4,7 +4,7 @@ use std::{sync::Arc, time::SystemTime};
 
 use proconsul_entries::{
     ENTRY_BYTES_MAX,
-    intentions::{self, legacy, source_of},
+    intentions::{self, by_id, source_of},
 };
 use proconsul_msgpack::{GoStr, Time};
 use proconsul_netrpc::Fault;
@@ -144,7 +144,7 @@ fn with_id(mut intention: Intention) -> Result<SourceIntention, Fault> {
     }
     check_namespace("source namespace", &intention.source_ns)?;
     check_namespace("destination namespace", &intention.destination_ns)?;
-    legacy::validate(&intention)?;
+    by_id::validate(&intention)?;
     let now = Time::from(SystemTime::now());
     Ok(source_of(Intention { created_at: now, updated_at: now, permissions: None, ..intention }))
 }

@@ -1,5 +1,5 @@
 //! Moves intentions from the table of Consul before 1.9 into config entries. Every datacenter does that once, even a new one.
-use proconsul_entries::intentions::legacy;
+use proconsul_entries::intentions::by_id;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, WatchSet};
 use proconsul_structs::{
@@ -24,9 +24,9 @@ pub(crate) async fn run(services: &Services) -> Result<(), Fault> {
     if !is_pending(services) {
         return Ok(());
     }
-    let (_, old) = legacy::stored(&services.context.store.snapshot(), &mut WatchSet::off());
+    let (_, old) = by_id::stored(&services.context.store.snapshot(), &mut WatchSet::off());
     let mut pace = Pace::of_writes();
-    for entry in legacy::migrated(&old)? {
+    for entry in by_id::migrated(&old)? {
         pace.wait().await;
         services.apply(log_entry(services, ConfigEntryOp::Upsert, entry)).await?;
     }

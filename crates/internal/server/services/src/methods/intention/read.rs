@@ -1,7 +1,7 @@
 //! Reads of intentions. A caller sees an intention if it may read the destination or the local source.
 use std::collections::HashSet;
 
-use proconsul_entries::intentions::{self, DEFAULT, Decisions, Listed, Target, legacy};
+use proconsul_entries::intentions::{self, DEFAULT, Decisions, Listed, Target, by_id};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{
@@ -106,7 +106,7 @@ impl Query for All {
         watches: &mut WatchSet,
     ) -> Result<Found<IndexedIntentions>, Fault> {
         let mut reply =
-            readable(rights, if request.legacy { legacy::stored(at, watches) } else { intentions::all(at, watches) });
+            readable(rights, if request.legacy { by_id::stored(at, watches) } else { intentions::all(at, watches) });
         reply.intentions = Some(matching(&request.query_options.filter, reply.intentions.unwrap_or_default())?);
         reply.data_origin =
             if at.intentions_are_entries(watches) && !request.legacy { "config" } else { "legacy" }.into();
@@ -170,7 +170,7 @@ fn admit_names(rights: &Rights, entries: &[IntentionMatchEntry]) -> Result<(), F
     for IntentionMatchEntry { namespace, partition, .. } in entries {
         check_namespace("match entry namespace", namespace)?;
         require!(
-            legacy::is_default(partition),
+            by_id::is_default(partition),
             "Invalid match entry partition {}: Partitions is a Consul Enterprise feature",
             quoted(partition)
         );
