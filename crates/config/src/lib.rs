@@ -339,18 +339,6 @@ impl Loaded {
         &self.source
     }
 
-    /// Checks that every cloud auto-join entry is well-formed and has a supported provider. [`load`] and [`read`] only warn about the
-    /// others, because Consul starts with them, and a server joins the remaining entries. No cloud is asked.
-    ///
-    /// # Errors
-    /// There are entries that can supply no addresses. The error lists them all.
-    pub fn check_joins(&self) -> Result<(), ConfigError> {
-        if self.cloud_joins.is_empty() {
-            return Ok(());
-        }
-        Err(ConfigError::Together { problems: self.cloud_joins.clone() })
-    }
-
     /// Reads the certificates that the `tls` stanza names, as the server does at its start, and returns when they expire.
     ///
     /// # Errors

@@ -236,15 +236,6 @@ impl Rights {
         }
     }
 
-    /// Requires that the caller sees every service whose name begins so.
-    ///
-    /// # Errors
-    /// As [`demand`](Self::demand).
-    pub fn demand_service_prefix(&self, prefix: &GoStr) -> Result<(), Fault> {
-        let allows = self.0.as_ref().is_none_or(|authorizer| authorizer.allows_service_prefix(prefix));
-        if allows { Ok(()) } else { Err(self.refusal(Access::ServiceRead(prefix))) }
-    }
-
     /// True if the name of this access is in lower case, and a rule for exactly that name grants the access. No record in another spelling
     /// locks such a caller out.
     pub fn owns_lower_case(&self, access: Access<'_>) -> bool {

@@ -48,7 +48,7 @@ pub use records::prepared_queries::{check_template_limits, query_name};
 pub use records::{BadKey, Record, TokenLink};
 pub use resources::{ResourceMissing, ResourceQuery, WILDCARD};
 pub use same::instances as same_instances;
-pub use services::{InstanceSelector, NodeServicesRead, NodeWithServices, StoredInstance, merged_tags, tags_by_name};
+pub use services::{InstanceSelector, NodeServicesRead, NodeWithServices, StoredInstance, merged_tags};
 
 /// Limits of the tables, and well-known addresses.
 pub mod limits {

@@ -236,7 +236,8 @@ impl WatchSet {
     }
 
     /// True if any of the changes affects this set. A [`WatchIndex`] finds the same for many sets.
-    pub fn is_affected(&self, changes: &Changes) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_affected(&self, changes: &Changes) -> bool {
         self.watches.iter().any(|watch| changes.touch(watch))
     }
 }

@@ -39,10 +39,6 @@ impl CallRecord {
         facts.params = params.map(param).collect();
     }
 
-    pub(crate) fn set_endpoint(&self, endpoint: String) {
-        self.0.facts.lock().request.endpoint = endpoint;
-    }
-
     /// Names a caller that is authorized without an ACL token.
     pub fn set_caller(&self, description: &str) {
         self.0.facts.lock().auth = Some(Auth::without_record("", description));

@@ -225,12 +225,6 @@ impl Context {
         Self { session_clock, ..self }
     }
 
-    /// Sets the source of known datacenters.
-    #[must_use]
-    pub fn with_datacenters(self, datacenters: Arc<dyn Datacenters>) -> Self {
-        Self { datacenters: Some(datacenters), ..self }
-    }
-
     /// Sets the resolver of tokens, and wraps the log in a [`GuardedLog`]. From then on, append through the context's log only.
     #[must_use]
     pub fn with_authorizers(self, authorizers: Arc<dyn Authorizers>) -> Self {

@@ -80,11 +80,6 @@ impl CheckTable {
         ChecksByInstance::of(checks, b"").chain(ChecksByInstance::of(checks.filter(|_| !id.is_empty()), id))
     }
 
-    /// Every check, peer by peer.
-    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<StoredCheck>> {
-        self.by_node.below(&[])
-    }
-
     /// Ids of a node's checks.
     pub(super) fn ids_on(&self, peer: Peer<'_>, node: &[u8]) -> Vec<GoStr> {
         self.on(peer, node).map(|check| check.id().into()).collect()
@@ -165,21 +160,10 @@ impl Tables {
         (index, shared(found.into_iter()))
     }
 
-    /// Like [`checks_in_state`](Self::checks_in_state), for nodes whose metadata has all of the pairs. Watches the nodes too.
-    /// The index does not move with them: wait by [`checks_with_nodes_index`](Self::checks_with_nodes_index) as well.
-    pub fn checks_in_state_by_node_meta(
-        &self,
-        peer: Peer<'_>,
-        state: &[u8],
-        pairs: &BTreeMap<GoStr, GoStr>,
-        watches: &mut WatchSet,
-    ) -> (u64, Vec<Shared<HealthCheck>>) {
-        let (index, found) = self.stored_checks_in_state(peer, state, Some(pairs), watches);
-        (index, shared(found.into_iter()))
-    }
-
-    /// Like [`checks_in_state`](Self::checks_in_state) or [`checks_in_state_by_node_meta`](Self::checks_in_state_by_node_meta), without
-    /// building the result.
+    /// Like [`checks_in_state`](Self::checks_in_state), without building the result.
+    ///
+    /// With `pairs`, only for nodes whose metadata has all of them. The nodes are then watched too, but the index does not move with
+    /// them: wait by [`checks_with_nodes_index`](Self::checks_with_nodes_index) as well.
     pub fn stored_checks_in_state(
         &self,
         peer: Peer<'_>,

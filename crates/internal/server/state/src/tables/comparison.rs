@@ -6,7 +6,6 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use proconsul_msgpack::GoStr;
-use proconsul_structs::check::HealthCheck;
 use proconsul_structs::kvs::DirEntry;
 use proconsul_structs::node::Node;
 use proconsul_structs::service::ServiceKind;
@@ -67,20 +66,7 @@ impl<'a> Comparison<'a> {
         changed(&self.before.nodes.by_name, &self.after.nodes.by_name, &below(peer, name))
     }
 
-    /// The checks of a peer, or only those on the node with this name. The returned forms stay in memory until their checks are gone
-    /// from all states.
-    pub fn checks(
-        &self,
-        peer: Peer<'_>,
-        node: Option<&[u8]>,
-    ) -> impl Iterator<Item = Difference<&'a Arc<HealthCheck>>> + use<'a> {
-        self.changed_checks(&below(peer, node)).map(|Difference { before, after }| Difference {
-            before: before.map(|check| check.lend()),
-            after: after.map(|check| check.lend()),
-        })
-    }
-
-    /// Like [`checks`](Self::checks), with the checks as they are stored, so that nothing stays in memory.
+    /// The checks of a peer as they are stored, or only those on the node with this name.
     pub fn stored_checks(
         &self,
         peer: Peer<'_>,

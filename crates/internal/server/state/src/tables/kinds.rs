@@ -29,12 +29,7 @@ pub struct KindName {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct KindNames(pub(super) Radix<Arc<KindName>>);
 
-impl KindNames {
-    /// Every name of every kind.
-    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<KindName>> {
-        self.0.values()
-    }
-}
+impl KindNames {}
 
 impl Tables {
     /// The names of one kind, in order of folded names. Watches them. The index is the kind's; zero if it never had one.
@@ -68,7 +63,7 @@ impl Tables {
     pub(crate) fn without_kind_indexes(&self) -> Tables {
         let mut tables = self.clone();
         let mut names = KindNames::default();
-        for name in self.kind_names.all() {
+        for name in self.kind_names.0.values() {
             let always = KindName { raft_index: RaftIndex::default(), ..KindName::clone(name) };
             names.0.insert(&compose(&[&GoStr::from(&name.kind), &name.name]), Arc::new(always));
         }

@@ -51,7 +51,7 @@ pub(crate) const ACL_BOOTSTRAP_INDEX: &str = "acl-token-bootstrap";
 pub(crate) const CA_SERIAL_INDEX: &str = "connect-ca-builtin-serial";
 
 /// Type of record that has a separate table.
-pub trait Record: Clone + fmt::Debug + PartialEq + Send + Sync + Sized + 'static + sealed::Sealed {
+pub trait Record: Clone + fmt::Debug + PartialEq + Send + Sync + Sized + 'static {
     /// Table of the type, for watches.
     const TABLE: RecordTable;
     /// Consul's name for the table's index; `None` if only the records have one.
@@ -76,13 +76,11 @@ pub trait Record: Clone + fmt::Debug + PartialEq + Send + Sync + Sized + 'static
     /// Sets create index and modify index, if the type has them.
     fn set_raft_index(&mut self, index: RaftIndex);
 
+    /// Returns the table of this type.
     fn of(tables: &RecordTables) -> &Radix<Arc<Self>>;
 
+    /// Returns the table of this type, to change it.
     fn of_mut(tables: &mut RecordTables) -> &mut Radix<Arc<Self>>;
-}
-
-mod sealed {
-    pub trait Sealed {}
 }
 
 /// Implements access to the [`RaftIndex`] of a type.
@@ -136,8 +134,6 @@ macro_rules! record_tables {
         }
 
         $(
-            impl sealed::Sealed for $record {}
-
             impl Record for $record {
                 const TABLE: RecordTable = RecordTable::$table;
                 const INDEX: Option<&'static str> = $index;

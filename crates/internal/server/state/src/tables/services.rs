@@ -23,7 +23,7 @@ use proconsul_structs::node::Node;
 use proconsul_structs::raft::RaftIndex;
 use proconsul_structs::service::{NodeService, ServiceAddress, ServiceKind};
 pub(super) use read::registered;
-pub use read::{InstanceSelector, NodeServicesRead, NodeWithServices, tags_by_name};
+pub use read::{InstanceSelector, NodeServicesRead, NodeWithServices};
 pub use row::StoredInstance;
 use std::sync::Arc;
 pub use summary::merged_tags;

@@ -19,12 +19,14 @@ use super::*;
 use crate::{Applied, Peer, Watch, WatchSet};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::GoDuration;
+use proconsul_structs::Shared;
 use proconsul_structs::catalog::{DeregisterRequest, RegisterRequest};
 use proconsul_structs::check::HealthCheck;
 use proconsul_structs::kvs::{DirEntry, KvOp, KvsRequest};
 use proconsul_structs::raft::RaftIndex;
-use proconsul_structs::service::NodeService;
+use proconsul_structs::service::{NodeService, ServiceNode};
 use proconsul_structs::session::{Session, SessionBehavior, SessionOp, SessionRequest};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Tables with the index of their last entry, as one server's log makes them.
@@ -148,4 +150,24 @@ fn deregister(node: &str, service_id: &str, check_id: &str) -> Entry {
         check_id: text(check_id),
         ..DeregisterRequest::default()
     }))
+}
+
+/// Merges the tags of each service's instances, in the order in which they first appear.
+fn tags_by_name(rows: &[Shared<ServiceNode>]) -> BTreeMap<GoStr, Vec<GoStr>> {
+    let mut services: BTreeMap<GoStr, Vec<GoStr>> = BTreeMap::new();
+    for row in rows {
+        let tags = services.entry(row.service_name.clone()).or_default();
+        for tag in row.service_tags.iter().flatten() {
+            if !tags.contains(tag) {
+                tags.push(tag.clone());
+            }
+        }
+    }
+    services
+}
+
+/// Builds the rows of the endpoints by which the mesh reaches a name.
+fn mesh_rows(tables: &Tables, peer: Peer<'_>, name: &[u8], watches: &mut WatchSet) -> (u64, Vec<Shared<ServiceNode>>) {
+    let (index, found) = tables.catalog_instances(peer, name, InstanceSelector::Connect, watches);
+    (index, found.iter().map(|instance| instance.row().into()).collect())
 }

@@ -217,7 +217,8 @@ impl<Id: Copy + Eq + Hash> WatchIndex<Id> {
 
     /// Estimate of the heap memory of the index in bytes, good enough for planning: the table, and the sets of watches with
     /// several waiters.
-    pub fn heap_bytes(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn heap_bytes(&self) -> usize {
         // Assumes today's `HashMap`: one control byte per bucket, and a load of at most 7/8.
         let table = |capacity: usize, entry: usize| (capacity * 8 / 7) * (entry + 1);
         let sets = self.waiting.values().map(|ids| match ids {

@@ -88,15 +88,6 @@ impl ConnectSettings {
         self.vault().map_or(Ok(()), |vault| vault.check_credential_files(&self.token_dirs).map_err(fault))
     }
 
-    /// Does the same as [`check_credential_files`](Self::check_credential_files) for the configuration that a cluster has stored.
-    ///
-    /// # Errors
-    /// A file is elsewhere.
-    pub fn check_stored_credential_files(&self, stored: &CaConfiguration) -> Result<(), Fault> {
-        let vault = Provider::read(stored).ok().and_then(|provider| provider.vault);
-        vault.map_or(Ok(()), |vault| vault.check_credential_files(&self.token_dirs).map_err(fault))
-    }
-
     /// Contacts Vault with the configuration that a cluster has stored, as this server would as the leader. It changes no mount, role
     /// or certificate. With another provider it does nothing.
     ///

@@ -3,7 +3,6 @@
 use std::cmp::Ordering;
 use std::fmt;
 use std::mem::take;
-use std::sync::{Arc, OnceLock};
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::List;
@@ -24,8 +23,6 @@ pub struct StoredCheck {
     /// The strings of [`own_texts`], then the exposed port.
     texts: Packed,
     raft_index: RaftIndex,
-    /// The form that a caller has borrowed. It stays as long as the row.
-    lent: OnceLock<Arc<HealthCheck>>,
 }
 
 /// Returns the strings that a row holds itself. The accessors of [`StoredCheck`] rely on the positions of the first six.
@@ -72,7 +69,7 @@ impl StoredCheck {
         let raft_index = take(&mut check.raft_index);
         let profile =
             Interned::new(Profile { service_name, service_tags, long_output, template: Interned::template(check) });
-        Self { profile, texts: texts.finish(), raft_index, lent: OnceLock::new() }
+        Self { profile, texts: texts.finish(), raft_index }
     }
 
     /// Builds the check as responses show it.
@@ -91,11 +88,6 @@ impl StoredCheck {
         check.service_tags = List::clone(service_tags);
         check.raft_index = self.raft_index;
         check
-    }
-
-    /// Returns the check by reference. It stays in memory as long as the row.
-    pub(in crate::tables) fn lend(&self) -> &Arc<HealthCheck> {
-        self.lent.get_or_init(|| self.check().into())
     }
 
     /// Estimates the memory of the built check in bytes, for the limits of caches.

@@ -51,39 +51,16 @@ pub struct NodeServicesRead {
 }
 
 impl Tables {
-    /// Every instance, in order of folded nodes and ids. Watches the instances, but not their nodes. For an answer that depends
-    /// on fields of nodes, use [`services_with_nodes`](Self::services_with_nodes).
+    /// Every instance, in order of folded nodes and ids. Watches the instances, but not their nodes.
     pub fn services(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<Shared<ServiceNode>>) {
         watches.add(|| Watch::all_services(peer));
         (self.indexes.of(peer).services, self.services.of(peer).map(shared).collect())
-    }
-
-    /// Every instance, for an answer that also depends on fields of their nodes. Watches the nodes too. The index does not move
-    /// with them, as in Consul; wait by [`with_nodes_index`](Self::with_nodes_index).
-    pub fn services_with_nodes(&self, peer: Peer<'_>, watches: &mut WatchSet) -> (u64, Vec<Shared<ServiceNode>>) {
-        watches.add(|| Watch::nodes(peer));
-        self.services(peer, watches)
     }
 
     /// Index of the last change of any service or node.
     pub fn with_nodes_index(&self, peer: Peer<'_>) -> u64 {
         let own = self.indexes.of(peer);
         own.services.max(own.nodes)
-    }
-
-    /// The instances on nodes whose metadata has all of the given pairs; none without any pair. Watches like
-    /// [`services_with_nodes`](Self::services_with_nodes); the index moves with nodes too.
-    pub fn services_by_node_meta(
-        &self,
-        peer: Peer<'_>,
-        pairs: &BTreeMap<GoStr, GoStr>,
-        watches: &mut WatchSet,
-    ) -> (u64, Vec<Shared<ServiceNode>>) {
-        watches.add(|| Watch::nodes(peer));
-        watches.add(|| Watch::all_services(peer));
-        let fitting = self.services.of(peer).filter(|it| !pairs.is_empty() && satisfies(&it.node().meta, pairs));
-        let rows = fitting.map(shared).collect();
-        (self.with_nodes_index(peer), rows)
     }
 
     /// Returns the instances of a service, ordered by lower-case node name and service id, and watches the service.
@@ -114,23 +91,11 @@ impl Tables {
         (index, found.into_iter().map(shared).collect())
     }
 
-    /// The endpoints by which the mesh reaches a name: the proxies for it, its native instances, and the terminating gateways in
-    /// front of it. Watches the service and these gateways.
+    /// Like [`service_tag_nodes`](Self::service_tag_nodes), without building the rows.
     ///
-    /// The index is as for [`service_nodes`](Self::service_nodes): the index of the service with this name, as in Consul, whatever
-    /// happens to its endpoints; wait by [`connect_index`](Self::connect_index).
-    pub fn connect_service_nodes(
-        &self,
-        peer: Peer<'_>,
-        service: &[u8],
-        watches: &mut WatchSet,
-    ) -> (u64, Vec<Shared<ServiceNode>>) {
-        let (index, found) = self.catalog_instances(peer, service, InstanceSelector::Connect, watches);
-        (index, found.into_iter().map(shared).collect())
-    }
-
-    /// Like [`service_tag_nodes`](Self::service_tag_nodes) or [`connect_service_nodes`](Self::connect_service_nodes), without building
-    /// the rows.
+    /// [`InstanceSelector::Connect`] selects the endpoints by which the mesh reaches a name: its proxies, its native instances, and the
+    /// terminating gateways in front of it, which are watched too. As in Consul, the index is the index of the service with this name,
+    /// whatever happens to its endpoints; wait by [`connect_index`](Self::connect_index).
     pub fn catalog_instances(
         &self,
         peer: Peer<'_>,
@@ -271,22 +236,4 @@ pub(in crate::tables) fn registered(instance: &Arc<StoredInstance>) -> Shared<No
 
 fn shared(instance: &Arc<StoredInstance>) -> Shared<ServiceNode> {
     instance.row().into()
-}
-
-/// Merges the tags of each service's instances, in the order in which they first appear.
-pub fn tags_by_name(rows: &[Shared<ServiceNode>]) -> BTreeMap<GoStr, Vec<GoStr>> {
-    let mut services: BTreeMap<GoStr, (Vec<GoStr>, HashSet<GoStr>)> = BTreeMap::new();
-    for row in rows {
-        let (tags, seen) = match services.get_mut(&row.service_name) {
-            Some(known) => known,
-            None => services.entry(row.service_name.clone()).or_default(),
-        };
-        for tag in row.service_tags.iter().flatten() {
-            if !seen.contains(tag) {
-                seen.insert(tag.clone());
-                tags.push(tag.clone());
-            }
-        }
-    }
-    services.into_iter().map(|(name, (tags, _))| (name, tags)).collect()
 }

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::iter::from_fn;
 use std::mem::take;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use proconsul_msgpack::{Carrier, GoStr};
 use proconsul_structs::List;
@@ -37,8 +37,6 @@ pub struct StoredInstance {
     /// whether there is a map of tagged addresses, and name, address and port of each tagged address.
     texts: Packed,
     raft_index: RaftIndex,
-    /// Forms that a caller has borrowed. They stay as long as the row.
-    lent: OnceLock<Box<(Arc<ServiceNode>, Arc<NodeService>)>>,
 }
 
 /// Fields that the instances of a service usually have in common.
@@ -104,13 +102,13 @@ impl StoredInstance {
         let (name, tags) = (take(&mut service.service), Tags::new(service.tags.take()));
         let raft_index = take(&mut service.raft_index);
         let profile = Interned::new(Profile { name, tags, meta, template: Interned::template(service) });
-        Self { host, profile, texts: texts.finish(), raft_index, lent: OnceLock::new() }
+        Self { host, profile, texts: texts.finish(), raft_index }
     }
 
     /// Returns the same instance on a newer version of its node.
     pub(super) fn on(&self, host: Arc<Node>) -> Self {
         let (profile, texts) = (self.profile.clone(), self.texts.clone());
-        Self { host, profile, texts, raft_index: self.raft_index, lent: OnceLock::new() }
+        Self { host, profile, texts, raft_index: self.raft_index }
     }
 
     /// Builds the service as it was registered, with the fields that the state store filled in.
@@ -172,12 +170,6 @@ impl StoredInstance {
             row.set_unknown_fields(unknown);
         }
         row
-    }
-
-    /// Returns both forms by reference. They stay in memory as long as the instance.
-    pub(in crate::tables) fn lend(&self) -> (&Arc<ServiceNode>, &Arc<NodeService>) {
-        let (row, service) = &**self.lent.get_or_init(|| Box::new((self.row().into(), self.service().into())));
-        (row, service)
     }
 
     /// Estimates the memory of one built form in bytes, for the limits of caches.

@@ -28,7 +28,7 @@ fn proxy(name: &str, destination: &str) -> NodeService {
     }
 }
 
-fn pairs<const N: usize>(pairs: [(&str, &str); N]) -> std::collections::BTreeMap<GoStr, GoStr> {
+fn pairs<const N: usize>(pairs: [(&str, &str); N]) -> BTreeMap<GoStr, GoStr> {
     pairs.into_iter().map(|(key, value)| (text(key), text(value))).collect()
 }
 
@@ -333,9 +333,9 @@ fn tags_are_listed_once_where_they_first_appear() {
     for (name, own) in [("ca-n10", tags(["b", "a"])), ("ca-n11", tags(["c", "a"]))] {
         world.done(&register(with_service(node(name), NodeService { tags: Some(own), ..service("ca-ls1") })));
     }
-    let (index, rows) = world.tables.services(Peer::LOCAL, &mut off());
-    assert_eq!(index, world.index);
-    assert_eq!(tags_by_name(&rows), [(text("ca-ls1"), tags(["b", "a", "c"]))].into());
+    let listed: Vec<_> = world.tables.service_tags(Peer::LOCAL).cloned().collect();
+    assert_eq!(listed, [(text("ca-ls1"), tags(["b", "a", "c"]))]);
+    assert_eq!(world.tables.services(Peer::LOCAL, &mut off()).0, world.index);
 }
 
 #[test]
@@ -362,11 +362,9 @@ fn metadata_filters_nodes_and_their_services() {
         |name: &str, zone: &str| RegisterRequest { node_meta: Some(pairs([("zone", zone), ("x", "1")])), ..node(name) };
     world.done(&register(with_service(zoned("a", "1"), service("web"))));
     world.done(&register(with_service(zoned("b", "2"), service("web"))));
-    let check = |wanted: std::collections::BTreeMap<GoStr, GoStr>, expected: &[&str]| {
+    let check = |wanted: BTreeMap<GoStr, GoStr>, expected: &[&str]| {
         let (_, nodes) = world.tables.nodes_by_meta(Peer::LOCAL, &wanted, &mut off());
         assert_eq!(nodes.iter().map(|node| node.node.to_string()).collect::<Vec<_>>(), expected);
-        let (index, rows) = world.tables.services_by_node_meta(Peer::LOCAL, &wanted, &mut off());
-        assert_eq!((index, nodes_of(&rows)), (2, expected.iter().map(|name| (*name).to_owned()).collect()));
     };
     check(pairs([("zone", "1")]), &["a"]);
     check(pairs([("x", "1")]), &["a", "b"]);
@@ -382,7 +380,7 @@ fn the_mesh_reaches_a_service_through_proxies_and_native_instances() {
     let native = ServiceConnect { native: true, ..ServiceConnect::default() };
     world.done(&register(with_service(node("b"), NodeService { connect: native, port: 7, ..service("dest") })));
     world.done(&register(with_service(node("c"), service("dest"))));
-    let (_, rows) = world.tables.connect_service_nodes(Peer::LOCAL, b"Dest", &mut off());
+    let (_, rows) = mesh_rows(&world.tables, Peer::LOCAL, b"Dest", &mut off());
     assert_eq!(nodes_of(&rows), ["a", "b"]);
     let virtual_address = |port| ServiceAddress { address: text("240.0.0.1"), port };
     let shown: Vec<_> = rows.iter().map(|row| row.service_tagged_addresses.clone()).collect();
@@ -403,7 +401,7 @@ fn a_proxys_change_moves_the_index_of_what_it_stands_for() {
     let added = world.done(&register(with_service(node("a"), proxy("p1", "dest"))));
     assert_eq!(world.tables.connect_index(Peer::LOCAL, b"dest"), added);
     let removed = world.done(&deregister("a", "p1", ""));
-    let (index, rows) = world.tables.connect_service_nodes(Peer::LOCAL, b"dest", &mut off());
+    let (index, rows) = mesh_rows(&world.tables, Peer::LOCAL, b"dest", &mut off());
     assert_eq!((index, rows.len()), (removed, 0));
 }
 

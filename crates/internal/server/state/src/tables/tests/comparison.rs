@@ -57,7 +57,10 @@ fn assert_catalog(compared: &Comparison<'_>, peer: Peer<'_>) -> Result<(), TestC
         let [old, new] = listed;
         assert_leads(old, compared.endpoints(peer, name), new, id_of)?;
         let [old, new] = [before, after].map(|tables| tables.node_checks(peer, name, &mut WatchSet::off()).1);
-        let changes = owned(compared.checks(peer, Some(name)));
+        let built = |check: &Arc<StoredCheck>| Arc::new(check.check());
+        let changes = compared
+            .stored_checks(peer, Some(name))
+            .map(|it| Difference { before: it.before.map(built), after: it.after.map(built) });
         assert_leads(old.into_iter().map(|it| it.0), changes, new.into_iter().map(|it| it.0), |it| {
             it.check_id.to_string()
         })?;

@@ -236,13 +236,16 @@ fn ask_catalog(tables: &Tables, peer: Peer<'_>, read: &CatalogRead, on: &mut Wat
             let own: Vec<_> = rows.iter().map(|row| (&row.node, &row.service_id, row.raft_index)).collect();
             (index, format!("{own:?} {:?}", tags_by_name(&rows)))
         }
-        CatalogRead::ServicesWithNodes => also(tables.with_nodes_index(peer), tables.services_with_nodes(peer, on)),
+        CatalogRead::ServicesWithNodes => {
+            on.add(|| Watch::nodes(peer));
+            also(tables.with_nodes_index(peer), tables.services(peer, on))
+        }
         CatalogRead::ServiceNames => shown(tables.service_names(peer, on)),
         CatalogRead::ServiceNodes(name) => also(over, tables.service_nodes(peer, name.as_bytes(), on)),
         CatalogRead::TagNodes(name) => also(over, tables.service_tag_nodes(peer, name.as_bytes(), &[text("T")], on)),
         CatalogRead::ConnectNodes(name) => {
             let name = name.as_bytes();
-            also(tables.connect_index(peer, name), tables.connect_service_nodes(peer, name, on))
+            also(tables.connect_index(peer, name), mesh_rows(tables, peer, name, on))
         }
         CatalogRead::NodeServices(name) => {
             let read = tables.node_services(peer, name.as_bytes(), on);
@@ -256,7 +259,8 @@ fn ask_catalog(tables: &Tables, peer: Peer<'_>, read: &CatalogRead, on: &mut Wat
         CatalogRead::Checks => shown(tables.checks(peer, on)),
         CatalogRead::InState(state) => shown(tables.checks_in_state(peer, state.as_bytes(), on)),
         CatalogRead::InStateByMeta(state) => {
-            also(with_nodes, tables.checks_in_state_by_node_meta(peer, state.as_bytes(), &pairs, on))
+            let (index, found) = tables.stored_checks_in_state(peer, state.as_bytes(), Some(&pairs), on);
+            also(with_nodes, (index, found.iter().map(|check| check.check()).collect::<Vec<_>>()))
         }
         CatalogRead::Health(name) => also(over, tables.check_service_nodes(peer, name.as_bytes(), on)),
         CatalogRead::TagHealth(name) => {

@@ -1,6 +1,9 @@
 //! Outcomes of committed templates that exceed this server's limits. They are those of Consul 1.21.4.
 
-use super::*;
+use super::{
+    template::{TEMPLATE_REGEXP_BYTES_MAX, TEMPLATE_TEXT_BYTES_MAX},
+    *,
+};
 use crate::Entry;
 
 fn template(name: &str, regexp: &str, service: &str) -> PreparedQuery {
