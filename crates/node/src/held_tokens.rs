@@ -4,7 +4,7 @@ use std::{collections::HashSet, time::Duration};
 use proconsul_agent::Agent;
 use proconsul_backend::{
     Backend, Origin, SharedBackend,
-    token_usage::{HOLD_TTL, HoldRequest, HoldTokens, knows_held_tokens},
+    token_usage::{HOLD_TTL, HoldRequest, HoldTokens},
 };
 use proconsul_config::Loaded;
 use proconsul_gossip::{Pool, Status};
@@ -133,5 +133,5 @@ async fn send(agent: &Agent, recipient: &Recipient, request: HoldRequest) -> boo
 /// A Consul server would log an error for each report. While one is in the cluster, the usage is incomplete anyway.
 fn servers_have_the_method(lan: &Pool) -> bool {
     let servers = lan.members_with_tag("role", "consul");
-    servers.iter().all(|server| server.status != Status::Alive || knows_held_tokens(server.tag("proconsul")))
+    servers.iter().all(|server| server.status != Status::Alive || !server.tag("proconsul").is_empty())
 }

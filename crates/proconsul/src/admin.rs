@@ -110,12 +110,7 @@ pub(crate) fn streams(arguments: &StreamsArguments, json: bool) -> Result<()> {
             return Ok(()); // JSON output is one list; --resets prints the other
         }
     }
-    let resets: Result<Vec<ResetView>> = get(&arguments.listener, "/v1/resets");
-    let mut resets = match resets {
-        // A server of an earlier version does not have this path.
-        Err(error) if !only_resets && error.downcast_ref().is_some_and(AdminError::is_refusal) => Vec::new(),
-        resets => resets?,
-    };
+    let mut resets: Vec<ResetView> = get(&arguments.listener, "/v1/resets")?;
     resets.retain(|reset| arguments.wants(&reset.peer, ""));
     if *only_resets {
         return list(json, &resets, lists::RESET_HEADER, reset_cells);

@@ -61,7 +61,7 @@ pub struct AppendEntriesRequest {
     pub header: Header,
     /// Its term.
     pub term: u64,
-    /// Its address once more, for older versions.
+    /// Its address once more, for older versions of hashicorp/raft.
     pub leader: String,
     /// Index of the entry before the first one here.
     pub prev_log_entry: u64,
@@ -98,7 +98,7 @@ pub struct VoteRequest {
     pub header: Header,
     /// Term that it wants to lead.
     pub term: u64,
-    /// Its address once more, for older versions.
+    /// Its address once more, for older versions of hashicorp/raft.
     pub candidate: String,
     /// Index of its last entry.
     pub last_log_index: u64,
@@ -130,7 +130,7 @@ pub struct InstallSnapshotRequest {
     pub snapshot_version: i64,
     /// The leader's term.
     pub term: u64,
-    /// Its address once more, for older versions.
+    /// Its address once more, for older versions of hashicorp/raft.
     pub leader: String,
     /// Index of the last entry in the snapshot.
     pub last_log_index: u64,

@@ -7,7 +7,7 @@ mod merged; // the sum of the servers' replies
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use proconsul_backend::token_usage::{CountingServer, HoldTokens, ReportUsage, SeenServer, UsageReport, UsageRequest};
+use proconsul_backend::token_usage::{CountingServer, HoldTokens, SeenServer, TokenUsage, UsageReport, UsageRequest};
 use proconsul_gossip::{Status, consul::ServerMeta};
 use proconsul_msgpack::{GoStr, from_bytes, to_vec};
 use proconsul_netrpc::Fault;
@@ -47,7 +47,7 @@ pub(crate) fn register(methods: &mut Methods, pools: Option<Arc<Pools>>) -> Arc<
         Arc::new(Sources { pools, held_tokens: HeldTokens::default(), seen_servers: Arc::clone(&seen_servers) });
     let shared = Arc::clone(&sources);
     let usage = future(move |services, rights, request| report(services, Arc::clone(&shared), rights, request));
-    methods.add::<ReportUsage>(usage.only_with_acls());
+    methods.add::<TokenUsage>(usage.only_with_acls());
     let hold = future::<HoldTokens, _, _>(move |services, _, request| {
         let sources = Arc::clone(&sources);
         async move { sources.held_tokens.hold(&services, sources.pools.as_deref(), request).await.map(|()| Empty {}) }
@@ -148,7 +148,7 @@ async fn counts_of(router: &Router, server: &ServerMeta, request: &UsageRequest)
     let timeout = Some(if request.busiest == 0 { REPORT_TIME_MAX } else { BUSIEST_TIME_MAX });
     // As for a blocking query, the call's time says nothing about the server's health.
     let call =
-        Outgoing { method: ReportUsage::ROW.name, body: &body, repeatable: true, waits: true, timeout, caller: None };
+        Outgoing { method: TokenUsage::ROW.name, body: &body, repeatable: true, waits: true, timeout, caller: None };
     let to = Destination::Server { datacenter: &server.datacenter, address: server.address };
     let reply = router.call(to, call).await.map_err(|error| ErrorChain(&error).to_string())?;
     from_bytes(&reply).map_err(|error| error.to_string())

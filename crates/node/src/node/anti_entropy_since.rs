@@ -1,7 +1,7 @@
 //! The file `anti-entropy-since`: the Raft index up to which this server ran without an agent.
 //!
-//! Version 0.1.1 had no anti-entropy, so it kept services and checks that clients registered on a server's own node through the catalog.
-//! The agent would remove them at the first start after the upgrade. It therefore leaves alone what was created up to this index.
+//! A server without an agent keeps the services and checks that clients register on its own node through the catalog. An agent would
+//! remove them at its first start on that data. It therefore leaves alone what was created up to this index.
 //! Without the file, a start takes its current index, which errs on the side of removing less.
 use std::{fs, io, path::Path};
 

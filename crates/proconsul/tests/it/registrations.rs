@@ -130,7 +130,7 @@ fn anti_entropy_removes_only_what_was_registered_after_the_upgrade() {
         );
     };
     register(&folder.start(), "before");
-    // Version 0.1.1 did not write this file.
+    // The data of a server that ran without an agent lacks this file.
     fs::remove_file(folder.0.path().join("data/anti-entropy-since")).unwrap();
     register(&folder.start(), "later");
     let node = folder.start();

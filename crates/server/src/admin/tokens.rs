@@ -18,7 +18,7 @@ pub(super) async fn view(services: &Arc<Services>) -> Result<TokensView, String>
     let mut request = UsageRequest { busiest: TOKENS_SHOWN_MAX, ..UsageRequest::default() };
     request.query_options.token = services.acl.server_token();
     let reply = ServerBackend::of(services).call::<TokenUsage>(Origin::local(), request).await;
-    let reply = reply.map_err(|error| error.to_string())?;
+    let reply = reply.map_err(|error| error.to_string())?.counts;
     let at = services.context.store.snapshot();
     let describe = |counts: TokenCounts| {
         let record = at.record::<AclToken>(&[&counts.accessor_id], &mut WatchSet::off()).1;

@@ -120,12 +120,9 @@ impl LocalNode {
     }
 
     /// Replaces the node's own tokens by these and the persisted ones, as on SIGHUP.
-    ///
-    /// # Errors
-    /// None since 0.1.3: if the file cannot be read, the persisted tokens stay as they are.
-    pub async fn reload_tokens(&self, configured: AclTokens) -> io::Result<()> {
+    /// If the file cannot be read, the persisted tokens stay as they are.
+    pub async fn reload_tokens(&self, configured: AclTokens) {
         self.agent_tokens.reload(configured).await;
-        Ok(())
     }
 }
 

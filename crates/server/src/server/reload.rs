@@ -78,9 +78,10 @@ impl Server {
     /// Replaces the server's own ACL tokens by these and the persisted ones, as on SIGHUP.
     ///
     /// # Errors
-    /// None since 0.1.3: if the file cannot be read, the persisted tokens stay as they are.
+    /// None: if the file cannot be read, the persisted tokens stay as they are.
     pub async fn reload_tokens(&self, configured: AclTokens) -> io::Result<()> {
-        self.local().node().reload_tokens(configured).await
+        self.agent_tokens.reload(configured).await;
+        Ok(())
     }
 
     /// Reads the certificate files again, as on SIGHUP. New handshakes use them.

@@ -39,7 +39,7 @@ struct Saved {
     since: u64,
     saved: u64,
     tokens: Vec<SavedToken>,
-    /// The server has saved this as it stopped, so that no later use is lost. Version 0.1.3 has none of the fields from here on.
+    /// The server has saved this as it stopped, so that no later use is lost. A file may lack the fields from here on.
     stopped: Option<bool>,
     /// The end of each gap, by its reason.
     #[serde(default)]
@@ -176,7 +176,7 @@ fn restore(path: &Path, name: &str, usage: &Usage, seen_servers: &SeenServers, n
     match stopped {
         Some(true) => {}
         Some(false) => usage.note_gap(&format!("{name} has crashed before it saved its last counts"), now),
-        None => usage.note_gap(&format!("{name} has run Consul, or proconsul before 0.1.4"), now),
+        None => usage.note_gap(&format!("{name} has saved counts that may be incomplete"), now),
     }
     gaps.iter().for_each(|(reason, until)| usage.note_gap(reason, *until));
     seen_servers.0.lock().extend(servers);
@@ -202,10 +202,10 @@ mod tests {
     const CONTENT: &str = r#"{"Since":1000,"Saved":9000,"Tokens":[{"AccessorID":"a","Reads":1,"Writes":2,"Denied":3,"Limited":4,"LastUsed":5000,"LastAddress":"10.0.0.7"}],"Stopped":true,"Gaps":{"A reason":2000},"Servers":{"s2.dc1":3000}}"#;
 
     #[test]
-    fn the_file_of_a_crash_or_of_an_earlier_version_has_its_counts_and_a_gap() {
+    fn the_file_of_a_crash_or_without_the_last_fields_has_its_counts_and_a_gap() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let earlier = CONTENT.split(r#","Stopped""#).next().unwrap().to_owned() + "}";
-        for (content, reason) in [(CONTENT.replace("true", "false"), "crashed"), (earlier, "before 0.1.4")] {
+        let short = CONTENT.split(r#","Stopped""#).next().unwrap().to_owned() + "}";
+        for (content, reason) in [(CONTENT.replace("true", "false"), "crashed"), (short, "may be incomplete")] {
             fs::write(&file, content).unwrap();
             let usage = Usage::new(9500);
             restore(file.path(), "s1.dc1", &usage, &SeenServers::default(), 9500).unwrap();

@@ -2,7 +2,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use proconsul_backend::token_usage::{ONGOING, knows_held_tokens};
+use proconsul_backend::token_usage::ONGOING;
 use proconsul_gossip::Status;
 use proconsul_services::{Context, acl::usage::now_ms};
 
@@ -40,10 +40,10 @@ impl SeenServers {
                 seen.entry(name).or_insert(now);
                 continue;
             }
-            if !knows_held_tokens(&version) {
+            if version.is_empty() {
                 // It may go on until the next look.
                 let until = now + OBSERVE_INTERVAL.as_secs() * 1000;
-                usage.note_gap(&format!("{name} has run Consul, or proconsul before 0.1.4"), until);
+                usage.note_gap(&format!("{name} has run Consul"), until);
             }
             seen.insert(name, ONGOING);
         }

@@ -5,9 +5,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_backend::token_usage::{
-    Gap, HELD_TOKENS_MAX, HOLD_TTL, HoldRequest, ONGOING, SeenAgent, UsageReport, knows_held_tokens,
-};
+use proconsul_backend::token_usage::{Gap, HELD_TOKENS_MAX, HOLD_TTL, HoldRequest, ONGOING, SeenAgent, UsageReport};
 use proconsul_gossip::Status;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
@@ -107,7 +105,7 @@ impl HeldTokens {
         let agents = pools.map(|pools| pools.lan.members_with_tag("role", "node")).unwrap_or_default();
         for agent in agents.iter().filter(|agent| agent.status != Status::Left) {
             let node = &*agent.name;
-            let has_reported = knows_held_tokens(agent.tag(VERSION_TAG)) && reports.contains_key(node);
+            let has_reported = !agent.tag(VERSION_TAG).is_empty() && reports.contains_key(node);
             reply.agents.push(SeenAgent { name: format!("{node}.{}", context.datacenter).into(), has_reported });
         }
         reply

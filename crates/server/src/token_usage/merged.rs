@@ -66,7 +66,7 @@ impl Merged {
             let names: Vec<_> = silent.keys().take(NAMED_AGENTS_MAX).map(GoStr::to_str_lossy).collect();
             let reason = format!(
                 "The tokens that {} of the agents hold are unknown ({}). Such an agent has failed or just started, or it or a server \
-                 runs Consul, or proconsul before 0.1.4",
+                 runs Consul",
                 silent.len(),
                 names.join(", "),
             );

@@ -14,7 +14,7 @@ pub enum TokenUsage {}
 
 impl Method for TokenUsage {
     type Request = UsageRequest;
-    type Reply = UsageReply;
+    type Reply = UsageReport;
     /// A server's table has this row after Consul's.
     const INDEX: u16 = METHOD_COUNT as u16;
     const ROW: &'static MethodRow = &MethodRow {
@@ -50,7 +50,7 @@ impl RpcInfo for UsageRequest {
     }
 }
 
-/// Reply of [`TokenUsage`].
+/// The counts in a [`UsageReport`].
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct UsageReply {
     /// Every known server, also those whose counts are missing.
@@ -61,18 +61,7 @@ pub struct UsageReply {
     pub unknown: Vec<UnknownTokens>,
 }
 
-/// [`TokenUsage`] for a caller that also reads what the counts cannot tell. On the wire, both are the same method.
-#[derive(Clone, Copy, Debug)]
-pub enum ReportUsage {}
-
-impl Method for ReportUsage {
-    type Request = UsageRequest;
-    type Reply = UsageReport;
-    const INDEX: u16 = TokenUsage::INDEX;
-    const ROW: &'static MethodRow = TokenUsage::ROW;
-}
-
-/// Reply of [`ReportUsage`]. A server before 0.1.4 sends only the counts.
+/// Reply of [`TokenUsage`].
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct UsageReport {
@@ -187,11 +176,6 @@ pub const HOLD_TTL: Duration = Duration::from_secs(300);
 /// Tokens of one report.
 pub const HELD_TOKENS_MAX: usize = 65_536;
 
-/// Returns true if a node with this value of the gossip tag `proconsul` has [`HoldTokens`]. Consul has no such tag.
-pub fn knows_held_tokens(version: &str) -> bool {
-    !matches!(version, "" | "0.1.0" | "0.1.1" | "0.1.2" | "0.1.3")
-}
-
 /// Request of [`HoldTokens`].
 #[derive(Wire, Clone, Debug, Default)]
 pub struct HoldRequest {
@@ -214,22 +198,5 @@ impl RpcInfo for HoldRequest {
 
     fn token(&self) -> Option<&Token> {
         None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proconsul_msgpack::{from_bytes, to_vec};
-
-    use super::*;
-
-    #[test]
-    fn the_reply_of_0_1_3_and_the_report_decode_as_each_other() {
-        let tokens = vec![TokenCounts { accessor_id: "a".into(), reads: 3, ..TokenCounts::default() }];
-        let counts = UsageReply { servers: vec![CountingServer::default()], tokens, unknown: Vec::new() };
-        let mut report: UsageReport = from_bytes(&to_vec(&counts).unwrap().into()).unwrap();
-        assert_eq!(report.counts, counts);
-        report.held.push("b".into());
-        assert_eq!(from_bytes::<UsageReply>(&to_vec(&report).unwrap().into()).unwrap(), counts);
     }
 }

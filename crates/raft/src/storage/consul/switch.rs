@@ -163,7 +163,7 @@ pub(super) fn finish(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
         disk::found(disk::sync_directory(disk, directory)).at(directory)?;
     }
     let Renames { outgoing, incoming } = Renames::remaining(disk, raft, to)?;
-    // Version 0.1.3 wrote its journal without looking for mount points.
+    // A stored journal does not prove that none of its names is a mount point.
     if let Some((path, _)) = outgoing.iter().find(|(old, _)| disk.is_mount_point(old)) {
         let remedy = "Unmount it, and try again: the unfinished switch has a copy of its data";
         return Err(StorageError::cannot_switch(path, "it is a mount point", remedy));

@@ -30,7 +30,7 @@ pub(crate) struct Statuses {
     boot: String,
     /// Status and output by [`fingerprint`].
     checks: BTreeMap<String, (String, String)>,
-    /// Unix time of the result that gave each status, in seconds, by [`fingerprint`]. Release 0.1.3 wrote only `saved_at`.
+    /// Unix time of the result that gave each status, in seconds, by [`fingerprint`]. In a file without it, `saved_at` counts.
     #[serde(default)]
     result_at: BTreeMap<String, u64>,
 }
@@ -148,7 +148,7 @@ mod tests {
 
         let released = serde_json::json!({"SavedAt": 1030, "Boot": saved.boot, "Checks": saved.checks});
         fs::write(directory.path().join(FILE), released.to_string()).unwrap();
-        assert_eq!([1090, 1091].map(|now| restored(now, "a:1").is_some()), [true, false], "the form of 0.1.3");
+        assert_eq!([1090, 1091].map(|now| restored(now, "a:1").is_some()), [true, false], "a file without ResultAt");
 
         storage.save_statuses(&Statuses { boot: "another".into(), ..saved }).unwrap();
         assert_eq!(restored(1000, "a:1"), None);

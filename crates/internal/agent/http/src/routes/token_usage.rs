@@ -4,7 +4,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use proconsul_backend::token_usage::{Gap, ONGOING, ReportUsage, TokenCounts, UsageReply, UsageReport, UsageRequest};
+use proconsul_backend::token_usage::{Gap, ONGOING, TokenCounts, TokenUsage, UsageReply, UsageReport, UsageRequest};
 use proconsul_budget::run_on_pool;
 use proconsul_msgpack::Time;
 use proconsul_structs::{
@@ -36,7 +36,7 @@ pub(super) async fn get(request: &Request) -> Result<Response> {
     };
     // The list comes first, so that every token in it is older than the counts.
     let tokens = request.call::<TokenList>(list).await?.tokens.unwrap_or_default();
-    let usage = request.call::<ReportUsage>(usage).await.map_err(|error| match error.to_string().contains("rpc: can't find method") {
+    let usage = request.call::<TokenUsage>(usage).await.map_err(|error| match error.to_string().contains("rpc: can't find method") {
         true => Error::other("The server that was asked counts no tokens: use the HTTP API of a server that runs a current proconsul"),
         false => error,
     })?;

@@ -2,7 +2,7 @@
 mod access; // permissions by kind
 mod consul_agents; // routes that a client agent of Consul would misread
 mod leader_task; // first entries, and copies in secondary datacenters
-mod older_servers; // entries that some server would misread
+mod older_servers; // entries that an older Consul server would misread
 mod read; // Get, List, ListAll, ResolveServiceConfig
 mod write; // Apply, Delete
 

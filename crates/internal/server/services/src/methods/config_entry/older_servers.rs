@@ -1,7 +1,7 @@
-//! Keeps an entry out of a cluster in which some server would give it another meaning.
+//! Keeps an entry out of a cluster in which a Consul server would give it another meaning.
 //!
-//! Consul drops a field that it does not know, and the first releases of proconsul store it without effect. A gateway that gets its
-//! configuration from such a server would match the opposite requests without `Invert`, and accept plaintext without `TLS`.
+//! Consul drops a field that it does not know. A gateway that gets its configuration from such a server would match the opposite requests
+//! without `Invert`, and accept plaintext without `TLS`.
 use proconsul_structs::{
     config_entry::ConfigEntry,
     newer::entry_fields::{Effect, Series, used_by},
@@ -9,9 +9,6 @@ use proconsul_structs::{
 use proconsul_types::WireText;
 
 use crate::{ServerVersion, Services};
-
-/// The first version of proconsul that applies these fields.
-const FIRST_PROCONSUL: [u64; 3] = [0, 1, 3];
 
 /// Lists the other servers of all datacenters: secondary datacenters replicate the entries.
 pub(super) fn others(services: &Services) -> Vec<ServerVersion> {
@@ -23,16 +20,15 @@ pub(super) fn others(services: &Services) -> Vec<ServerVersion> {
 
 /// Rejects an entry with a field that changes routing or TLS, if one of the servers does not know that field.
 pub(super) fn check(entry: &ConfigEntry, servers: &[ServerVersion]) -> Result<(), WireText> {
-    if servers.iter().all(|server| server.is_proconsul && numbers(&server.version) >= FIRST_PROCONSUL) {
+    if servers.iter().all(|server| server.is_proconsul) {
         return Ok(());
     }
     for field in used_by(entry).iter().filter(|field| field.effect == Effect::Essential) {
         let Some(since) = field.since else { continue };
         let Some(server) = servers.iter().find(|server| is_older(server, since)) else { continue };
-        let ServerVersion { node, datacenter, version, is_proconsul } = server;
-        let program = if *is_proconsul { "proconsul" } else { "Consul" };
+        let ServerVersion { node, datacenter, version, .. } = server;
         return Err(WireText::other(format!(
-            "cannot store {}, which Consul has since {since}: the server {node} in {datacenter} runs {program} {version}, and its \
+            "cannot store {}, which Consul has since {since}: the server {node} in {datacenter} runs Consul {version}, and its \
              proxies would ignore it. Upgrade or remove that server first",
             field.path
         )));
@@ -41,8 +37,8 @@ pub(super) fn check(entry: &ConfigEntry, servers: &[ServerVersion]) -> Result<()
 }
 
 fn is_older(server: &ServerVersion, since: Series) -> bool {
-    let version @ [major, minor, _] = numbers(&server.version);
-    if server.is_proconsul { version < FIRST_PROCONSUL } else { Series(major, minor) < since }
+    let [major, minor, _] = numbers(&server.version);
+    !server.is_proconsul && Series(major, minor) < since
 }
 
 /// Reads the first three numbers of a version. A missing number counts as zero.
@@ -83,7 +79,6 @@ mod tests {
             assert!(text.contains(field) && text.contains("c1 in dc2 runs Consul 1.21.4"), "{text}");
             assert_eq!(refusal(&entry, false, "2.0.3").is_none(), is_in_2_0, "{field}");
             assert_eq!(refusal(&entry, false, "2.1.0"), None);
-            assert!(refusal(&entry, true, "0.1.2").is_some());
             assert_eq!(refusal(&entry, true, env!("CARGO_PKG_VERSION")), None);
         }
     }

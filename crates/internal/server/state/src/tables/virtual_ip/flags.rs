@@ -4,13 +4,13 @@
 //! has set `virtual-ips-term-gateway`. With the mesh disabled that never happens. One address that is assigned too early shifts all
 //! later ones, so this store waits for the flags too.
 //!
-//! The first release of proconsul did not wait, and its logs must still give the addresses that it gave. An entry does not say who
+//! A stored log may come from a leader that did not wait, and must still give the same addresses. An entry does not say who
 //! appended it, but the order of a new cluster's first entries does:
 //!
 //! | leader | order |
 //! |---|---|
 //! | Consul | autopilot's configuration; then the CA's roots; then both flags |
-//! | first release of proconsul | autopilot's configuration and `virtual-ips` at once; then the other flag; then the CA's roots |
+//! | proconsul, without waiting | autopilot's configuration and `virtual-ips` at once; then the other flag; then the CA's roots |
 //! | proconsul | both flags ahead of any entry that may assign an address, see [`Tables::missing_virtual_ip_flags`] |
 //!
 //! So a missing flag counts only once the record that Consul's leader writes before it is there.
