@@ -91,6 +91,7 @@ impl Addresses {
         &self,
         machine: &Machine,
         server: &mut Config,
+        primary_datacenter: &str,
         gossip: &mut Gossip,
         problems: &mut Vec<PlacedProblem>,
         warnings: &mut Vec<Warning>,
@@ -101,7 +102,7 @@ impl Addresses {
         }
         server.advertise = Advertise { tagged: self.tagged.clone(), ..here.advertise(server.bind_addr) };
         let mut client = here.client_ports(server);
-        here.pools(server, gossip);
+        here.pools(server, primary_datacenter, gossip);
         client.auto_config_servers = here.members(AUTO_CONFIG_SERVERS, &mut gossip.cloud_joins);
         for placed in self.lists.get("recursors").into_iter().flatten() {
             match recursors(&placed.value, machine) {

@@ -275,9 +275,7 @@ pub(super) fn primary_datacenter(to: &mut Settings, value: &Value) -> Result<(),
     let name = text(value).to_lowercase();
     let is_valid = name.is_empty() || is_datacenter(&name);
     to.invalid((!is_valid).then(|| format!("is {name:?}: a datacenter's name has letters, digits, - and _")));
-    to.gossip.gateways.config.primary_datacenter.clone_from(&name);
-    to.features.primary_datacenter.clone_from(&name);
-    to.cluster.config.primary_datacenter = name;
+    to.features.primary_datacenter = name;
     Ok(())
 }
 

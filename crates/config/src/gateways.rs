@@ -10,7 +10,7 @@ use super::{error::PlacedProblem, settings::Settings, tls::Placed, tree::Value};
 pub(super) struct Gateways {
     /// `connect.enable_mesh_gateway_wan_federation`, if it is on.
     enabled: Option<Placed<()>>,
-    /// The datacenters and the gateways of the primary one. Both are complete once addresses are expanded.
+    /// The gateways of the primary datacenter. They are complete once addresses are expanded.
     pub(super) config: MeshGateways,
 }
 

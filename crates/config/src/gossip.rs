@@ -1,7 +1,7 @@
 //! Setters for the keys of gossip, and the resulting configuration of the pools.
 //!
 //! Source: Consul 1.21.4, `agent/config/builder.go` and `agent/keyring.go`.
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use base64::{
     Engine,
@@ -95,13 +95,12 @@ impl Gossip {
     }
 
     /// Returns the configuration.
-    pub(super) fn build(self, data_dir: Option<PathBuf>) -> GossipConfig {
+    pub(super) fn build(self) -> GossipConfig {
         GossipConfig {
             lan: self.lan,
             wan: Some(self.wan).filter(|pool| pool.port != PortAt::Off),
             encrypt: self.encrypt,
             disable_keyring_file: self.disable_keyring_file,
-            data_dir,
             rejoin_after_leave: self.rejoin_after_leave,
             bootstrap_expect: self.bootstrap_expect,
             mesh_gateways: self.gateways.build(),

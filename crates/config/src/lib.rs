@@ -301,7 +301,7 @@ fn examine_over(
     let Settings { server, features, grpc_max_conns_per_client, mut gossip, log_level, admin, tls, is_server, .. } =
         settings;
     let (leave, cloud_joins) = (gossip.leave, std::mem::take(&mut gossip.cloud_joins));
-    let gossip = gossip.build(admin.data_dir.clone().filter(|_| cluster.is_some() || client.is_some()));
+    let gossip = gossip.build();
     (
         Loaded {
             server,

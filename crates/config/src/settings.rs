@@ -140,7 +140,14 @@ impl Settings {
                 Machine::default()
             }
         };
-        self.ports.addresses = self.addresses.take(&machine, &mut self.server, &mut self.gossip, problems, warnings);
+        self.ports.addresses = self.addresses.take(
+            &machine,
+            &mut self.server,
+            &self.features.primary_datacenter,
+            &mut self.gossip,
+            problems,
+            warnings,
+        );
         self.warn_of_grpc_ports(warnings);
     }
 

@@ -3,6 +3,7 @@ use std::{
     fs::{DirBuilder, File},
     io,
     os::unix::fs::DirBuilderExt,
+    path::Path,
 };
 
 use proconsul_http::Address;
@@ -27,6 +28,11 @@ impl Loaded {
         setup.expiry_thresholds = self.node.certificate_telemetry.thresholds();
         setup.disable_coordinates = self.agent.disable_coordinates;
         setup
+    }
+
+    /// Returns the directory in which the node keeps its state; `None`: it keeps its state in memory, even if `data_dir` is set.
+    pub fn state_dir(&self) -> Option<&Path> {
+        self.admin.data_dir.as_deref().filter(|_| self.cluster.is_some() || self.client.is_some())
     }
 
     /// Checks that the log file, the pid file and the unix sockets can be created, and creates none.

@@ -94,7 +94,7 @@ impl Fields {
         self.set("NodeMeta", json!(server.node_meta));
         self.set("PrimaryDatacenter", primary_datacenter(config));
         self.set("Version", CONSUL_VERSION);
-        self.set("DevMode", config.gossip.data_dir.is_none());
+        self.set("DevMode", config.state_dir().is_none());
         for path in ["DataDir", "ACLTokens.DataDir"] {
             self.path(path, config.admin.data_dir.as_ref());
         }
@@ -223,7 +223,7 @@ impl Fields {
         self.set("AutopilotMinQuorum", autopilot.min_quorum);
         self.set("AutopilotServerStabilizationTime", autopilot.server_stabilization_time.to_string());
         let gossip = &config.gossip;
-        self.set("DisableKeyringFile", gossip.disable_keyring_file || gossip.data_dir.is_none());
+        self.set("DisableKeyringFile", gossip.disable_keyring_file || config.state_dir().is_none());
         self.set("RejoinAfterLeave", gossip.rejoin_after_leave);
         self.set("PrimaryGateways", hosts(gossip.mesh_gateways.as_ref().map_or(&[], |all| &all.primary_gateways)));
         self.set("StaticRuntimeConfig.EncryptVerifyIncoming", gossip.lan.verify_incoming);

@@ -15,7 +15,7 @@ pub fn settle_node_id(config: &mut Loaded) -> String {
     if let Some(id) = &config.server.node_id {
         return id.clone();
     }
-    if let Some(directory) = &config.gossip.data_dir {
+    if let Some(directory) = config.state_dir() {
         let file = directory.join("node-id");
         // Unless both are known to be missing, the directory may belong to an ID that must not be overridden.
         if [&file, &directory.join("raft")].iter().any(|path| path.try_exists().unwrap_or(true)) {

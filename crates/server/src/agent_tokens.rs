@@ -70,6 +70,8 @@ impl NodeAcls for Services {
 pub(crate) struct AgentTokens {
     pub(crate) acls: Arc<dyn NodeAcls>,
     pub(crate) settings: AclSettings,
+    /// `None`: tokens are not persisted.
+    file: Option<PathBuf>,
     /// What the file holds once it is saved. Its lock orders changes, so that the file and the tokens in use agree.
     persisted: Mutex<Persisted>,
     saver: Saver,
@@ -79,12 +81,14 @@ pub(crate) struct AgentTokens {
 }
 
 impl AgentTokens {
-    pub(crate) fn new(acls: Arc<dyn NodeAcls>, settings: &AclSettings) -> Arc<Self> {
+    pub(crate) fn new(acls: Arc<dyn NodeAcls>, settings: &AclSettings, data_dir: Option<&Path>) -> Arc<Self> {
+        let file = file(settings, data_dir);
         // `with_persisted` has reported a damaged file already.
-        let persisted = file(settings).and_then(|path| read(&path).ok()).unwrap_or_default();
+        let persisted = file.as_ref().and_then(|path| read(path).ok()).unwrap_or_default();
         Arc::new(Self {
             acls,
             settings: settings.clone(),
+            file,
             registration: Mutex::new(registration_of(&persisted)),
             persisted: Mutex::new(persisted),
             saver: Saver::new(FILE),
@@ -110,8 +114,7 @@ impl AgentTokens {
     }
 
     fn apply(&self, AgentTokenRequest { kind, secret }: AgentTokenRequest) -> Result<Option<Saving>, String> {
-        let settings = &self.settings;
-        if !settings.enabled {
+        if !self.settings.enabled {
             return Err(WireText::ACL_DISABLED.to_string());
         }
         let mut persisted = self.persisted.lock();
@@ -121,7 +124,7 @@ impl AgentTokens {
             None if kind == REGISTRATION => {}
             None => return Err(format!("Token {kind:?} is unknown")),
         }
-        let saving = file(settings).map(|path| {
+        let saving = self.file.clone().map(|path| {
             persisted.insert(kind.clone(), secret.clone());
             persisted.retain(|_, secret| !secret.is_empty());
             let content = persisted.clone();
@@ -142,7 +145,7 @@ impl AgentTokens {
         let changes = self.changes();
         let up_to_date = {
             let _no_change_in_progress = self.persisted.lock();
-            file(&self.settings).filter(|_| self.saver.is_saved())
+            self.file.clone().filter(|_| self.saver.is_saved())
         };
         let mut in_file = None;
         if let Some(path) = up_to_date {
@@ -165,8 +168,8 @@ impl AgentTokens {
 }
 
 /// Returns the configured tokens, overridden by the persisted ones. A damaged file is set aside.
-pub(crate) fn with_persisted(settings: &AclSettings) -> AclTokens {
-    let persisted = file(settings).and_then(|path| {
+pub(crate) fn with_persisted(settings: &AclSettings, data_dir: Option<&Path>) -> AclTokens {
+    let persisted = file(settings, data_dir).and_then(|path| {
         let remedy = "acl.tokens is in effect: set the other tokens again with `proconsul acl set-agent-token`";
         read(&path).inspect_err(|error| set_aside(&path, &format_args!("{error}; {remedy}"))).ok()
     });
@@ -200,8 +203,8 @@ fn field<'t>(tokens: &'t mut AclTokens, kind: &str) -> Option<&'t mut Token> {
 }
 
 /// Path of the file; `None`: tokens are not persisted.
-fn file(settings: &AclSettings) -> Option<PathBuf> {
-    let directory = settings.data_dir.as_ref().filter(|_| settings.enabled && settings.enable_token_persistence)?;
+fn file(settings: &AclSettings, data_dir: Option<&Path>) -> Option<PathBuf> {
+    let directory = data_dir.filter(|_| settings.enabled && settings.enable_token_persistence)?;
     Some(directory.join(FILE))
 }
 
@@ -245,13 +248,12 @@ mod tests {
         fs::write(&path, content).unwrap();
         let mut settings = AclSettings::default();
         (settings.enabled, settings.enable_token_persistence) = (true, true);
-        settings.data_dir = Some(directory.path().into());
         (settings.tokens.agent, settings.tokens.dns) = (Token::new("set"), Token::new("set"));
         (settings, path)
     }
 
-    fn start(settings: &AclSettings) -> Arc<AgentTokens> {
-        AgentTokens::new(Arc::new(Mutex::new(with_persisted(settings))), settings)
+    fn start(settings: &AclSettings, file: &Path) -> Arc<AgentTokens> {
+        AgentTokens::new(Arc::new(Mutex::new(with_persisted(settings, file.parent()))), settings, file.parent())
     }
 
     fn secrets(tokens: &AgentTokens) -> [String; 3] {
@@ -264,12 +266,12 @@ mod tests {
         let directory = TempDir::new().unwrap();
         let content = r#"{"agent":"a","dns":"","agent_master":"r","config_file_service_registration":"c"}"#;
         let (mut settings, path) = with_file(&directory, content);
-        let tokens = start(&settings);
+        let tokens = start(&settings, &path);
         assert_eq!(secrets(&tokens), ["a", "set", "r"]);
         tokens.set(AgentTokenRequest { kind: "agent_recovery".into(), secret: String::new() }).await.unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), r#"{"agent":"a","config_file_service_registration":"c"}"#);
         settings.enable_token_persistence = false;
-        assert_eq!(secrets(&start(&settings)), ["set", "set", ""]);
+        assert_eq!(secrets(&start(&settings, &path)), ["set", "set", ""]);
     }
 
     #[tokio::test]
@@ -277,12 +279,12 @@ mod tests {
         for damage in ["", r#""s3cret""#] {
             let directory = TempDir::new().unwrap();
             let (settings, path) = with_file(&directory, r#"{"agent":"a"}"#);
-            let tokens = start(&settings);
+            let tokens = start(&settings, &path);
             fs::write(&path, damage).unwrap();
             assert!(!read(&path).unwrap_err().to_string().contains("s3cret"));
             tokens.reload(settings.tokens.clone()).await;
             assert_eq!(secrets(&tokens), ["a", "set", ""]);
-            assert_eq!(secrets(&start(&settings)), ["set", "set", ""]);
+            assert_eq!(secrets(&start(&settings, &path)), ["set", "set", ""]);
             assert_eq!(fs::read_to_string(path.with_extension("json.damaged")).unwrap(), damage);
         }
     }
@@ -293,7 +295,7 @@ mod tests {
         let (settings, path) = with_file(&directory, r#"{"agent":"old"}"#);
         let obstacle = path.with_extension("json.tmp");
         fs::create_dir(&obstacle).unwrap();
-        let tokens = start(&settings);
+        let tokens = start(&settings, &path);
         let error = tokens.set(AgentTokenRequest { kind: "agent".into(), secret: "new".into() }).await.unwrap_err();
         assert!(error.contains("in effect, but not saved"), "{error}");
         tokens.reload(settings.tokens.clone()).await;
@@ -302,6 +304,6 @@ mod tests {
         while !tokens.saver.is_saved() {
             tokio::time::sleep(proconsul_os::RETRY_INTERVAL / 10).await;
         }
-        assert_eq!(secrets(&start(&settings)), ["new", "set", ""]);
+        assert_eq!(secrets(&start(&settings, &path)), ["new", "set", ""]);
     }
 }

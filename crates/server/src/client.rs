@@ -80,8 +80,7 @@ impl ClientIdentity {
         }
         let identity = NodeIdentity::load(&FileSystem, data_dir, config.node_id.as_deref(), String::new());
         let id = canonical_id(&identity.map_err(|source| StartError::NodeId { source })?.id);
-        acl.data_dir = Some(data_dir.to_owned());
-        acl.tokens = with_persisted(&acl);
+        acl.tokens = with_persisted(&acl, Some(data_dir));
         Ok(Self { id, acl, data_dir: data_dir.to_owned() })
     }
 }
@@ -139,7 +138,13 @@ impl Client {
         let (since, supervisor) = (Instant::now(), Supervisor::default());
         let admin = Bound::new(config).await.map_err(|source| StartError::Admin { source })?;
         let grpc = GrpcPorts::bind(config)?;
-        let profile = Profile::of_client(&config.node_name, &identity.id, &config.datacenter, reconnect_timeout);
+        let profile = Profile::of_client(
+            &config.node_name,
+            &identity.id,
+            &config.datacenter,
+            &identity.data_dir,
+            reconnect_timeout,
+        );
         let (pools, events) = Pools::of_client(&gossip, profile, router, &supervisor).await?;
         let pools = Arc::new(pools);
         let registration = watch::Sender::new(founding::by_agent(&OwnNode {
@@ -158,7 +163,7 @@ impl Client {
         ];
         let local = LocalNode {
             registration: registration.subscribe(),
-            agent_tokens: AgentTokens::new(acls, &identity.acl),
+            agent_tokens: AgentTokens::new(acls, &identity.acl, Some(&identity.data_dir)),
             tls,
             pools: Some(Arc::clone(&pools)),
             cluster: None,

@@ -33,7 +33,7 @@ use proconsul_msgpack::{from_bytes, to_vec};
 use proconsul_netrpc::Fault;
 use proconsul_raft::{Raft, Role};
 use proconsul_router::{Destination, Outgoing};
-use proconsul_services::members::Here;
+use proconsul_services::{Features, members::Here};
 use proconsul_state::Store;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{sync::mpsc, time::sleep};
@@ -88,8 +88,9 @@ impl Cluster {
         identity: NodeIdentity,
         store: Arc<Store>,
         pools: Arc<Pools>,
-        acls: bool,
+        features: &Features,
     ) -> Arc<Self> {
+        let acls = features.acl.enabled;
         let membership = Membership::new(Parts {
             raft: replicated.raft().clone(),
             lan: pools.lan.clone(),
@@ -100,6 +101,7 @@ impl Cluster {
             config: config.clone(),
             node: here.node.clone(),
             datacenter: here.datacenter.clone(),
+            is_secondary: !["", &here.datacenter].contains(&features.primary_datacenter.as_str()),
         });
         let to_leader_tasks = Mutex::default();
         let leader_presence = Arc::new(LeaderPresence::new(replicated.raft().clone(), config.heartbeat_timeout()));

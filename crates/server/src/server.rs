@@ -5,7 +5,7 @@ mod start; // assembly of a server
 use std::{net::SocketAddr, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use proconsul_admin::{Address, Recorded, Token};
+use proconsul_admin::{Address, Token};
 use proconsul_dns::driver::Answerer;
 use proconsul_gossip::Pool;
 use proconsul_grpc::{Deps, Health, Surfaces};
@@ -30,12 +30,12 @@ use tokio::{
 };
 
 use crate::{
-    CONSUL_VERSION, ClusterConfig, Config, Setup, StartError,
+    CONSUL_VERSION, Config, Setup, StartError,
     admin::Admins,
     agent_tokens::AgentTokens,
     cluster::Cluster,
     forwarding::Forwarder,
-    gossip::{GossipConfig, Pools},
+    gossip::Pools,
     local::{ClientBackend, LocalNode, LocalServer},
     methods,
     rpc_port::RpcPort,
@@ -108,57 +108,15 @@ impl Server {
     /// # Errors
     /// See [`StartError`].
     pub async fn start(config: Config) -> Result<Self, StartError> {
-        Self::start_with(config, None).await
+        Self::start_with_setup(config, Setup::default()).await
     }
 
-    /// As [`start_with`](Self::start_with), as a member of gossip pools, so that agents can join it.
+    /// Starts a server with any of its optional parts: gossip, a cluster, ACLs, settings of the service mesh. A server with a
+    /// cluster has read its data when this returns, and may still lack a leader.
     ///
     /// # Errors
     /// See [`StartError`].
-    pub async fn start_gossiping(
-        config: Config,
-        recorded: Option<Arc<dyn Recorded>>,
-        gossip: GossipConfig,
-    ) -> Result<Self, StartError> {
-        Self::start_with_setup(config, Setup { recorded, gossip: Some(gossip), ..Setup::default() }).await
-    }
-
-    /// As [`start`](Self::start), in a process that keeps its metrics in `recorded`. The admin listeners serve these metrics and the
-    /// method statistics in them.
-    ///
-    /// # Errors
-    /// See [`StartError`].
-    pub async fn start_with(config: Config, recorded: Option<Arc<dyn Recorded>>) -> Result<Self, StartError> {
-        Self::start_with_setup(config, Setup { recorded, ..Setup::default() }).await
-    }
-
-    /// As [`start_gossiping`](Self::start_gossiping), for a server that keeps its data in a directory and replicates it. It has
-    /// read its data when this returns, and may still lack a leader. The directory and the way of bootstrapping come from `cluster`.
-    ///
-    /// # Errors
-    /// See [`StartError`].
-    pub async fn start_clustered(
-        config: Config,
-        recorded: Option<Arc<dyn Recorded>>,
-        gossip: GossipConfig,
-        cluster: ClusterConfig,
-    ) -> Result<Self, StartError> {
-        let setup = Setup { recorded, gossip: Some(gossip), cluster: Some(cluster), ..Setup::default() };
-        Self::start_with_setup(config, setup).await
-    }
-
-    /// Starts a server with any of its optional parts: gossip, a cluster, ACLs, settings of the service mesh.
-    ///
-    /// # Errors
-    /// See [`StartError`].
-    pub async fn start_with_setup(config: Config, mut setup: Setup) -> Result<Self, StartError> {
-        if let (Some(gossip), Some(cluster)) = (&mut setup.gossip, &setup.cluster) {
-            gossip.data_dir = Some(cluster.data_dir.clone());
-            setup.features.acl.data_dir = Some(cluster.data_dir.clone());
-            if setup.features.primary_datacenter.is_empty() {
-                setup.features.primary_datacenter.clone_from(&cluster.primary_datacenter);
-            }
-        }
+    pub async fn start_with_setup(config: Config, setup: Setup) -> Result<Self, StartError> {
         Self::start_boxed(config, setup).await
     }
 
@@ -466,14 +424,15 @@ impl std::fmt::Debug for Server {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::PortAt;
+    use crate::{GossipConfig, PortAt};
 
     #[tokio::test]
     async fn a_server_whose_gossip_has_died_fails() {
         let config = Config { server_port: 0, grpc: PortAt::Off, grpc_tls: PortAt::Off, ..Config::dev() };
         let mut gossip = GossipConfig { wan: None, ..GossipConfig::dev() };
         gossip.lan.port = PortAt::At(0);
-        let server = Server::start_gossiping(config, None, gossip).await.unwrap();
+        let server =
+            Server::start_with_setup(config, Setup { gossip: Some(gossip), ..Setup::default() }).await.unwrap();
         server.pools.as_ref().unwrap().lan.shut_down();
         let cause = timeout(Duration::from_secs(30), server.failed()).await.unwrap();
         assert!(cause.contains("LAN gossip"), "{cause}");

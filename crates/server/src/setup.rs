@@ -1,5 +1,5 @@
 //! Optional parts of a server.
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use proconsul_admin::Recorded;
 use proconsul_services::Features;
@@ -26,4 +26,16 @@ pub struct Setup {
     pub expiry_thresholds: proconsul_tls::ExpiryThresholds,
     /// `disable_coordinates`: the server does not report its network coordinate.
     pub disable_coordinates: bool,
+}
+
+impl Setup {
+    /// Returns `data_dir`; `None`: the server keeps nothing on disk.
+    pub(crate) fn data_dir(&self) -> Option<&Path> {
+        self.cluster.as_ref().map(|cluster| cluster.data_dir.as_path())
+    }
+
+    /// Returns `primary_datacenter`, whose default is the server's own datacenter.
+    pub(crate) fn primary_datacenter<'a>(&'a self, own: &'a str) -> &'a str {
+        if self.features.primary_datacenter.is_empty() { own } else { &self.features.primary_datacenter }
+    }
 }

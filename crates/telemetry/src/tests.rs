@@ -239,7 +239,9 @@ async fn use_a_server() {
     let config = Config { server_port: 0, grpc: PortAt::Off, grpc_tls: PortAt::Off, request_limits, ..Config::dev() };
     let mut gossip = GossipConfig { wan: None, ..GossipConfig::dev() };
     gossip.lan.port = PortAt::At(0);
-    let server = Server::start_gossiping(config, None, gossip).await.expect("a server");
+    let mut setup = proconsul_server::Setup::default();
+    setup.gossip = Some(gossip);
+    let server = Server::start_with_setup(config, setup).await.expect("a server");
     let address = server.rpc_address();
     // A node name of 64 KiB makes a request that starts on the pool.
     let large = [&b"\x81\xa4Node\xda\xff\xff"[..], &vec![b'n'; 0xffff]].concat();

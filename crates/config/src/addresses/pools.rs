@@ -12,7 +12,7 @@ use crate::{
 
 impl Expansion<'_> {
     /// Sets the addresses that the pools are bound to, tell others and join.
-    pub(super) fn pools(&mut self, server: &Config, gossip: &mut Gossip) {
+    pub(super) fn pools(&mut self, server: &Config, primary_datacenter: &str, gossip: &mut Gossip) {
         let advertised = server.advertise.lan;
         for (pool, bind, advertise, join) in [
             (&mut gossip.lan, "serf_lan", advertised, "retry_join"),
@@ -25,23 +25,19 @@ impl Expansion<'_> {
             let addresses = self.members(join, &mut gossip.cloud_joins);
             pool.retry_join.addresses = addresses;
         }
-        self.gateways(server, gossip);
+        self.gateways(["", &server.datacenter].contains(&primary_datacenter), gossip);
     }
 
-    /// Sets the gateways by which the primary datacenter is reached, and its name if it is this one.
-    fn gateways(&mut self, server: &Config, gossip: &mut Gossip) {
+    /// Sets the gateways by which the primary datacenter is reached.
+    fn gateways(&mut self, is_primary: bool, gossip: &mut Gossip) {
         let addresses = self.members("primary_gateways", &mut gossip.cloud_joins);
-        let config = &mut gossip.gateways.config;
-        if config.primary_datacenter.is_empty() {
-            config.primary_datacenter.clone_from(&server.datacenter);
-        }
         let first = self.lists.get("primary_gateways").and_then(|gateways| gateways.first());
-        if let Some(Placed { place, key, .. }) = first.filter(|_| config.primary_datacenter == server.datacenter) {
+        if let Some(Placed { place, key, .. }) = first.filter(|_| is_primary) {
             let text =
                 "is for the other datacenters, and this is the primary one: set primary_datacenter, or remove it";
             self.problems.push(PlacedProblem::new(place, key, text.to_owned()));
         }
-        config.primary_gateways = addresses;
+        gossip.gateways.config.primary_gateways = addresses;
     }
 
     /// Expands the members to join, which may be host names. Entries with `exec=` or `provider=` stay as they are, because

@@ -1,3 +1,5 @@
+use std::path::Path;
+
 use super::*;
 
 /// Every key of a client agent, but for the switch `auto_config.enabled`.
@@ -29,7 +31,7 @@ fn a_client_agent_has_consuls_defaults() {
     assert!(loaded.client.is_some_and(|client| client.enrollment.is_none()) && loaded.cluster.is_none());
     assert!(loaded.leave.terminate && loaded.leave.interrupt && loaded.gossip.wan.is_none());
     assert_eq!((loaded.server.grpc, loaded.server.grpc_tls), (PortAt::Off, PortAt::Off));
-    assert_eq!([loaded.gossip.data_dir, loaded.agent.data_dir], [Some("data".into()), Some("data".into())]);
+    assert_eq!([loaded.state_dir(), loaded.agent.data_dir.as_deref()], [Some(Path::new("data")); 2]);
     let leave = read(&[BASE, "leave_on_terminate = false\nskip_leave_on_interrupt = true"]).unwrap().leave;
     assert!(!leave.terminate && !leave.interrupt);
     assert!(read(&[BASE, "server = true"]).unwrap().client.is_none());

@@ -44,11 +44,11 @@ fn clustered(text: &str) -> Clustered {
 fn every_key_of_a_cluster_is_set() {
     let loaded = read(Mode::Clustered, &[BASE, CLUSTER_HCL]).unwrap();
     assert_eq!(loaded.warnings, []);
-    assert_eq!(loaded.gossip.data_dir.as_deref(), Some(Path::new("data")));
+    assert_eq!(loaded.state_dir(), Some(Path::new("data")));
     let config = loaded.cluster.unwrap().config;
     assert_eq!((config.bootstrap, config.mixed_role), (Bootstrap::Expect(3), MixedRole::NonVoter));
     assert_eq!(
-        (config.primary_datacenter.as_str(), config.read_replica, config.prevote_disabled),
+        (loaded.features.primary_datacenter.as_str(), config.read_replica, config.prevote_disabled),
         ("east", true, true)
     );
     assert_eq!((config.snapshot_threshold, config.trailing_logs, config.raft_multiplier), (500, 100, 2));

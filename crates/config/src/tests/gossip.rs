@@ -175,13 +175,13 @@ fn other_datacenters_are_joined_through_mesh_gateways() {
     let on = "connect { enable_mesh_gateway_wan_federation = true }\n";
     let gateways =
         |text: &str| hcl(&format!("{on}{text}")).unwrap_or_else(|error| panic!("{error}")).gossip.mesh_gateways;
-    let primary = |name: &str, gateways: &[&str]| {
+    let primary = |gateways: &[&str]| {
         let primary_gateways = gateways.iter().map(|&gateway| gateway.to_owned()).collect();
-        Some(MeshGateways { primary_datacenter: name.to_owned(), primary_gateways })
+        Some(MeshGateways { primary_gateways })
     };
-    assert_eq!(gateways(""), primary("dc1", &[]));
+    assert_eq!(gateways(""), primary(&[]));
     let second = "primary_datacenter = \"DC0\"\nprimary_gateways = [\"{{ `10.0.0.7:1 gw:2` }}\"]";
-    assert_eq!(gateways(second), primary("dc0", &["10.0.0.7:1", "gw:2"]));
+    assert_eq!(gateways(second), primary(&["10.0.0.7:1", "gw:2"]));
     assert_eq!(hcl(second).unwrap().gossip.mesh_gateways, None);
 
     for (text, expected) in [

@@ -7,12 +7,10 @@ use proconsul_structs::operator::AutopilotConfig;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ClusterConfig {
-    /// `data_dir`.
+    /// `data_dir`: holds the Raft data, the gossip keys and members, and the persisted ACL tokens.
     pub data_dir: PathBuf,
     /// `bootstrap` and `bootstrap_expect`.
     pub bootstrap: Bootstrap,
-    /// `primary_datacenter`; empty: this one.
-    pub primary_datacenter: String,
     /// `read_replica`: the server never gets a vote.
     pub read_replica: bool,
     /// `mixed_cluster_role`.
@@ -68,7 +66,6 @@ impl ClusterConfig {
         Self {
             data_dir: data_dir.into(),
             bootstrap: Bootstrap::Alone,
-            primary_datacenter: String::new(),
             read_replica: false,
             mixed_role: MixedRole::default(),
             raft_multiplier: 5,

@@ -52,6 +52,8 @@ pub(crate) struct Parts {
     pub(crate) config: ClusterConfig,
     pub(crate) node: String,
     pub(crate) datacenter: String,
+    /// Another datacenter is the primary one.
+    pub(crate) is_secondary: bool,
 }
 
 /// Driver of autopilot on one server.

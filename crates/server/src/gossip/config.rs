@@ -2,7 +2,6 @@
 use std::{
     fmt,
     net::{IpAddr, Ipv4Addr},
-    path::PathBuf,
     time::Duration,
 };
 
@@ -32,8 +31,6 @@ pub struct GossipConfig {
     pub encrypt: Option<EncryptionKey>,
     /// `disable_keyring_file`: keys that are installed at run time are not kept.
     pub disable_keyring_file: bool,
-    /// `data_dir`: keeps keyrings, and the members to rejoin after a restart; `None`: nothing is kept.
-    pub data_dir: Option<PathBuf>,
     /// `rejoin_after_leave`: a server that left rejoins at its next start.
     pub rejoin_after_leave: bool,
     /// `bootstrap_expect`: number of servers that found a cluster together; 0: this server founds it alone.
@@ -45,9 +42,7 @@ pub struct GossipConfig {
 /// Way through mesh gateways to other datacenters. It needs the certificates of `tls.internal_rpc`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct MeshGateways {
-    /// `primary_datacenter`: the datacenter that the others join.
-    pub primary_datacenter: String,
-    /// `primary_gateways`: gateways of that datacenter, `HOST:PORT` or `provider=…`, for a datacenter that has no gateway yet.
+    /// `primary_gateways`: gateways of the primary datacenter, `HOST:PORT` or `provider=…`, for a datacenter that has no gateway yet.
     pub primary_gateways: Vec<String>,
 }
 
@@ -124,7 +119,6 @@ impl fmt::Debug for RetryJoin {
 impl fmt::Debug for MeshGateways {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MeshGateways")
-            .field("primary_datacenter", &self.primary_datacenter)
             .field("primary_gateways", &RetryJoin::without_secrets(&self.primary_gateways))
             .finish()
     }
@@ -169,7 +163,6 @@ impl GossipConfig {
             wan: Some(PoolConfig::wan()),
             encrypt: None,
             disable_keyring_file: false,
-            data_dir: None,
             rejoin_after_leave: false,
             bootstrap_expect: 0,
             mesh_gateways: None,

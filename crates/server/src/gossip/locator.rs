@@ -39,8 +39,9 @@ const GATEWAY_PORT_DEFAULT: u16 = 8443;
 /// Finds a gateway for each connection to another datacenter.
 pub(crate) struct Locator {
     store: Arc<Store>,
-    /// The configuration, without its cloud auto-join entries.
-    config: MeshGateways,
+    primary_datacenter: String,
+    /// `primary_gateways`, without its cloud auto-join entries.
+    primary_gateways: Vec<String>,
     /// Cloud auto-join entries of `primary_gateways`.
     entries: Vec<String>,
     /// The addresses of the last lookup that found any.
@@ -54,11 +55,13 @@ pub(crate) struct Locator {
 }
 
 impl Locator {
-    pub(crate) fn new(store: Arc<Store>, mut config: MeshGateways) -> Self {
-        let entries = config.primary_gateways.extract_if(.., |entry| Entry::is_meant(entry)).collect();
+    pub(crate) fn new(store: Arc<Store>, primary_datacenter: &str, config: MeshGateways) -> Self {
+        let mut primary_gateways = config.primary_gateways;
+        let entries = primary_gateways.extract_if(.., |entry| Entry::is_meant(entry)).collect();
         Self {
             store,
-            config,
+            primary_datacenter: primary_datacenter.to_owned(),
+            primary_gateways,
             entries,
             discovered: Mutex::default(),
             looked_up: Arc::default(),
@@ -95,7 +98,7 @@ impl Locator {
         let (_, here) = tables.service_dump_of_kind(Peer::LOCAL, &ServiceKind::MeshGateway, &mut WatchSet::off());
         let here: Vec<String> = here.iter().filter_map(|gateway| address(gateway, false)).collect();
         let gets_through = !here.is_empty() && self.failures.load(Relaxed) < LOCAL_FAILURES_MAX;
-        (to != self.config.primary_datacenter || gets_through).then_some(here)
+        (to != self.primary_datacenter || gets_through).then_some(here)
     }
 
     /// Gateways of this datacenter lead everywhere. To the primary one its own gateways lead, too, which a datacenter needs until it has a
@@ -108,7 +111,7 @@ impl Locator {
         let (_, state) = tables.record::<FederationState>(&[to.as_bytes()], &mut WatchSet::off());
         let gateways = state.as_ref().and_then(|state| state.mesh_gateways.as_deref()).unwrap_or_default();
         let mut there: Vec<String> = gateways.iter().filter_map(|gateway| address(gateway, true)).collect();
-        there.extend(self.config.primary_gateways.iter().cloned());
+        there.extend(self.primary_gateways.iter().cloned());
         there.extend_from_slice(&self.discovered.lock());
         there.cold_sort();
         there.dedup();
@@ -124,7 +127,7 @@ impl Gateways for Locator {
     }
 
     fn dialled(&self, to: &str, reached: bool) {
-        if to != self.config.primary_datacenter {
+        if to != self.primary_datacenter {
             return;
         }
         if reached {

@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use super::{
-    GossipConfig, MeshGateways, PoolConfig, RetryJoin,
+    GossipConfig, PoolConfig, RetryJoin,
     federation::{GatewayTransport, any_server},
     flood, join,
     keyring_file::KeyringFile,
@@ -40,6 +40,7 @@ pub(crate) struct Own<'s> {
     pub(crate) node: &'s str,
     pub(crate) id: &'s str,
     pub(crate) datacenter: &'s str,
+    pub(crate) primary_datacenter: &'s str,
     /// Source of its connections to other servers.
     pub(crate) bind_addr: IpAddr,
     /// Numbers of the server port and of the gRPC ports.
@@ -83,21 +84,30 @@ impl Own<'_> {
         if cfg!(target_os = "linux") {
             tags.insert(format!("ft_{}", DELIVERY_FEATURE), DELIVERY_TIME_MAX.as_secs().to_string());
         }
-        Profile { node: self.node, id: self.id, datacenter: self.datacenter, tags }
+        let data_dir = self.cluster.map(|cluster| cluster.data_dir.as_path());
+        Profile { node: self.node, id: self.id, datacenter: self.datacenter, data_dir, tags }
     }
 }
 
-/// A node as the other members of a pool see it.
+/// A node as a member of a pool.
 pub(crate) struct Profile<'s> {
     node: &'s str,
     id: &'s str,
     datacenter: &'s str,
+    /// Holds the keyring, and the members to rejoin after a restart; `None`: nothing is stored.
+    data_dir: Option<&'s Path>,
     tags: Tags,
 }
 
 impl<'s> Profile<'s> {
     /// Describes a client agent. `reconnect_timeout`: `advertise_reconnect_timeout`, or zero.
-    pub(crate) fn of_client(node: &'s str, id: &'s str, datacenter: &'s str, reconnect_timeout: Duration) -> Self {
+    pub(crate) fn of_client(
+        node: &'s str,
+        id: &'s str,
+        datacenter: &'s str,
+        data_dir: &'s Path,
+        reconnect_timeout: Duration,
+    ) -> Self {
         let mut tags = Tags::new();
         let mut set = |name: &str, value: &str| drop(tags.insert(name.to_owned(), value.to_owned()));
         for (name, value) in
@@ -112,7 +122,7 @@ impl<'s> Profile<'s> {
         if !reconnect_timeout.is_zero() {
             set(RECONNECT_TIMEOUT_TAG, &GoDuration::from(reconnect_timeout).to_string());
         }
-        Self { node, id, datacenter, tags }
+        Self { node, id, datacenter, data_dir: Some(data_dir), tags }
     }
 }
 
@@ -144,7 +154,7 @@ impl Pools {
         hold: Duration,
         supervisor: &Supervisor,
     ) -> Result<Option<(Self, Receiver<Event>)>, StartError> {
-        let locator = locator(config, store, tls);
+        let locator = locator(config, own, store, tls);
         let gateways = locator.as_ref().map(|locator| {
             Arc::new(GatewayTransport::new(own.datacenter.to_owned(), own.bind_addr, tls.clone(), Arc::clone(locator)))
                 as _
@@ -181,7 +191,7 @@ impl Pools {
                 supervisor
                     .spawn("WAN joins of servers", flood::run(lan.clone(), pool.clone(), own.datacenter.to_owned())),
             );
-            tasks.push(join::spawn(supervisor, pool.clone(), WAN.label, wan_join(config, own.datacenter), gave_up));
+            tasks.push(join::spawn(supervisor, pool.clone(), WAN.label, wan_join(config, own), gave_up));
             pool
         });
         Ok(Some((Self { wan, through_gateways: locator.is_some(), ..pools }, for_leader)))
@@ -249,7 +259,7 @@ impl Pools {
 }
 
 /// Mesh gateways that lead to other datacenters; `None`: they are reached directly.
-fn locator(config: &GossipConfig, store: &Arc<Store>, tls: &Tls) -> Option<Arc<Locator>> {
+fn locator(config: &GossipConfig, own: &Own<'_>, store: &Arc<Store>, tls: &Tls) -> Option<Arc<Locator>> {
     let gateways = config.mesh_gateways.clone()?;
     if !tls.mutual_tls_capable() {
         tracing::warn!(
@@ -257,15 +267,15 @@ fn locator(config: &GossipConfig, store: &Arc<Store>, tls: &Tls) -> Option<Arc<L
              tls.internal_rpc"
         );
     }
-    Some(Arc::new(Locator::new(Arc::clone(store), gateways)))
+    Some(Arc::new(Locator::new(Arc::clone(store), own.primary_datacenter, gateways)))
 }
 
 /// Members of the pool of all datacenters to join at the start. Through mesh gateways, every datacenter joins the primary one.
-fn wan_join(config: &GossipConfig, datacenter: &str) -> RetryJoin {
+fn wan_join(config: &GossipConfig, own: &Own<'_>) -> RetryJoin {
     let mut retry = config.wan.as_ref().map(|wan| wan.retry_join.clone()).unwrap_or_default();
-    if let Some(MeshGateways { primary_datacenter, .. }) = &config.mesh_gateways {
-        let any_server = || format!("{}/{PLACEHOLDER_ADDRESS}", any_server(primary_datacenter));
-        retry.addresses = (primary_datacenter != datacenter).then(any_server).into_iter().collect();
+    if config.mesh_gateways.is_some() {
+        let any_server = || format!("{}/{PLACEHOLDER_ADDRESS}", any_server(own.primary_datacenter));
+        retry.addresses = (own.primary_datacenter != own.datacenter).then(any_server).into_iter().collect();
     }
     retry
 }
@@ -290,11 +300,13 @@ const WAN: Kind =
 ///
 /// # Errors
 /// A file is damaged or unreadable.
-pub fn check_keyrings(config: &GossipConfig) -> std::io::Result<()> {
-    let Some(directory) = config.data_dir.as_deref().filter(|_| !config.disable_keyring_file) else { return Ok(()) };
+pub fn check_keyrings(config: &GossipConfig, data_dir: &Path) -> std::io::Result<()> {
+    if config.disable_keyring_file {
+        return Ok(());
+    }
     let given = config.encrypt.as_ref().map(|key| key.reveal());
     let mut kinds = [LAN].into_iter().chain(config.wan.as_ref().map(|_| WAN));
-    kinds.try_for_each(|kind| KeyringFile::new(directory.join(kind.keyring)).load(given).map(drop))
+    kinds.try_for_each(|kind| KeyringFile::new(data_dir.join(kind.keyring)).load(given).map(drop))
 }
 
 async fn start(
@@ -305,11 +317,12 @@ async fn start(
     transport: Option<Arc<dyn Transport>>,
 ) -> Result<Option<(Pool, Receiver<Event>)>, StartError> {
     let PortAt::At(port) = pool.port else { return Ok(None) };
+    let snapshot = own.data_dir.map(|directory| directory.join(kind.snapshot));
     let serf = serf_config(config, pool, &kind, own)?;
     let options = PoolOptions {
         bind: SocketAddr::new(pool.bind, port),
         advertise: pool.advertise,
-        snapshot: config.data_dir.as_ref().map(|directory| directory.join(kind.snapshot)),
+        snapshot,
         rejoin_after_leave: config.rejoin_after_leave,
         label: kind.label,
     };
@@ -335,7 +348,7 @@ fn serf_config(
     } else {
         Arc::new(WanRules)
     };
-    let file = config.data_dir.as_deref().filter(|_| !config.disable_keyring_file);
+    let file = own.data_dir.filter(|_| !config.disable_keyring_file);
     let file = file.map(|directory: &Path| KeyringFile::new(directory.join(kind.keyring)));
     let given = config.encrypt.as_ref().map(|key| key.reveal());
     let keyring = match &file {

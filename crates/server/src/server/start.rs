@@ -54,19 +54,16 @@ struct Basis {
 
 impl Server {
     pub(super) async fn start_all(mut config: Config, mut setup: Setup) -> Result<Self, StartError> {
-        let acl = &mut setup.features.acl;
-        acl.tokens = with_persisted(acl);
+        setup.features.acl.tokens = with_persisted(&setup.features.acl, setup.data_dir());
         let restore = config.restore.take();
         let (basis, sockets) = Basis::bind(config).await?;
         basis.tls.set_ecdh_curves(setup.ecdh_curves.clone())?;
         basis.tls.set_expiry_thresholds(setup.expiry_thresholds);
 
         // A keyring that stops the start must do so before Consul's data is imported.
-        setup
-            .gossip
-            .iter()
-            .try_for_each(crate::gossip::check_keyrings)
-            .map_err(|source| StartError::Keyring { source })?;
+        if let (Some(gossip), Some(data_dir)) = (&setup.gossip, setup.data_dir()) {
+            crate::gossip::check_keyrings(gossip, data_dir).map_err(|source| StartError::Keyring { source })?;
+        }
         let (storage, replica) = Storage::open(&basis, setup.cluster.as_ref(), restore).await?;
         let (membership, events) = Membership::join(&basis, &setup, &storage, replica).await?;
         let (backend, grpc) = Backend::assemble(&basis, &setup, &storage, &membership).await?;

@@ -35,7 +35,7 @@ fn rehearse(loaded: &Loaded, findings: &mut Vec<Finding>) -> Result<(String, Opt
     };
     findings.extend(of_owner(data_dir));
     migrate::check_access(data_dir)?;
-    migrate::check_keyrings(&loaded.gossip)?;
+    migrate::check_keyrings(&loaded.gossip, data_dir)?;
     let socket = data_dir.join(ADMIN_SOCKET);
     let is_taken = socket.symlink_metadata().is_ok_and(|file| !file.file_type().is_socket());
     ensure!(!is_taken, "{} is no socket: move it away", socket.display());

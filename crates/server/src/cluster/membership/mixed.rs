@@ -82,9 +82,7 @@ impl Membership {
     /// A newer Consul server is one, whichever features are in use. It decodes fields that this server keeps without validating them,
     /// and it stops at an entry that it cannot decode. Its leader also runs tasks that this server does not know of.
     fn shortcomings(&self) -> Vec<String> {
-        let primary = &self.parts.config.primary_datacenter;
-        let is_secondary = !primary.is_empty() && *primary != self.parts.datacenter;
-        let missing = duties::missing(&self.parts.store.snapshot(), is_secondary);
+        let missing = duties::missing(&self.parts.store.snapshot(), self.parts.is_secondary);
         let missing = missing.iter().map(|it| format!("{} ({})", it.name, it.consequence)).collect();
         let is_newer = |it: &&Member| it.is_consul && it.presence != Presence::Left && is_newer_consul(&it.version);
         let newer = self.members().iter().filter(is_newer).map(|it| format!("{} ({})", it.name, it.version)).collect();

@@ -48,9 +48,8 @@ fn register(store: &Store, index: u64, (service, check): (NodeService, HealthChe
 }
 
 fn locator(store: &Arc<Store>) -> Locator {
-    let config =
-        MeshGateways { primary_datacenter: "dc1".into(), primary_gateways: vec!["gateway.example:8443".into()] };
-    Locator::new(Arc::clone(store), config)
+    let config = MeshGateways { primary_gateways: vec!["gateway.example:8443".into()] };
+    Locator::new(Arc::clone(store), "dc1", config)
 }
 
 fn every_choice(locator: &Locator, to: &str) -> Vec<String> {
@@ -147,9 +146,9 @@ async fn a_cloud_auto_join_entry_supplies_the_gateways_of_the_primary_datacenter
         stream.write_all(response.as_bytes()).await.unwrap();
         stream.read_to_end(&mut Vec::new()).await.unwrap();
     };
-    let config = MeshGateways { primary_datacenter: "dc1".into(), primary_gateways: vec![entry] };
+    let config = MeshGateways { primary_gateways: vec![entry] };
     assert!(format!("{config:?}").contains("secret_access_key=hidden"));
-    let locator = Arc::new(Locator::new(Arc::new(Store::new()), config));
+    let locator = Arc::new(Locator::new(Arc::new(Store::new()), "dc1", config));
     locator.discover("dc3").await;
     assert_eq!(locator.pick("dc1"), None, "only a dial of the primary datacenter asks the cloud");
     tokio::join!(locator.discover("dc1"), serve);

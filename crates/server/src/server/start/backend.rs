@@ -116,6 +116,7 @@ fn context(here: &Here, storage: &Storage, membership: &Membership) -> Context {
         leadership,
     );
     let mut context = context.with_node(here.node.as_str().into()).with_session_clock(Arc::clone(session_clock));
+    context.data_dir = membership.cluster.as_ref().map(|cluster| cluster.data_dir().to_owned());
     context.datacenters = membership.pools.as_deref().map(|Pools { router, lan, wan, .. }| {
         Arc::new(KnownDatacenters { router: router.clone(), lan: lan.clone(), wan: wan.clone() }) as _
     });

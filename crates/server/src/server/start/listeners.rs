@@ -89,7 +89,7 @@ impl Listeners {
             }),
         ));
         let left = Arc::new(Notify::new());
-        let agent_tokens = AgentTokens::new(Arc::clone(&backend.services) as _, &backend.services.features.acl);
+        let agent_tokens = AgentTokens::new(Arc::clone(&backend.services) as _, &setup.features.acl, setup.data_dir());
         let admins = sockets.admin.serve(
             cluster.as_deref().map(Cluster::data_dir),
             supervisor,

@@ -34,6 +34,7 @@ impl Membership {
             node: &here.node,
             id: &storage.id,
             datacenter: &here.datacenter,
+            primary_datacenter: setup.primary_datacenter(&here.datacenter),
             bind_addr: config.bind_addr,
             server_port: basis.rpc_address.port(),
             grpc_ports: basis.grpc_ports(),
@@ -49,7 +50,15 @@ impl Membership {
         let cluster = match replica.zip(setup.cluster.clone()) {
             Some((Replica { replicated, identity }, config)) => {
                 let pools = pools.clone().ok_or(StartError::NoGossip)?;
-                Some(Cluster::new(replicated, config, here.clone(), identity, Arc::clone(store), pools, acls))
+                Some(Cluster::new(
+                    replicated,
+                    config,
+                    here.clone(),
+                    identity,
+                    Arc::clone(store),
+                    pools,
+                    &setup.features,
+                ))
             }
             None => None,
         };

@@ -12,7 +12,7 @@ use proconsul_admin::{
     client::Client as Admin,
     view::{MemberStatus, MemberView},
 };
-use proconsul_server::{AdminAt, Config, GossipConfig, MeshGateways, PoolConfig, PortAt, Server};
+use proconsul_server::{AdminAt, Config, GossipConfig, MeshGateways, PoolConfig, PortAt, Server, Setup};
 use proconsul_tls::create::Kind;
 use serde_json::{Value, json};
 use tokio::{
@@ -104,9 +104,11 @@ async fn start(certs: &Certs, node: &str, datacenter: &str, primary_gateways: Ve
         ..PoolConfig::wan()
     };
     let lan = PoolConfig { port: PortAt::At(0), ..PoolConfig::lan() };
-    let mesh_gateways = Some(MeshGateways { primary_datacenter: "dc1".into(), primary_gateways });
+    let mesh_gateways = Some(MeshGateways { primary_gateways });
     let gossip = GossipConfig { lan, wan: Some(wan), mesh_gateways, ..GossipConfig::dev() };
-    Server::start_gossiping(config, None, gossip).await.expect("the server starts")
+    let mut setup = Setup::default();
+    (setup.gossip, setup.features.primary_datacenter) = (Some(gossip), "dc1".into());
+    Server::start_with_setup(config, setup).await.expect("the server starts")
 }
 
 /// Registers a mesh gateway that carries the traffic of servers.

@@ -39,7 +39,7 @@ pub(super) async fn bootstrap(
     // No caller may get ahead of the initial management token of a new cluster.
     initialize(&services).await.map_err(|fault| services.context.forward_if_deposed(fault))?;
     let reset_index = services.context.store.snapshot().acl_bootstrap_index();
-    let file = services.features.acl.data_dir.as_ref().map(|directory| directory.join(RESET_FILE));
+    let file = services.context.data_dir.as_ref().map(|directory| directory.join(RESET_FILE));
     let allowed = tokio::task::spawn_blocking(move || take_permit(file.as_deref(), reset_index));
     allowed.await.map_err(|_| WireText::SHUTTING_DOWN)??;
     let secret = free_secret(&services.context.store.snapshot(), request.bootstrap_secret)?;

@@ -1,5 +1,5 @@
 //! The `acl` block of the configuration.
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use proconsul_layers::CallerRates;
 use proconsul_structs::Token;
@@ -37,8 +37,6 @@ pub struct AclSettings {
     pub token_limits: CallerRates,
     /// Tokens at the start. [`Resolver::tokens`](super::Resolver::tokens) has the current ones.
     pub tokens: AclTokens,
-    /// Directory of the files `acl-bootstrap-reset` and `acl-tokens.json`; `None`: the server has neither.
-    pub data_dir: Option<PathBuf>,
 }
 
 impl Default for AclSettings {
@@ -57,7 +55,6 @@ impl Default for AclSettings {
             enable_token_usage: true,
             token_limits: CallerRates::default(),
             tokens: AclTokens::default(),
-            data_dir: None,
         }
     }
 }

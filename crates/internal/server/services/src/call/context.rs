@@ -1,5 +1,5 @@
 //! Server state and traits that services depend on.
-use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
+use std::{future::Future, path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
@@ -166,6 +166,8 @@ pub struct Context {
     pub session_clock: Arc<SessionClock>,
     /// Known datacenters; `None`: only this one is.
     pub datacenters: Option<Arc<dyn Datacenters>>,
+    /// Directory of the file `acl-bootstrap-reset`; `None`: the server keeps nothing on disk.
+    pub data_dir: Option<PathBuf>,
 }
 
 /// Server and permissions that a call runs with.
@@ -210,6 +212,7 @@ impl Context {
             authorizers: Arc::new(AllowAll),
             session_clock,
             datacenters: None,
+            data_dir: None,
         }
     }
 
