@@ -103,7 +103,7 @@ impl Addresses {
         server.advertise = Advertise { tagged: self.tagged.clone(), ..here.advertise(server.bind_addr) };
         let mut client = here.client_ports(server);
         here.pools(server, primary_datacenter, gossip);
-        client.auto_config_servers = here.members(AUTO_CONFIG_SERVERS, &mut gossip.cloud_joins);
+        client.auto_config_servers = here.members(AUTO_CONFIG_SERVERS);
         for placed in self.lists.get("recursors").into_iter().flatten() {
             match recursors(&placed.value, machine) {
                 Ok(addresses) => client.recursors.extend(addresses),

@@ -46,8 +46,6 @@ pub(super) struct Gossip {
     pub(super) leave: LeaveOn,
     /// Way through mesh gateways to other datacenters.
     pub(super) gateways: Gateways,
-    /// Faults of cloud auto-join entries.
-    pub(super) cloud_joins: Vec<PlacedProblem>,
     pub(super) bootstrap_expect: u32,
     /// `encrypt`, if it is a key.
     encrypt: Option<EncryptionKey>,
@@ -69,7 +67,6 @@ impl Gossip {
             rejoin_after_leave,
             leave: LeaveOn::default(),
             gateways: Gateways::default(),
-            cloud_joins: Vec::new(),
             bootstrap_expect,
             encrypt: None,
             lan_port: None,

@@ -119,8 +119,6 @@ pub struct Loaded {
     pub is_server: bool,
     /// Values of the `tls` stanza with their places in the files.
     tls: tls::Stanza,
-    /// Faults of cloud auto-join entries.
-    cloud_joins: Vec<PlacedProblem>,
     fingerprints: reload::Fingerprints,
     /// The keys in use that Consul 1.21 lacks.
     #[doc(hidden)]
@@ -298,9 +296,9 @@ fn examine_over(
     if !problems.is_empty() {
         errors.push(ConfigError::Together { problems });
     }
-    let Settings { server, features, grpc_max_conns_per_client, mut gossip, log_level, admin, tls, is_server, .. } =
+    let Settings { server, features, grpc_max_conns_per_client, gossip, log_level, admin, tls, is_server, .. } =
         settings;
-    let (leave, cloud_joins) = (gossip.leave, std::mem::take(&mut gossip.cloud_joins));
+    let leave = gossip.leave;
     let gossip = gossip.build();
     (
         Loaded {
@@ -323,7 +321,6 @@ fn examine_over(
             warnings,
             is_server,
             tls,
-            cloud_joins,
             added_keys: settings.added_keys,
             fingerprints: settings.fingerprints,
             source: Source { paths: paths.to_vec(), flags: flags.clone(), received: Arc::default() },

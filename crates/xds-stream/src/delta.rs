@@ -20,18 +20,6 @@ const STEPS: [(ResourceType, Changes); 8] = [
     (Secret, Changes::Removals),
 ];
 
-/// The order for [guarded clusters](Resources::with_guarded_clusters). A cluster exists only while its filter chain does.
-const GUARDED_STEPS: [(ResourceType, Changes); 8] = [
-    (Secret, Changes::Additions),
-    (Cluster, Changes::Removals),
-    (Endpoints, Changes::Additions),
-    (Listener, Changes::All),
-    (Route, Changes::All),
-    (Cluster, Changes::Additions),
-    (Endpoints, Changes::Removals),
-    (Secret, Changes::Removals),
-];
-
 /// Effect of a request on the response that it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -64,7 +52,7 @@ pub enum ProtocolError {
 ///
 /// - Each type has at most one unanswered response.
 /// - Listeners and routes wait until clusters and endpoints are answered. Removals of clusters and secrets wait until listeners and
-///   routes are answered. [Guarded clusters](Resources::with_guarded_clusters) have the opposite order.
+///   routes are answered.
 /// - A change of an inbound listener and its routes does not wait, because it may carry a denial, and Envoy does not answer while a
 ///   cluster is warming.
 /// - A cluster's endpoints and a listener's routes are sent again after their parent, because Envoy does not finish warming the
@@ -147,14 +135,8 @@ impl DeltaStream {
     }
 
     fn next_in_order(&mut self, nonce: u64) -> Option<DeltaResponse> {
-        // A proxy that has nothing yet has no listener either, and asks for listeners only after it has clusters.
-        let is_guarded = self.resources.as_ref()?.has_guarded_clusters()
-            && self.any_of([Cluster, Listener], Subscription::holds_any);
-        for (kind, changes) in if is_guarded { GUARDED_STEPS } else { STEPS } {
+        for (kind, changes) in STEPS {
             let must_wait = match (kind, changes) {
-                (Cluster, Changes::Additions) if is_guarded => !self.holds_listeners(),
-                (Cluster, Changes::Removals) if is_guarded => false,
-                (_, Changes::All) if is_guarded => self.any_of([Cluster], Subscription::is_unanswered),
                 (_, Changes::Additions | Changes::Retry) => false,
                 (_, Changes::All) => self.any_of([Cluster, Endpoints], Subscription::is_unanswered),
                 (_, Changes::Removals) => self.any_of([Listener, Route], Subscription::is_unanswered),
@@ -173,7 +155,7 @@ impl DeltaStream {
 
     /// Returns the changes of the inbound listeners that the proxy has, or of their routes.
     fn next_inbound(&mut self, nonce: u64) -> Option<DeltaResponse> {
-        let resources = self.resources.as_ref().filter(|resources| !resources.has_guarded_clusters())?;
+        let resources = self.resources.as_ref()?;
         let listeners = self.subscriptions[Listener as usize].as_mut()?;
         let inbound: Vec<_> =
             resources.of(Listener).iter().filter(|it| it.is_inbound() && listeners.knows(it)).collect();
@@ -205,8 +187,7 @@ impl DeltaStream {
     /// Returns a rejected change. It is likely to be rejected again, so all other changes go first.
     fn next_retry(&mut self, nonce: u64) -> Option<DeltaResponse> {
         let resources = self.resources.as_ref().filter(|_| !self.has_unanswered())?;
-        let holds_clusters_back = resources.has_guarded_clusters() && !self.holds_listeners();
-        let mut kinds = ResourceType::ALL.into_iter().filter(|kind| *kind != Cluster || !holds_clusters_back);
+        let mut kinds = ResourceType::ALL.into_iter();
         kinds.find_map(|kind| self.subscriptions[kind as usize].as_mut()?.respond(resources, Changes::Retry, nonce))
     }
 

@@ -229,7 +229,6 @@ pub struct Resources {
     /// One list for each [`ResourceType`], sorted by name.
     lists: [Arc<[Resource]>; 5],
     may_be_empty: [bool; 5],
-    listeners_guard_clusters: bool,
 }
 
 impl Resources {
@@ -279,17 +278,6 @@ impl Resources {
     /// Returns whether [`allowing_empty`](Self::allowing_empty) was called for the type.
     pub fn may_be_empty(&self, kind: ResourceType) -> bool {
         self.may_be_empty[kind as usize]
-    }
-
-    /// Declares that a cluster is open to anyone unless a listener has a filter chain for it, because a last chain
-    /// forwards by SNI. A proxy then gets a cluster after its listeners and routes, and loses it before them.
-    #[must_use]
-    pub fn with_guarded_clusters(self) -> Self {
-        Self { listeners_guard_clusters: true, ..self }
-    }
-
-    pub(crate) fn has_guarded_clusters(&self) -> bool {
-        self.listeners_guard_clusters
     }
 
     /// Replaces every resource and every list that `other` has too by the copy in `other`, so that the bytes are in memory once.

@@ -22,7 +22,7 @@ impl Expansion<'_> {
             // Members call the server port at the advertised gossip address, so it cannot be the address of `serf_lan`.
             let bound_elsewhere = pool.bind != server.bind_addr;
             pool.advertise = advertise.or_else(|| bound_elsewhere.then_some(server.bind_addr));
-            let addresses = self.members(join, &mut gossip.cloud_joins);
+            let addresses = self.members(join);
             pool.retry_join.addresses = addresses;
         }
         self.gateways(["", &server.datacenter].contains(&primary_datacenter), gossip);
@@ -30,7 +30,7 @@ impl Expansion<'_> {
 
     /// Sets the gateways by which the primary datacenter is reached.
     fn gateways(&mut self, is_primary: bool, gossip: &mut Gossip) {
-        let addresses = self.members("primary_gateways", &mut gossip.cloud_joins);
+        let addresses = self.members("primary_gateways");
         let first = self.lists.get("primary_gateways").and_then(|gateways| gateways.first());
         if let Some(Placed { place, key, .. }) = first.filter(|_| is_primary) {
             let text =
@@ -41,8 +41,8 @@ impl Expansion<'_> {
     }
 
     /// Expands the members to join, which may be host names. Entries with `exec=` or `provider=` stay as they are, because
-    /// they are resolved at each attempt. The faults of cloud auto-join entries are put into `cloud`.
-    pub(super) fn members(&mut self, key: &str, cloud: &mut Vec<PlacedProblem>) -> Vec<String> {
+    /// they are resolved at each attempt. A faulty cloud auto-join entry is only a warning, because Consul starts with it.
+    pub(super) fn members(&mut self, key: &str) -> Vec<String> {
         let (mut members, takes_commands) = (Vec::new(), key.starts_with("retry_join") || key == AUTO_CONFIG_SERVERS);
         for placed in self.lists.get(key).into_iter().flatten() {
             let problem = |text| PlacedProblem::new(&placed.place, &placed.key, text);
@@ -61,8 +61,7 @@ impl Expansion<'_> {
                 if let Err(fault) = Entry::parse(&placed.value) {
                     // The entry may have credentials, so it is not shown.
                     let unusable = problem(format!("has a cloud auto-join entry that supplies no addresses: {fault}"));
-                    self.warnings.push(Warning::not_in_effect(unusable.clone()));
-                    cloud.push(PlacedProblem { fits_client: true, ..unusable });
+                    self.warnings.push(Warning::not_in_effect(unusable));
                 }
                 members.push(placed.value.clone());
                 continue;

@@ -82,8 +82,8 @@ fn members_of_flags_and_files_are_joined() {
     let loaded = with_flags(&[file], &["retry-join b", "join c", "join-wan d"]).unwrap();
     assert_eq!(loaded.gossip.lan.retry_join.addresses, ["a", "b", "c"]);
     assert_eq!(loaded.gossip.wan.unwrap().retry_join.addresses, ["d"]);
-    let told = with_flags(&[], &["retry-join provider=aws"]).unwrap().check_joins().unwrap_err().to_string();
-    assert!(told.starts_with("--retry-join: retry_join has a cloud auto-join entry"), "{told}");
+    let told = with_flags(&[], &["retry-join provider=aws"]).unwrap().warnings[0].to_string();
+    assert!(told.contains("--retry-join: retry_join") && told.contains("has a cloud auto-join entry"), "{told}");
 }
 
 #[test]

@@ -120,11 +120,11 @@ fn every_gossip_key_is_set_from_either_language() {
     for (name, text) in [("a.hcl", GOSSIP_HCL), ("a.json", GOSSIP_JSON)] {
         let loaded = load_texts(&[(name, text)]).unwrap();
         assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
-        let GossipConfig { encrypt, disable_keyring_file, data_dir, rejoin_after_leave, .. } = &loaded.gossip;
+        let GossipConfig { encrypt, disable_keyring_file, rejoin_after_leave, .. } = &loaded.gossip;
         assert_eq!(format!("{:?}", loaded.gossip.lan), format!("{lan:?}"));
         assert_eq!(format!("{:?}", loaded.gossip.wan), format!("{:?}", Some(&wan)));
         assert_eq!(encrypt.as_ref().map(EncryptionKey::reveal), Some(&[0; 16][..]));
-        assert!(*disable_keyring_file && *rejoin_after_leave && data_dir.is_none());
+        assert!(*disable_keyring_file && *rejoin_after_leave && loaded.state_dir().is_none());
         assert_eq!(loaded.gossip.mesh_gateways, None, "they are off");
         assert_eq!(loaded.leave, LeaveOn { terminate: true, interrupt: true });
     }
@@ -162,12 +162,10 @@ fn cloud_auto_join_entries_and_commands_are_kept_and_an_unusable_one_is_reported
     );
     assert!(!format!("{loaded:?}").contains("s3cret"));
     assert_eq!(warned(&loaded), [(3, "retry_join", true)]);
-    let problems = loaded.check_joins().expect_err("nobody looks it up").problems();
-    let told: Vec<String> = problems.iter().map(ToString::to_string).collect();
-    assert!(told.len() == 1 && told[0].contains("a.hcl:3: retry_join has a cloud auto-join entry"), "{told:?}");
+    let told: Vec<String> = loaded.warnings.iter().map(ToString::to_string).collect();
+    assert!(told.len() == 1 && told[0].contains("has a cloud auto-join entry"), "{told:?}");
     assert!(told[0].contains("linode is not supported") && !told[0].contains("s3cret"), "{told:?}");
-    assert!(problems[0].fits_client);
-    assert!(hcl("retry_join = [\"10.0.0.1\"]").unwrap().check_joins().is_ok());
+    assert!(hcl("retry_join = [\"10.0.0.1\"]").unwrap().warnings.is_empty());
 }
 
 #[test]

@@ -126,7 +126,8 @@ impl Renewal {
             let source = self.source.clone();
             let reloaded = async {
                 let tokens = spawn_blocking(move || source.read().map(|it| it.features.acl.tokens)).await??;
-                Ok::<_, Failure>(self.local.reload_tokens(tokens).await?)
+                self.local.reload_tokens(tokens).await;
+                Ok::<_, Failure>(())
             };
             if let Err(error) = reloaded.await {
                 tracing::error!(%error, "the new agent token of auto_config is not in use until the next reload");

@@ -43,11 +43,7 @@ impl Node {
         }
         // Tokens come before the services and checks, which are registered with them.
         self.host.reconfigure(|settings| settings.registration_token = config.node.registration_token.clone());
-        record(
-            "ACL tokens",
-            &[],
-            self.host.local().reload_tokens(config.features.acl.tokens.clone()).await.map_err(text),
-        );
+        self.host.local().reload_tokens(config.features.acl.tokens.clone()).await;
         record(
             "tls configuration",
             &[reloaded::TLS, reloaded::AFTER_TLS].concat(),

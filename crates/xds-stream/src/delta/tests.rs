@@ -129,44 +129,6 @@ fn a_cluster_that_leaves_the_configuration_while_it_warms_holds_nothing_back() {
 }
 
 #[test]
-fn a_guarded_cluster_exists_only_while_its_filter_chain_does() {
-    let set = |talk: &mut Conversation, clusters: &[&str], revision| {
-        let clusters = clusters.iter().map(|name| resource(Cluster, name, 0));
-        let resources: Resources =
-            clusters.chain([resource(Listener, "l", revision), resource(Route, "l", 0)]).collect();
-        talk.stream.set_resources(resources.with_guarded_clusters());
-        talk.responses()
-    };
-    let mut talk = Conversation::default();
-    set(&mut talk, &["a"], 0);
-    for (kind, names, sent) in [(Cluster, &[][..], "a"), (Listener, &[], "l"), (Route, &["l"], "l")] {
-        assert_eq!(talk.subscribe(kind, names), format!("{} {sent}", kind.as_str()));
-        assert_eq!(talk.ack(kind), "");
-    }
-
-    // While the proxy rejects the listener with the chain for `b`, it does not get `b`.
-    assert_eq!(set(&mut talk, &["a", "b"], 1), "listeners l, routes l");
-    assert_eq!((talk.nack(Listener), talk.ack(Route)), (String::new(), String::new()));
-    assert_eq!(set(&mut talk, &["a", "b"], 2), "listeners l, routes l");
-    assert_eq!(talk.ack(Listener), "");
-    assert_eq!(talk.ack(Route), "clusters b");
-    assert_eq!(talk.ack(Cluster), "");
-
-    assert_eq!(set(&mut talk, &["b"], 3), "clusters -a");
-    assert_eq!(talk.ack(Cluster), "listeners l, routes l");
-
-    // A proxy that reconnects still has its old listener.
-    let mut talk = Conversation::default();
-    set(&mut talk, &["b", "c"], 4);
-    let initial_resource_versions = [("b".to_owned(), resource(Cluster, "b", 0).version().to_string())].into();
-    assert_eq!(talk.send(&DeltaDiscoveryRequest { initial_resource_versions, ..request(Cluster) }), "clusters");
-    assert_eq!(talk.ack(Cluster), "");
-    assert_eq!(talk.subscribe(Listener, &[]), "listeners l");
-    assert_eq!((talk.subscribe(Route, &["l"]), talk.ack(Listener)), ("routes l".to_owned(), String::new()));
-    assert_eq!(talk.ack(Route), "clusters c");
-}
-
-#[test]
 fn nothing_is_sent_before_the_first_configuration_or_of_a_type_that_was_not_requested() {
     let mut talk = Conversation::default();
     assert_eq!(talk.subscribe(Cluster, &[]), "");
