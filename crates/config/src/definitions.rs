@@ -8,7 +8,7 @@ use proconsul_structs::{
     GoDuration, Token,
     check::{CRITICAL, CheckType, PASSING, WARNING},
     json::{Form, Json},
-    service::{NodeService, ServiceDefinition, ServicePort},
+    service::{NodeService, ServiceDefinition},
 };
 use serde_json::{Value as JsonValue, json};
 
@@ -30,23 +30,7 @@ const KINDS: [&str; 5] = ["connect-proxy", "mesh-gateway", "terminating-gateway"
 pub(super) fn service(definition: &Value) -> Result<ServiceDefinition, String> {
     let mut service = json(definition, ServiceDefinition::shape());
     complete_service(&mut service)?;
-    let mut service = decode(&service)?;
-    attach_ports(&mut service, definition)?;
-    Ok(service)
-}
-
-/// Adds the named ports, for which the released structure has no field. They are attached to its `socket_path`, as in a `NodeService`.
-fn attach_ports(service: &mut ServiceDefinition, definition: &Value) -> Result<(), String> {
-    let Some(Entry { node, .. }) = entries(definition).iter().find(|entry| is_same(&entry.name, "ports")) else {
-        return Ok(());
-    };
-    let ports: Vec<ServicePort> = decode(&json(&node.value, Vec::<ServicePort>::shape()))?;
-    if !ports.is_empty() {
-        let mut carrier = NodeService { socket_path: service.socket_path.clone(), ..NodeService::default() };
-        carrier.set_ports(&ports).map_err(|_| "has too many ports")?;
-        service.socket_path = carrier.socket_path;
-    }
-    Ok(())
+    decode(&service)
 }
 
 /// Converts a check of a file, with the defaults that Consul gives it there.
@@ -130,10 +114,7 @@ fn complete_service(service: &mut JsonValue) -> Result<(), String> {
 /// key.
 pub(super) fn faults(table: &str, definition: &Value) -> Vec<String> {
     match table {
-        "service" | "services" => {
-            let faults = |mut service| attach_ports(&mut service, definition).ok().map(|()| service_faults(service));
-            read(definition).and_then(faults).unwrap_or_default()
-        }
+        "service" | "services" => read(definition).map(service_faults).unwrap_or_default(),
         "check" | "checks" | "service.check" | "service.checks" | "services.check" | "services.checks" => {
             read(definition).and_then(|definition| check_fault(&definition)).into_iter().map(str::to_owned).collect()
         }
@@ -190,7 +171,7 @@ fn service_faults(definition: ServiceDefinition) -> Vec<String> {
     if !definition.socket_path.is_empty() && (definition.port != 0 || !definition.address.is_empty()) {
         faults.push("has a socket_path and an address or port: keep one of the two".to_owned());
     }
-    let service = NodeService {
+    let mut service = NodeService {
         kind: definition.kind,
         id: definition.id,
         service: definition.name,
@@ -201,6 +182,9 @@ fn service_faults(definition: ServiceDefinition) -> Vec<String> {
         connect: definition.connect.unwrap_or_default(),
         ..NodeService::default()
     };
+    if definition.ports.is_some_and(|ports| service.set_ports(&ports).is_err()) {
+        faults.push("has too many ports".to_owned());
+    }
     if let Err(all) = service.validate() {
         // `validate` returns Consul's list of faults, one a line.
         faults.extend(

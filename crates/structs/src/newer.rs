@@ -48,9 +48,7 @@ pub fn has_valid_type(structure: &str, key: &[u8], value: &[u8]) -> bool {
         from_slice::<T>(value).is_ok()
     }
     match (structure, std::str::from_utf8(key).unwrap_or_default()) {
-        ("NodeService" | "ServiceDefinition", "Ports") | ("ConnectProxyConfig", "LocalServicePorts") => {
-            is::<Vec<ServicePort>>(value)
-        }
+        ("NodeService", "Ports") | ("ConnectProxyConfig", "LocalServicePorts") => is::<Vec<ServicePort>>(value),
         ("Upstream", "DestinationPort") | ("AclToken", TOKEN_NAME) | ("AclAuthMethod", TOKEN_NAME_FORMAT) => {
             is::<GoStr>(value)
         }

@@ -219,4 +219,7 @@ pub struct ServiceDefinition {
     pub proxy: Option<ConnectProxyConfig>,
     /// Service mesh settings of the instance.
     pub connect: Option<ServiceConnect>,
+    /// Its named ports, in place of `port`. Consul has them since 1.22.
+    #[wire(omit_empty)]
+    pub ports: List<ServicePort>,
 }

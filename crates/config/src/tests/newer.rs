@@ -1,4 +1,4 @@
-use proconsul_structs::service::{NodeService, ServicePort};
+use proconsul_structs::service::ServicePort;
 
 use super::*;
 
@@ -80,8 +80,7 @@ fn invalid_values_of_newer_keys_are_errors() {
 fn a_service_has_named_ports() {
     let text =
         r#"service { name = "a", ports = [{ name = "b", port = 1 }, { name = "c", port = 2, default = true }] }"#;
-    let socket_path = hcl(text).unwrap().agent.services.remove(0).socket_path;
-    let ports = NodeService { socket_path, ..NodeService::default() }.ports();
+    let ports = hcl(text).unwrap().agent.services.remove(0).ports.unwrap();
     assert_eq!(ports, [ServicePort::new("b", 1, false), ServicePort::new("c", 2, true)]);
 }
 

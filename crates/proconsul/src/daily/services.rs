@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
 use proconsul_msgpack::{Shaped, to_vec};
-use proconsul_structs::service::{NodeService, ServiceDefinition};
+use proconsul_structs::service::ServiceDefinition;
 use proconsul_types::internal::GoQuoted;
 use serde_json::{Value, json};
 
@@ -159,13 +159,6 @@ fn of_files(files: &[PathBuf]) -> Result<Vec<Value>> {
     }
     let body = |service: &ServiceDefinition| {
         let mut body = shaped::payload(ServiceDefinition::shape(), &to_vec(service)?)?;
-        // The named ports are attached to `socket_path`.
-        let ports = NodeService { socket_path: service.socket_path.clone(), ..NodeService::default() }.ports();
-        if !ports.is_empty() {
-            let ports =
-                ports.iter().map(|it| json!({"Name": it.name.to_str_lossy(), "Port": it.port, "Default": it.default}));
-            body["Ports"] = ports.collect();
-        }
         for_api(&mut body);
         Ok(body)
     };

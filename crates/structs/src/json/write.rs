@@ -260,8 +260,13 @@ impl Fields<'_, '_> {
     fn finish(&self, mut read: Map<String, Value>) -> Value {
         for field in self.of.fields.iter().filter(|field| !self.but.contains(&field.key)) {
             let name = shown(self.seed.json.form, self.of, field.key);
-            if !read.contains_key(name) {
-                read.insert(name.to_owned(), self.seed.zero((field.shape)()));
+            if read.contains_key(name) {
+                continue;
+            }
+            let zero = self.seed.zero((field.shape)());
+            // A list that only newer Consul has, such as `Ports`, is not shown for a peer that has not sent it.
+            if !(field.omit_empty && zero.is_null()) {
+                read.insert(name.to_owned(), zero);
             }
         }
         Value::Object(read)

@@ -1,4 +1,4 @@
-//! Named ports of a service, which Consul has since 1.22. They are among the service's unknown fields.
+//! Named ports of a service, which Consul has since 1.22. A stored service keeps them among its unknown fields.
 
 use std::collections::HashSet;
 

@@ -167,3 +167,23 @@ fn named_ports_are_checked_as_consul_checks_them() {
         assert!(fault.is_some() || service.default_port() == 2);
     }
 }
+
+/// A peer without the field sends the named ports of a nested definition among its unknown fields, and expects the same bytes back.
+#[test]
+fn the_named_ports_of_a_definition_are_on_the_wire_only_if_it_has_some() {
+    let sidecar = |service: &NodeService| {
+        let sent: serde_json::Value = from_slice(&to_vec(service).unwrap()).unwrap();
+        sent["Connect"]["SidecarService"].as_object().unwrap().clone()
+    };
+    let read = |definition| -> NodeService {
+        from_slice(&to_vec(&json!({"Connect": {"SidecarService": definition}})).unwrap()).unwrap()
+    };
+    let mut expected = sidecar(&read(json!({"Name": "a"})));
+    assert!(!expected.contains_key("Ports"));
+
+    let ports = json!([{"Default": true, "Name": "http", "Port": 80}]);
+    let service = read(json!({"Name": "a", "Ports": ports}));
+    expected.insert("Ports".into(), ports);
+    assert_eq!(sidecar(&service), expected);
+    assert_eq!(service.connect.sidecar_service.unwrap().ports, Some(vec![ServicePort::new("http", 80, true)]));
+}

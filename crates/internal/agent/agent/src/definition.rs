@@ -61,7 +61,7 @@ fn validate_name(definition: &ServiceDefinition) -> Result<(), RegistrationError
 /// Validates a definition, and returns its service followed by its sidecar proxy, if it defines one.
 pub(crate) fn new_services(definition: &ServiceDefinition) -> Result<Vec<NewService>, RegistrationError> {
     validate_name(definition)?;
-    let mut service = node_service(definition);
+    let mut service = node_service(definition)?;
     service.weights.map_or(Ok(()), validate_weights).map_err(|why| Invalid(format!("Invalid Weights: {why}")))?;
     validate_meta(&service).map_err(|why| Invalid(format!("Invalid Service Meta: {why}")))?;
     service.validate().map_err(|why| Invalid(format!("Validation failed: {why}")))?;
@@ -72,13 +72,13 @@ pub(crate) fn new_services(definition: &ServiceDefinition) -> Result<Vec<NewServ
     Ok([parent].into_iter().chain(sidecar).collect())
 }
 
-fn node_service(definition: &ServiceDefinition) -> NodeService {
+fn node_service(definition: &ServiceDefinition) -> Result<NodeService, RegistrationError> {
     let definition = definition.clone();
     let mut proxy = definition.proxy.unwrap_or_default();
     for upstream in proxy.upstreams.iter_mut().flatten() {
         fill(&mut upstream.destination_type, &"service".into());
     }
-    NodeService {
+    let mut service = NodeService {
         kind: definition.kind,
         id: if definition.id.is_empty() { definition.name.clone() } else { definition.id },
         service: definition.name,
@@ -87,14 +87,18 @@ fn node_service(definition: &ServiceDefinition) -> NodeService {
         tagged_addresses: definition.tagged_addresses,
         meta: definition.meta,
         port: definition.port,
-        socket_path: definition.socket_path, // the named ports are attached to it
+        socket_path: definition.socket_path,
         weights: definition.weights,
         enable_tag_override: definition.enable_tag_override,
         locality: definition.locality,
         proxy,
         connect: definition.connect.unwrap_or_default(),
         ..NodeService::default()
+    };
+    if let Some(ports) = definition.ports.filter(|ports| !ports.is_empty()) {
+        service.set_ports(&ports).map_err(|why| Invalid(format!("Invalid Ports: {why}")))?;
     }
+    Ok(service)
 }
 
 /// Sets a text that is empty.

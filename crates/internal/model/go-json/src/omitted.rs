@@ -105,7 +105,7 @@ pub(crate) const OMIT_EMPTY: &[(&str, &str)] = &[
     ("ServiceConnect", "*"),
     ("ServiceConsumer", "*"),
     ("ServiceDefaults", "* -Kind -Name -Protocol -CreateIndex -ModifyIndex"),
-    ("ServiceDefinition", "Kind"),
+    ("ServiceDefinition", "Kind Ports"),
     ("ServiceIntentions", "JWT Meta Hash"),
     ("ServiceNode", "ServiceTaggedAddresses PeerName"),
     ("ServiceResolver", "* -Kind -Name -CreateIndex -ModifyIndex"),

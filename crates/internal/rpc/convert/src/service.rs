@@ -51,7 +51,7 @@ mirror!(PeeringServiceMeta => pbservice::PeeringServiceMeta { sni, spiffe_id, pr
 mirror!(ServiceDefinition => pbservice::ServiceDefinition {
     kind, id, name, tags, address, tagged_addresses, meta, port, socket_path, check, checks, weights, token, enable_tag_override,
     locality, proxy, connect,
-} filled { enterprise_meta: Some(Default::default()) });
+} lost { ports } filled { enterprise_meta: Some(Default::default()) });
 
 mirror!(HealthCheck => pbservice::HealthCheck {
     node, check_id, name, status, notes, output, service_id, service_name, service_tags, interval, timeout, exposed_port,

@@ -24,7 +24,7 @@ pub(crate) fn sidecar_id(service_id: &[u8]) -> GoStr {
 /// Completes a `sidecar_service` block with the fields of its parent, and validates it. Its port may still be zero.
 pub(super) fn of(parent: &NewService, nested: &ServiceDefinition) -> Result<NewService, RegistrationError> {
     let checks = checks_of(nested, "Invalid check in sidecar_service")?;
-    let mut service = node_service(nested);
+    let mut service = node_service(nested)?;
     validate_meta(&service).map_err(|why| Invalid(format!("Invalid SidecarService: {why}")))?;
     inherit(&mut service, &parent.service);
     let port = if service.kind == ServiceKind::ConnectProxy { service.port.max(1) } else { service.port };

@@ -1,7 +1,6 @@
 //! Routes of the services of this agent, and maintenance modes.
 mod content; // a value with the JSON and the content hash that Go gives it
 mod health; // the aggregated health of local services
-mod ports; // the named ports in a registration
 mod view; // a service as these routes show it
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -11,7 +10,10 @@ use proconsul_bexpr::{CREATE_PREFIX, Filter, FilterError, Selectable, go_bool};
 use proconsul_structs::{filter::Consul, service::ServiceDefinition};
 use proconsul_types::internal::GoQuoted;
 
-use crate::prelude::*;
+use crate::{
+    json::{self, Mode},
+    prelude::*,
+};
 
 /// Size that even an empty check or upstream exceeds in a registration.
 const PART_BYTES_MIN: usize = 128;
@@ -139,7 +141,8 @@ fn limit_parts(definition: &ServiceDefinition) -> Result<()> {
 async fn register(request: &Request) -> Result<Response> {
     request.reject_enterprise()?;
     let is_large = request.content_length().is_none_or(|bytes| bytes >= proconsul_budget::LARGE_REQUEST_BYTES as u64);
-    let definition = request.parse_body(ports::decode).await?;
+    let definition =
+        request.parse_body(|body| json::decode::<ServiceDefinition>(body, Mode::Strict).map(Box::new)).await?;
     let mut definition = definition.map_err(|error| Error::bad_request(format!("Request decode failed: {error}")))?;
     // A definition is validated before it is authorised, on this thread. Only a caller with the permission may order much of that work.
     if is_large && !definition.name.is_empty() {
