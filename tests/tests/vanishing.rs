@@ -5,7 +5,7 @@ mod support;
 
 use std::time::{Duration, Instant};
 
-use proconsul_server::Server;
+use proconsul_server::{Server, internal::ServerInternals};
 use proconsul_testkit::{PATIENCE, report_time};
 use serde_json::json;
 use support::{
@@ -51,15 +51,15 @@ async fn park(server: &Server, round: usize) -> Vec<TcpStream> {
         write_until_closed(&mut tcp, &blob).await;
         clients.push(tcp);
     }
-    until("all to wait", PATIENCE, || server.lot().counts().parked == PARKED).await;
-    assert_eq!(server.lot().counts().entries, 1 + PARKED / 2, "identical ones are one");
+    until("all to wait", PATIENCE, || server.parked_queries().counts().parked == PARKED).await;
+    assert_eq!(server.parked_queries().counts().entries, 1 + PARKED / 2, "identical ones are one");
     clients
 }
 
 /// Waits until no parked query is left. Returns the time that it took.
 async fn wait_until_released(server: &Server, connections: usize) -> Duration {
     let took = until("nothing to be left", PROMPTLY, || {
-        let counts = server.lot().counts();
+        let counts = server.parked_queries().counts();
         (counts.parked, counts.entries, server.connections()) == (0, 0, connections)
     })
     .await;
@@ -84,7 +84,7 @@ async fn ten_thousand_parked_queries_vanish_with_their_clients() {
     }
     println!("resident bytes, parked and after: {resident:?}");
     assert!(resident[3].1 <= resident[0].1 + KEPT_BYTES_MAX, "each round keeps more: {resident:?}");
-    let counts = server.lot().counts();
+    let counts = server.parked_queries().counts();
     assert_eq!((counts.evaluations, counts.encodings), (0, 0), "nobody was answered");
     neighbour.assert_unaffected().await;
 }
@@ -112,8 +112,8 @@ async fn parked_queries_on_connections_of_their_own_vanish_too() {
         write_until_closed(&mut tcp, &query(&format!("key/{}", n / 2))).await;
         clients.push(tcp);
     }
-    until("all to wait", PATIENCE, || server.lot().counts().parked == clients.len()).await;
-    assert_eq!(server.lot().counts().entries, clients.len() / 2);
+    until("all to wait", PATIENCE, || server.parked_queries().counts().parked == clients.len()).await;
+    assert_eq!(server.parked_queries().counts().entries, clients.len() / 2);
     clients.into_iter().for_each(reset);
     wait_until_released(&server, 0).await;
     assert_no_panic();
@@ -133,13 +133,13 @@ async fn one_write_answers_ten_thousand_and_is_evaluated_once() {
         write_until_closed(&mut tcp, &blob).await;
         clients.push(tcp);
     }
-    until("all to wait", PATIENCE, || server.lot().counts().parked == PARKED).await;
-    let before = server.lot().counts();
+    until("all to wait", PATIENCE, || server.parked_queries().counts().parked == PARKED).await;
+    let before = server.parked_queries().counts();
     assert_eq!(before.entries, 1, "identical ones are one");
 
     support::put(&writer, "another", "x").await;
     support::put(&writer, "the same/but longer", "x").await;
-    let after = server.lot().counts();
+    let after = server.parked_queries().counts();
     assert_eq!((after.parked, after.evaluations), (PARKED, before.evaluations), "a write that concerns none");
 
     let wrote = Instant::now();
@@ -164,7 +164,7 @@ async fn one_write_answers_ten_thousand_and_is_evaluated_once() {
         open.push(answer.await.expect("every call is answered"));
     }
     println!("{PARKED} were answered within {:?} of the write", wrote.elapsed());
-    let counts = server.lot().counts();
+    let counts = server.parked_queries().counts();
     assert_eq!((counts.parked, counts.entries), (0, 0));
     assert_eq!(counts.evaluations - before.evaluations, 1, "one evaluation for all");
     assert_eq!(counts.encodings - before.encodings, 1, "one encoding for all");

@@ -16,6 +16,8 @@ mod filter;
 mod goregex;
 mod gotext;
 mod grammar;
+#[doc(hidden)]
+pub mod internal; // for this crate's macros
 mod limits;
 mod number;
 mod peg;
@@ -33,6 +35,4 @@ pub use limits::{
 };
 pub use number::{go_bool, go_uint};
 pub use schema::{Field, Kind, Operator};
-#[doc(hidden)]
-pub use value::kind_of;
 pub use value::{Elements, Mapping, Own, Selectable, Structure, Value};

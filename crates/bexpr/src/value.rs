@@ -194,7 +194,6 @@ macro_rules! maps {
 maps!(BTreeMap, HashMap[H: BuildHasher]);
 
 /// The kind of the field that `get` returns. For [`selectable!`](crate::selectable), which cannot name the field's type.
-#[doc(hidden)]
 pub const fn kind_of<S: 'static, T, F: Selectable<S>>(_get: for<'a> fn(&'a T) -> &'a F) -> Kind {
     F::KIND
 }
@@ -241,7 +240,7 @@ macro_rules! selectable {
                 &[
                     $($crate::Field {
                         name: $name,
-                        kind: $crate::kind_of::<$schema, $type, _>(|item| &item.$($field).+),
+                        kind: $crate::internal::kind_of::<$schema, $type, _>(|item| &item.$($field).+),
                     },)*
                     $($($crate::Field { name: $other, kind: $crate::selectable!(@kind $kind) },)*)?
                 ]

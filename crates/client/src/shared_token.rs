@@ -49,7 +49,7 @@ const ANONYMOUS: &str = "anonymous";
 /// Returns what a request carries for a token. An empty field is filled with the client's token, so an empty token that the caller has
 /// given must name the anonymous token.
 pub(crate) fn for_request(token: &Token) -> Token {
-    if token.is_given_empty() { Token::new(ANONYMOUS) } else { token.clone() }
+    if proconsul_structs::__private::is_given_empty(token) { Token::new(ANONYMOUS) } else { token.clone() }
 }
 
 /// Position of the value of `Token` in a request, if that is an empty text, which is one byte. A request without the field takes no

@@ -1,7 +1,7 @@
 //! Keys that Consul 1.21 lacks: proconsul's own, and those of newer Consul. `migrate to-consul` lists the keys that are in use.
 use std::path::Path;
 
-use proconsul_server::migrate::Difference;
+use proconsul_server::{internal, migrate::Difference};
 
 use crate::tree::Value;
 
@@ -47,7 +47,7 @@ pub(crate) fn difference(file: &Path, path: &str, table: &str, value: &Value) ->
         _ if is_in(ESSENTIAL) || is_in(OTHERS) => "Consul does not start with this key",
         _ => return None,
     };
-    Some(Difference::new(is_on && is_in(ESSENTIAL), format!("{path} in {}", file.display()), effect))
+    Some(internal::difference(is_on && is_in(ESSENTIAL), format!("{path} in {}", file.display()), effect))
 }
 
 fn ends_with(path: &str, end: &str) -> bool {

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_server::{PortAt, RetryJoin};
+use proconsul_server::{PortAt, internal::without_secrets};
 use proconsul_structs::Token;
 
 pub(super) use self::received::Received;
@@ -68,7 +68,7 @@ impl fmt::Debug for AutoConfig {
         f.debug_struct("AutoConfig")
             .field("intro_token", &self.intro_token)
             .field("intro_token_file", &self.intro_token_file)
-            .field("server_addresses", &RetryJoin::without_secrets(&self.server_addresses))
+            .field("server_addresses", &without_secrets(&self.server_addresses))
             .field("file", &self.file)
             .finish()
     }

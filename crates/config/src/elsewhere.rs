@@ -11,57 +11,56 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
 use super::{ConfigError, Loaded, Mode, PlacedProblem, Warning};
 
-impl Loaded {
-    /// Does the same as [`check_certificates`](Self::check_certificates), but only warns of files that cannot be opened on this machine,
-    /// and of switches that need a CA or certificate which no file names. The other files are checked as far as possible without them.
-    ///
-    /// # Errors
-    /// A file on this machine is invalid, so that the server would not start.
-    #[doc(hidden)]
-    pub fn check_certificates_here(&mut self) -> Result<Vec<Expiry>, ConfigError> {
-        let mut here = self.server.tls.clone();
-        let mut problems: Vec<PlacedProblem> = Vec::new();
-        for (listener, policy) in [("internal_rpc", &mut here.internal_rpc), ("grpc", &mut here.grpc)] {
-            let cas = match (&policy.ca_file, &policy.ca_path) {
-                (Some(file), _) => self.is_elsewhere(listener, "ca_file", file),
-                (None, Some(folder)) => self.is_elsewhere(listener, "ca_path", folder),
-                (None, None) => false,
-            };
-            let pair = match (&policy.cert_file, &policy.key_file) {
-                (Some(cert), Some(key)) => {
-                    let elsewhere =
-                        [self.is_elsewhere(listener, "cert_file", cert), self.is_elsewhere(listener, "key_file", key)];
-                    problems.extend(match elsewhere {
-                        [false, true] if CertificateDer::from_pem_file(cert).is_err() => {
-                            self.unpaired(listener, "cert_file", "has no certificate in it")
-                        }
-                        [true, false] if PrivateKeyDer::from_pem_file(key).is_err() => {
-                            self.unpaired(listener, "key_file", "has no key in it, or one with a password")
-                        }
-                        _ => None,
-                    });
-                    elsewhere.contains(&true)
-                }
-                _ => false,
-            };
-            if cas {
-                (policy.ca_file, policy.ca_path) = (None, None);
-                (policy.verify_outgoing, policy.verify_server_hostname) = (false, false);
+/// Does the same as [`check_certificates`](Loaded::check_certificates), but only warns of files that cannot be opened on this machine,
+/// and of switches that need a CA or certificate which no file names. The other files are checked as far as possible without them.
+///
+/// # Errors
+/// A file on this machine is invalid, so that the server would not start.
+pub fn check_certificates_here(loaded: &mut Loaded) -> Result<Vec<Expiry>, ConfigError> {
+    let mut here = loaded.server.tls.clone();
+    let mut problems: Vec<PlacedProblem> = Vec::new();
+    for (listener, policy) in [("internal_rpc", &mut here.internal_rpc), ("grpc", &mut here.grpc)] {
+        let cas = match (&policy.ca_file, &policy.ca_path) {
+            (Some(file), _) => loaded.is_elsewhere(listener, "ca_file", file),
+            (None, Some(folder)) => loaded.is_elsewhere(listener, "ca_path", folder),
+            (None, None) => false,
+        };
+        let pair = match (&policy.cert_file, &policy.key_file) {
+            (Some(cert), Some(key)) => {
+                let elsewhere =
+                    [loaded.is_elsewhere(listener, "cert_file", cert), loaded.is_elsewhere(listener, "key_file", key)];
+                problems.extend(match elsewhere {
+                    [false, true] if CertificateDer::from_pem_file(cert).is_err() => {
+                        loaded.unpaired(listener, "cert_file", "has no certificate in it")
+                    }
+                    [true, false] if PrivateKeyDer::from_pem_file(key).is_err() => {
+                        loaded.unpaired(listener, "key_file", "has no key in it, or one with a password")
+                    }
+                    _ => None,
+                });
+                elsewhere.contains(&true)
             }
-            if pair {
-                (policy.cert_file, policy.key_file) = (None, None);
-            }
-            policy.verify_incoming &= !cas && !pair;
+            _ => false,
+        };
+        if cas {
+            (policy.ca_file, policy.ca_path) = (None, None);
+            (policy.verify_outgoing, policy.verify_server_hostname) = (false, false);
         }
-        problems.dedup();
-        if !problems.is_empty() {
-            return Err(ConfigError::Together { problems });
+        if pair {
+            (policy.cert_file, policy.key_file) = (None, None);
         }
-        self.without_unmet_switches(&mut here);
-        self.check_https(Mode::Validate)?;
-        self.check(here)
+        policy.verify_incoming &= !cas && !pair;
     }
+    problems.dedup();
+    if !problems.is_empty() {
+        return Err(ConfigError::Together { problems });
+    }
+    loaded.without_unmet_switches(&mut here);
+    loaded.check_https(Mode::Validate)?;
+    loaded.check(here)
+}
 
+impl Loaded {
     /// Turns off the switches that need a CA or certificate which no file names, each with a warning. Consul's `validate` accepts
     /// them, and another file, which is not checked now, may name it.
     fn without_unmet_switches(&mut self, here: &mut TlsSettings) {

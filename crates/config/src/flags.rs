@@ -6,17 +6,19 @@ use std::{ffi::OsString, path::Path, sync::Arc};
 use proconsul_structs::Token;
 
 use super::{
-    Format, Mode, Settings, apply,
+    Format, Mode,
     check::Checker,
     error::{ConfigError, Place, PlacedProblem, Warning},
     keys::{Keys, Kind, TOP},
+    settings::Settings,
+    source::apply,
     tree::{Entry, Node, Value},
 };
 
 /// Flag and its key.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Flag {
+    /// Its name, without dashes in front.
     pub name: &'static str,
     /// The key's dotted path.
     pub key: &'static str,
@@ -28,11 +30,12 @@ pub struct Flag {
 
 /// Form of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Form {
     /// Boolean; true if the value is left out.
     Bool,
+    /// Integer.
     Int,
+    /// Text; the last flag wins.
     Text,
     /// List of texts; each flag adds one.
     Texts,
@@ -293,8 +296,8 @@ pub fn parse_bool(text: &str) -> Option<bool> {
 
 /// Configuration from the command line, other than names of files.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Flags {
+    /// Whether the server keeps its data in memory or in `data_dir`, or the files are only validated.
     pub mode: Mode,
     /// The command is `agent`, which follows Consul where `server` differs.
     pub is_agent: bool,

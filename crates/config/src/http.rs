@@ -102,13 +102,13 @@ impl Loaded {
     ///
     /// `validate` only warns of a file that it cannot open, and of a switch that needs a file which no key names.
     pub(super) fn check_https(&mut self, mode: Mode) -> Result<(), ConfigError> {
-        if !self.http.endpoints.iter().any(|endpoint| endpoint.is_tls) {
+        if !self.parts.http.endpoints.iter().any(|endpoint| endpoint.is_tls) {
             return Ok(());
         }
-        let mut alone = TlsSettings { grpc: self.http.tls.clone(), ..TlsSettings::default() };
+        let mut alone = TlsSettings { grpc: self.parts.http.tls.clone(), ..TlsSettings::default() };
         alone.internal_rpc.use_auto_cert = alone.grpc.use_auto_cert;
         let Err(error) = Tls::load(self.named(alone)) else { return Ok(()) };
-        let problem = self.tls.problem_of("https", &error.fault, &self.http.tls, "cannot be used for HTTPS");
+        let problem = self.tls.problem_of("https", &error.fault, &self.parts.http.tls, "cannot be used for HTTPS");
         let may_be_elsewhere = matches!(
             error.fault,
             Fault::Unreadable { .. } | Fault::IncomingWithoutCa | Fault::IncomingWithoutCertificate

@@ -7,7 +7,10 @@ use std::{
 };
 
 use proconsul_http::Address;
-use proconsul_server::{Config, ListenAt, PortAt, Setup, migrate::check_output};
+use proconsul_server::{
+    Config, ListenAt, PortAt, Setup,
+    internal::{check_output, restoring},
+};
 
 use crate::Loaded;
 
@@ -26,36 +29,16 @@ impl Loaded {
         setup.grpc_max_conns_per_client = self.grpc_max_conns_per_client;
         setup.ecdh_curves = self.node.ecdh_curves.of_rpc();
         setup.expiry_thresholds = self.node.certificate_telemetry.thresholds();
-        setup.disable_coordinates = self.agent.disable_coordinates;
-        setup
+        setup.disable_coordinates = self.parts.agent.disable_coordinates;
+        match &self.parts.restore {
+            Some(snapshot) => restoring(setup, snapshot.clone()),
+            None => setup,
+        }
     }
 
     /// Returns the directory in which the node keeps its state; `None`: it keeps its state in memory, even if `data_dir` is set.
     pub fn state_dir(&self) -> Option<&Path> {
         self.admin.data_dir.as_deref().filter(|_| self.cluster.is_some() || self.client.is_some())
-    }
-
-    /// Checks that the log file, the pid file and the unix sockets can be created, and creates none.
-    ///
-    /// # Errors
-    /// Names the first that cannot, with its key.
-    #[doc(hidden)]
-    pub fn check_outputs(&self) -> io::Result<()> {
-        self.log.file.iter().try_for_each(|path| check_output("log_file", path))?;
-        self.node.pid_file.iter().try_for_each(|path| check_output("pid_file", path))?;
-        for endpoint in &self.http.endpoints {
-            if let Address::Unix(path) = &endpoint.address {
-                check_output("addresses", path)?;
-            }
-        }
-        let server = &self.server;
-        let grpc = [(server.grpc, &server.grpc_listen), (server.grpc_tls, &server.grpc_tls_listen)];
-        for place in grpc.into_iter().filter(|(port, _)| *port != PortAt::Off).flat_map(|(_, places)| places) {
-            if let ListenAt::Unix(path) = place {
-                check_output("addresses", path)?;
-            }
-        }
-        Ok(())
     }
 
     /// Creates `data_dir`, readable by its owner only, if the key is set and the directory is missing. Call it before the server starts.
@@ -77,6 +60,28 @@ impl Loaded {
             io::Error::new(cause.kind(), text)
         })
     }
+}
+
+/// Checks that the log file, the pid file and the unix sockets can be created, and creates none.
+///
+/// # Errors
+/// Names the first that cannot, with its key.
+pub fn check_outputs(loaded: &Loaded) -> io::Result<()> {
+    loaded.log.file.iter().try_for_each(|path| check_output("log_file", path))?;
+    loaded.node.pid_file.iter().try_for_each(|path| check_output("pid_file", path))?;
+    for endpoint in &loaded.parts.http.endpoints {
+        if let Address::Unix(path) = &endpoint.address {
+            check_output("addresses", path)?;
+        }
+    }
+    let server = &loaded.server;
+    let grpc = [(server.grpc, &server.grpc_listen), (server.grpc_tls, &server.grpc_tls_listen)];
+    for place in grpc.into_iter().filter(|(port, _)| *port != PortAt::Off).flat_map(|(_, places)| places) {
+        if let ListenAt::Unix(path) = place {
+            check_output("addresses", path)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

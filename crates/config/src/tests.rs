@@ -6,6 +6,12 @@ use proptest::prelude::*;
 use tempfile::TempDir;
 
 use super::{admin::AdminPort, *};
+use crate::{
+    files::Directory,
+    internal::{FLAGS, examine, parse_duration},
+    settings::Settings,
+    source::apply,
+};
 
 mod acl; // the acl block
 mod addresses; // keys that hold addresses
@@ -263,11 +269,21 @@ fn defaults_in_the_table_are_those_of_the_server() {
         let mut names = path.rsplit('.');
         let leaf = format!("{} = {value}", names.next().unwrap_or_default());
         text += &names.fold(leaf, |inner, table| format!("{table} = {{ {inner} }}"));
-        let Loaded { server, gossip, leave, log_level, admin, agent, http, log, metrics, node, .. } =
-            hcl(&text).unwrap();
+        let Loaded {
+            server,
+            gossip,
+            leave,
+            log_level,
+            admin,
+            log,
+            metrics,
+            node,
+            parts: Parts { agent, http, .. },
+            ..
+        } = hcl(&text).unwrap();
         let unset = hcl("").unwrap();
-        assert_eq!((http, log, metrics), (unset.http, unset.log, unset.metrics), "{path}");
-        assert_eq!(format!("{agent:?} {node:?}"), format!("{:?} {:?}", unset.agent, unset.node), "{path}");
+        assert_eq!((http, log, metrics), (unset.parts.http, unset.log, unset.metrics), "{path}");
+        assert_eq!(format!("{agent:?} {node:?}"), format!("{:?} {:?}", unset.parts.agent, unset.node), "{path}");
         assert_eq!(format!("{server:?}"), format!("{base:?}"), "{path}");
         assert_eq!(format!("{gossip:?}"), format!("{:?}", GossipConfig::dev()), "{path}");
         assert_eq!(leave, LeaveOn::default(), "{path}");

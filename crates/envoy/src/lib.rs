@@ -2,8 +2,11 @@
 
 mod any; // messages inside an `Any`
 mod generated; // output of codegen, by package
+#[doc(hidden)]
+pub mod internal; // for the other crates of this workspace
 pub mod json; // protobuf JSON
 pub mod reflect; // descriptors, and messages known only at run time
+mod sorted; // the repeatable order of fields
 
 pub use any::{MessageError, TopLevel, pack, unpack};
 // The packages in most use, under short names.

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use fastrand::Rng;
 pub use proconsul_members::Coordinate;
+use proconsul_members::internal::{CoordinateMath, DIMENSIONS, ERROR_MAX, ZERO};
 
-const DIMENSIONS: usize = Coordinate::DIMENSIONS;
-const ERROR_MAX: f64 = Coordinate::ERROR_MAX;
 /// Largest share of a new error in the estimate of the error.
 const ERROR_SHARE: f64 = 0.25;
 /// Largest share of the way to a better place that one probe moves a member.
@@ -17,7 +16,6 @@ const ADJUSTMENT_SAMPLES: usize = 20;
 const LATENCY_SAMPLES: usize = 3;
 /// Distance from the origin, in seconds, at which the pull towards it becomes strong.
 const GRAVITY: f64 = 150.0;
-const ZERO: f64 = Coordinate::ZERO;
 /// Longest round-trip time that counts.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
 

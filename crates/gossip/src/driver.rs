@@ -1,7 +1,7 @@
 //! A member on real sockets: UDP for packets, TCP for streams, tokio for time.
 mod commands; // commands of a program to its member
 mod resolve; // addresses that people write
-mod servers; // the cached list of Consul's servers
+pub(crate) mod servers; // the cached list of Consul's servers, and the samples for their metrics
 mod snapshot_file; // the snapshot file
 mod sockets; // UDP and TCP on one port
 mod staggered; // attempts that overlap when one is slow
@@ -34,12 +34,14 @@ pub use self::{
     streams::{STREAM_BYTES_TOTAL_MAX, STREAMS_MAX, STREAMS_PER_PEER_MAX},
     transport::{Connecting, MemberStream, Transport},
 };
-use crate::{Event, KeySummary, Measurement, QueryId, Serf, SerfConfig, StreamId, TagsTooLong, Transmit, Trouble};
+use crate::{
+    Event, KeySummary, QueryId, Serf, SerfConfig, StreamId, TagsTooLong, Transmit, Trouble, internal::Measurement,
+};
 
 /// Events that wait for the program. Further ones are dropped, with a warning: compare with [`Pool::members`] now and then.
 pub const EVENTS_QUEUED_MAX: usize = 4096;
 
-/// Samples that wait for [`Pool::take_samples`]. Further ones are dropped.
+/// Samples that wait for `PoolInternals::take_samples`. Further ones are dropped.
 const SAMPLES_MAX: usize = 256;
 
 /// Packets that are taken before the member sends, so that neither side starves.
@@ -203,12 +205,6 @@ impl Pool {
             tokio::spawn(pool.clone().rejoin(previous));
         }
         Ok((pool, receiver))
-    }
-
-    /// Takes the samples for histograms since the last call.
-    #[doc(hidden)]
-    pub fn take_samples(&self) -> Vec<(Measurement, Duration)> {
-        std::mem::take(&mut self.0.shared.samples.lock())
     }
 }
 

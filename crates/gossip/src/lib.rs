@@ -11,6 +11,8 @@ mod coordinate; // network coordinates
 mod delegate; // interface to the layer above memberlist
 #[cfg(feature = "tokio")]
 mod driver; // sockets and clocks
+#[doc(hidden)]
+pub mod internal; // for the other crates of this workspace
 mod interner; // facts that several pools share
 mod keyring; // keys and encryption
 mod lzw; // compression

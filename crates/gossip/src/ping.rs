@@ -4,6 +4,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
+use proconsul_members::internal::VersionBytes;
 use proconsul_msgpack::Decoder;
 
 use crate::{

@@ -3,7 +3,7 @@
 mod clock; // Lamport clocks
 mod config; // configuration
 mod events; // user events
-mod facts; // what this member knows
+pub(crate) mod facts; // what this member knows
 mod hooks; // the delegate of memberlist
 mod intents; // joins and leaves that members announce
 mod internal; // queries that serf answers itself
@@ -33,7 +33,7 @@ pub(crate) use self::roster::Unread;
 pub use self::{
     config::{AllowAll, KeyStore, Rules, SerfConfig},
     events::{EVENT_BYTES_PER_TIME_MAX, EventTooLong},
-    facts::{Measurement, Stats},
+    facts::Stats,
     keys::{KeyOperation, KeySummary},
     members::{Member, Status, TAGS_BYTES_MAX, Tags, encode_tags},
     queries::{QUERIES_OPEN_MAX, Query, QueryError, QueryId, QueryOptions},

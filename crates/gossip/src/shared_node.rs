@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use proconsul_members::internal::VersionBytes;
 
 use crate::{
     message::{address_bytes, read_address},

@@ -1,5 +1,7 @@
 #![doc = include_str!("../README.md")]
 mod coordinate; // network coordinates
+#[doc(hidden)]
+pub mod internal; // for the other crates of this workspace
 mod member; // members with their tags and states
 mod server; // servers, as their tags describe them
 

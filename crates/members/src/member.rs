@@ -107,17 +107,24 @@ impl Versions {
     pub const MIN: u8 = 1;
     /// Highest version of memberlist that `proconsul-gossip` understands.
     pub const MAX: u8 = 5;
+}
 
+/// The versions in the messages of memberlist.
+pub trait VersionBytes: Sized {
     /// Reads the six versions of a message. `None`: they are missing, as old members leave them out.
-    #[doc(hidden)]
-    pub fn read(bytes: &[u8]) -> Option<Self> {
+    fn read(bytes: &[u8]) -> Option<Self>;
+
+    /// Returns the six versions as a message has them.
+    fn bytes(self) -> [u8; 6];
+}
+
+impl VersionBytes for Versions {
+    fn read(bytes: &[u8]) -> Option<Self> {
         let &[min, max, current, delegate_min, delegate_max, delegate_current, ..] = bytes else { return None };
         Some(Self { min, max, current, delegate_min, delegate_max, delegate_current })
     }
 
-    /// Returns the six versions as a message has them.
-    #[doc(hidden)]
-    pub const fn bytes(self) -> [u8; 6] {
+    fn bytes(self) -> [u8; 6] {
         [self.min, self.max, self.current, self.delegate_min, self.delegate_max, self.delegate_current]
     }
 }

@@ -12,14 +12,14 @@ use futures_util::future::BoxFuture;
 use proconsul_admin::Recorded;
 use proconsul_agent::{Agent, host::Rights};
 use proconsul_backend::{CallError, SharedBackend};
-use proconsul_config::{ClientSettings, Loaded};
+use proconsul_config::{ClientSettings, Loaded, internal::HasParts};
 use proconsul_dns::driver::Answerer;
 use proconsul_gossip::Pool;
 use proconsul_http::IssuedCertificate;
 use proconsul_os::SAVE_WAIT_MAX;
 use proconsul_server::{
-    Config, NodeAcls,
-    client::{Client, ClientIdentity, ClientSetup, ServerLinks},
+    Config,
+    internal::{Client, ClientIdentity, ClientSetup, NodeAcls, ServerLinks},
 };
 use proconsul_services::acl::{AclSettings, AclTokens};
 use proconsul_structs::{Token, query::QuerySource};
@@ -63,7 +63,7 @@ impl Prepared {
         let Some(enrollment) = &settings.enrollment else {
             return Ok(Some(Self { settings, identity, certificates, enrolled: None }));
         };
-        let file = enrollment.auto_config.as_ref().map(|it| AutoConfigFile::new(&it.file, config.source()));
+        let file = enrollment.auto_config.as_ref().map(|it| AutoConfigFile::new(&it.file, &config.parts().source));
         let stored = file.as_ref().map(AutoConfigFile::read).transpose().map_err(StartError::AutoConfig)?;
         let credentials = match stored.flatten() {
             Some(credentials) => credentials,
@@ -73,7 +73,8 @@ impl Prepared {
                 if let Some(file) = &file {
                     let saving = file.write(&credentials).map_err(StartError::AutoConfig)?;
                     let _retried = saving.wait(SAVE_WAIT_MAX).await;
-                    *config = config.source().read().map_err(|error| StartError::ReceivedConfig(Box::new(error)))?;
+                    *config =
+                        config.parts().source.read().map_err(|error| StartError::ReceivedConfig(Box::new(error)))?;
                     (identity, certificates) = load(config)?;
                 }
                 credentials
@@ -150,7 +151,7 @@ impl ClientRole {
             certificates: self.certificates.clone(),
             remote: self.remote.clone(),
             local: self.client.local().clone(),
-            source: config.source().clone(),
+            source: config.parts().source.clone(),
         };
         self.client.spawn("certificate renewal", Box::pin(renewal.run(credentials)));
         Ok(())
@@ -189,7 +190,7 @@ pub(crate) fn remote_settings(config: &Loaded, acl: &AclSettings) -> RemoteSetti
     settings.time_limits.max_query_time = own.query_times.max;
     settings.rpc_rate = rpc_rate(config);
     settings.entry_fetch_rate = entry_fetch_rate(config);
-    settings.use_streaming_backend = config.http.use_streaming_backend;
+    settings.use_streaming_backend = config.parts().http.use_streaming_backend;
     settings
 }
 

@@ -11,10 +11,13 @@ use std::{
     time::Duration,
 };
 
-use proconsul_config::{ClientSettings, Loaded};
+use proconsul_config::{ClientSettings, Loaded, internal::HasParts};
 use proconsul_dns::RecursorStrategy;
 use proconsul_http::{Address, Endpoint};
-use proconsul_server::{Bootstrap, CONSUL_VERSION, ClusterConfig, LimitMode, LocalNode, PoolConfig, RetryJoin};
+use proconsul_server::{
+    Bootstrap, CONSUL_VERSION, ClusterConfig, LimitMode, PoolConfig,
+    internal::{LocalNode, without_secrets},
+};
 use proconsul_services::acl::DownPolicy;
 use proconsul_structs::GoDuration;
 use proconsul_tls::Policy;
@@ -48,7 +51,7 @@ pub(crate) fn describe(config: &Loaded, listening: &Listening<'_>) -> Value {
     for (name, policy) in [
         ("InternalRPC", &config.server.tls.internal_rpc),
         ("GRPC", &config.server.tls.grpc),
-        ("HTTPS", &config.http.tls),
+        ("HTTPS", &config.parts().http.tls),
     ] {
         fields.tls(name, policy);
     }
@@ -268,7 +271,7 @@ impl Fields {
     }
 
     fn agent(&mut self, config: &Loaded) {
-        let agent = &config.agent;
+        let agent = &config.parts().agent;
         self.set("CheckOutputMaxSize", agent.check_output_max_size);
         self.time("CheckUpdateInterval", agent.check_update_interval);
         self.set("DiscardCheckOutput", agent.discard_check_output);
@@ -287,11 +290,14 @@ impl Fields {
         let named = |id: &dyn Display, name: &dyn Display| json!({"ID": id.to_string(), "Name": name.to_string()});
         self.set("Services", agent.services.iter().map(|it| named(&it.id, &it.name)).collect::<Value>());
         self.set("Checks", agent.checks.iter().map(|it| named(&it.check.check_id, &it.check.name)).collect::<Value>());
-        self.set("Watches", config.watches.iter().map(|it| json!({"type": it.query.kind.as_str()})).collect::<Value>());
+        self.set(
+            "Watches",
+            config.parts().watches.iter().map(|it| json!({"type": it.query.kind.as_str()})).collect::<Value>(),
+        );
     }
 
     fn http(&mut self, config: &Loaded) {
-        let http = &config.http;
+        let http = &config.parts().http;
         self.set("AllowWriteHTTPFrom", texts(&http.allow_write_from));
         self.set("DisableHTTPUnprintableCharFilter", http.disable_unprintable_char_filter);
         self.time("DiscoveryMaxStale", http.discovery_max_stale);
@@ -316,7 +322,7 @@ impl Fields {
     }
 
     fn dns(&mut self, config: &Loaded) {
-        let (responses, listener) = (&config.server.dns, &config.dns);
+        let (responses, listener) = (&config.server.dns, &config.parts().dns);
         for path in ["DNSDomain", "TLS.Domain"] {
             self.set(path, format!("{}.", config.server.domain.trim_end_matches('.')));
         }
@@ -404,7 +410,7 @@ fn texts(items: impl IntoIterator<Item: Display>) -> Value {
 
 /// Lists hosts to join or to ask, without credentials.
 fn hosts(entries: &[String]) -> Value {
-    RetryJoin::without_secrets(entries).into()
+    without_secrets(entries).into()
 }
 
 fn policy_name(allows: bool) -> &'static str {

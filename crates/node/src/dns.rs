@@ -8,7 +8,7 @@ use proconsul_dns::{
     Domains, ListenerSettings, Request, Settings, Transport,
     driver::{Answerer, Client, Ports, Respond, Serving},
 };
-use proconsul_server::NodeAcls;
+use proconsul_server::internal::NodeAcls;
 
 /// Ports that are bound and not served yet.
 pub(crate) struct DnsPorts(Ports);

@@ -6,7 +6,7 @@ use proconsul_backend::{
     Backend, Origin, SharedBackend,
     token_usage::{HOLD_TTL, HoldRequest, HoldTokens},
 };
-use proconsul_config::Loaded;
+use proconsul_config::{Loaded, internal::HasParts};
 use proconsul_gossip::{Pool, Status};
 use proconsul_structs::Token;
 use proconsul_types::internal::backoff::RetryBackoff;
@@ -70,7 +70,7 @@ impl TokenReports {
     /// Replaces the tokens of the configured watches.
     pub(crate) fn reload(&self, config: &Loaded) {
         self.watch_tokens
-            .send_replace(config.watches.iter().map(|watch| Token::new(watch.query.token.as_str())).collect());
+            .send_replace(config.parts().watches.iter().map(|watch| Token::new(watch.query.token.as_str())).collect());
     }
 }
 

@@ -19,7 +19,10 @@ use proconsul_backend::CallError;
 use proconsul_backend::audit::{Auditor, FreeFormSecrets};
 use proconsul_config::Loaded;
 use proconsul_msgpack::GoStr;
-use proconsul_server::{CONSUL_VERSION, LocalNode, LocalServer};
+use proconsul_server::{
+    CONSUL_VERSION,
+    internal::{LocalNode, LocalServer},
+};
 use proconsul_structs::{
     Token, catalog::RegisterRequest, coordinate::Point, query::QueryMeta, snapshot::SnapshotRequest,
 };

@@ -8,6 +8,8 @@ mod dns; // the DNS ports
 mod error; // errors of a start and of a reload
 mod held_tokens; // reports the tokens that the node holds
 mod host; // a node as the host of its agent
+#[doc(hidden)]
+pub mod internal; // for the other crates of this workspace
 mod node; // a running node: start, reload and stop
 mod node_id; // the ID of a new node
 mod remote; // the backend of a client agent: calls to the servers, and the cache
@@ -18,7 +20,5 @@ pub use addresses::Addresses;
 pub use error::{ReloadError, StartError};
 pub use host::ReloadRequest;
 pub use node::{Event, Node, Observability};
-#[doc(hidden)]
-pub use node_id::settle_node_id;
 pub use proconsul_agent::LoadError as AgentLoadError;
 pub use proconsul_http::{Address as HttpAddress, Endpoint as HttpEndpoint, ListenError as HttpListenError};

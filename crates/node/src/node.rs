@@ -33,7 +33,7 @@ pub struct Node {
     token_reports: TokenReports,
     /// The gRPC ports serve xDS for as long as this exists.
     xds: Arc<Xds>,
-    audit: Option<proconsul_telemetry::AuditFiles>,
+    audit: Option<proconsul_telemetry::internal::AuditFiles>,
     observability: Observability,
     reload_requests: mpsc::Receiver<ReloadRequest>,
     /// The configuration of the start, which holds for every key that needs a restart.

@@ -5,7 +5,7 @@ use crate::remote::OtherDatacenters;
 use parking_lot::Mutex;
 use proconsul_backend::SharedBackend;
 use proconsul_config::Loaded;
-use proconsul_server::Server;
+use proconsul_server::{Server, internal::ServerInternals};
 use proconsul_xds::Xds;
 use tokio::task::JoinSet;
 

@@ -5,7 +5,10 @@ use proconsul_agent::Agent;
 use proconsul_backend::SharedBackend;
 use proconsul_config::Loaded;
 use proconsul_msgpack::GoStr;
-use proconsul_server::{LocalServer, Server};
+use proconsul_server::{
+    Server,
+    internal::{LocalServer, ServerInternals},
+};
 use proconsul_state::{Peer, WatchSet};
 use proconsul_structs::service::{CONSUL_SERVICE, ServiceKind};
 use proconsul_xds::{Load, Settings, Xds};

@@ -81,7 +81,7 @@ pub(crate) struct TopArguments {
     #[command(flatten)]
     listener: AdminListener,
     /// Interval between two updates.
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = crate::config::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = crate::config::internal::parse_duration)]
     interval: Duration,
     /// Number of updates; the default is 1 without a terminal, and unlimited with one or with --json.
     #[arg(long, value_name = "N", value_parser = crate::number::whole::<u64>)]

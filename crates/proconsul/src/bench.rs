@@ -54,7 +54,7 @@ pub(crate) struct Arguments {
     #[arg(long, short = 'f', value_name = "N", default_value_t = 16, value_parser = |text: &str| within(text, 1..=IN_FLIGHT_MAX as u16))]
     pub(crate) in_flight: u16,
     /// Duration of the load, at most a minute.
-    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = crate::config::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = crate::config::internal::parse_duration)]
     pub(crate) duration: Duration,
     /// Number of blocking queries (parked, wake), of keys to write (load, snapshot) or of subscriptions (subscribers).
     #[arg(long, short = 'n', value_name = "N", value_parser = |text: &str| within(text, 1..=COUNT_MAX))]

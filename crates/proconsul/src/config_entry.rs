@@ -9,9 +9,9 @@ use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use proconsul_msgpack::{GoStr, Value};
 use proconsul_structs::{
+    __private::entry_fields::{Effect, used_by},
     config_entry::{ConfigEntry, ConfigEntryKind, ConfigEntryOp, ConfigEntryQuery, ConfigEntryRequest},
     methods::config_entry as methods,
-    newer::entry_fields::{Effect, used_by},
     proxy::MutualTlsMode,
     query::QueryOptions,
     raft::RaftIndex,
@@ -20,7 +20,7 @@ use serde_json::json;
 
 use crate::{
     api::block_on,
-    config::parse_entry,
+    config::internal::parse_entry,
     input::file_or_stdin,
     number::whole,
     operator::{Output, Remote},

@@ -36,7 +36,7 @@ use tokio::{
 
 use crate::{
     address::{GRPC_PORT, GRPC_TLS_PORT, read},
-    config::{Flags, Loaded, Mode},
+    config::{Loaded, Mode, internal::Flags},
 };
 use credentials::{Credentials, Files};
 use dial::Dialer;
@@ -110,7 +110,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "KEY")]
     pub(crate) gossip_key: Option<Secret>,
     /// Time limit for each step: connect, handshake, response.
-    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = crate::config::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = crate::config::internal::parse_duration)]
     pub(crate) timeout: Duration,
 }
 
@@ -170,7 +170,9 @@ fn load(file: &Path) -> Result<Loaded> {
     // The file may be a server's or a client agent's, and only a part of its configuration.
     let flags = Flags { mode: Mode::Validate, ..Flags::default() };
     crate::config::load(&[file.to_owned()], Config::dev())
-        .or_else(|error| crate::config::load_with(&[file.to_owned()], &flags, Config::dev()).map_err(|_| error))
+        .or_else(|error| {
+            crate::config::internal::load_with(&[file.to_owned()], &flags, Config::dev()).map_err(|_| error)
+        })
         .with_context(|| format!("{} cannot be used (--config-file)", file.display()))
 }
 

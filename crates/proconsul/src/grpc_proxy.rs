@@ -90,7 +90,7 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "tls")]
     pub(crate) any_name: bool,
     /// Time limit for connecting to a server, handshake included.
-    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = crate::config::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = crate::config::internal::parse_duration)]
     pub(crate) timeout: Duration,
 }
 

@@ -5,13 +5,17 @@ use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use proconsul_server::{
     Config,
+    internal::{hand_over, hand_over_output},
     migrate::{self, Difference},
 };
 use serde_json::json;
 
 use crate::{
     cli::Configuration,
-    config::{self, Flags, Loaded, Mode},
+    config::{
+        self, Loaded, Mode,
+        internal::{Flags, HasParts},
+    },
     print,
 };
 
@@ -47,8 +51,8 @@ impl AgentFiles {
     /// Gives the files to Consul's user, if this process is root's and the data directory is another user's.
     pub(crate) fn hand_over(&self) -> io::Result<()> {
         let Some(data_dir) = &self.data_dir else { return Ok(()) };
-        migrate::hand_over(data_dir)?;
-        self.outputs.iter().try_for_each(|file| migrate::hand_over_output(data_dir, file))
+        hand_over(data_dir)?;
+        self.outputs.iter().try_for_each(|file| hand_over_output(data_dir, file))
     }
 }
 
@@ -56,13 +60,13 @@ pub(crate) fn run(Command::ToConsul { configuration, force }: Command, json: boo
     let Configuration { paths, flags } = configuration;
     // A key that proconsul rejects must not block the way back.
     let flags = Flags { mode: Mode::Validate, ..flags };
-    let (loaded, errors) = config::examine(&paths, &flags, Config::dev());
+    let (loaded, errors) = config::internal::examine(&paths, &flags, Config::dev());
     let files = AgentFiles::of(&loaded);
-    let Some(data_dir) = loaded.admin.data_dir else {
+    let Some(data_dir) = loaded.admin.data_dir.clone() else {
         let missing = "no data directory: give --data-dir, or the flags that the agent runs with";
         return errors.into_iter().next().map_or(Ok(None), Err).context(missing)?.context(missing);
     };
-    let differences = [migrate::differences(&data_dir).context(NOT_DONE)?, loaded.added_keys].concat();
+    let differences = [migrate::differences(&data_dir).context(NOT_DONE)?, loaded.parts().added_keys.clone()].concat();
     for difference in differences.iter().filter(|_| !json) {
         let label = if difference.is_harmful { "harmful" } else { "warning" };
         print::line(&print::printable(&format!("{label}  {difference}")));

@@ -30,7 +30,10 @@ use self::{
 use crate::{
     as_consul,
     cli::{AgentArguments, Configuration, ServerArguments},
-    config::{self, Flags, Loaded, Mode},
+    config::{
+        self, Loaded, Mode,
+        internal::{Flags, HasParts},
+    },
     telemetry::{Console, Log, LogError, MetricsSettings, Telemetry},
 };
 
@@ -50,7 +53,7 @@ impl Source {
 
     /// Reads the files, with the flags on top, and checks the certificates that they name.
     fn read(&self) -> Result<Loaded> {
-        Ok(config::read_with(&self.paths, self.flags.clone())?)
+        Ok(config::internal::read_with(&self.paths, self.flags.clone())?)
     }
 }
 
@@ -106,7 +109,7 @@ fn run_node(source: &Source, restore: Option<&Path>, output: Output) -> Result<E
     let mut config = source.read()?;
     if output == Output::Consul {
         config.log.console = Console::Stdout;
-        let node_id = proconsul_node::settle_node_id(&mut config);
+        let node_id = proconsul_node::internal::settle_node_id(&mut config);
         if !config.log.json {
             banner::print(&config, &node_id);
         }
@@ -119,7 +122,7 @@ fn run_node(source: &Source, restore: Option<&Path>, output: Output) -> Result<E
     }
     let _exporter = traces::export(&config);
     raise_file_limit();
-    config.server.restore = restore.map(crate::snapshot::load).transpose()?;
+    config.parts_mut().restore = restore.map(crate::snapshot::load).transpose()?;
     crate::memory::return_freed_memory().context("failed to start a thread")?;
     let runtime = threads::runtime(config.client.is_some()).context("failed to start the runtime")?;
     let client_files = config.client.is_some().then(|| crate::migrate::AgentFiles::of(&config));

@@ -209,7 +209,7 @@ pub(crate) fn run(command: Command, json: bool) -> Result<()> {
 /// The file cannot be read, or cannot be restored.
 pub(crate) fn load(file: &Path) -> Result<Snapshot> {
     let (opened, bar) = open(file, "Restoring")?;
-    let restored = proconsul_server::read_snapshot(opened).map_err(anyhow::Error::msg);
+    let restored = proconsul_server::internal::read_snapshot(opened).map_err(anyhow::Error::msg);
     bar.done();
     let (_, snapshot) = restored.with_context(|| format!("{} cannot be restored", file.display()))?;
     Ok(snapshot)

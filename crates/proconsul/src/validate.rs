@@ -8,7 +8,7 @@ use proconsul_tls::Expiry;
 use serde_json::{Value, json};
 
 use crate::{
-    config::{self, ConfigError, Flags, Format, Mode, PlacedProblem, Warning},
+    config::{self, ConfigError, Format, Mode, PlacedProblem, Warning, internal::Flags},
     print,
 };
 
@@ -43,7 +43,7 @@ impl std::error::Error for Invalid {}
 pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
     let mut flags = Flags { mode: Mode::Validate, format: arguments.config_format, ..Flags::default() };
     flags.read_environment(std::env::var_os);
-    let (mut loaded, errors) = config::examine(&arguments.files, &flags, Config::dev());
+    let (mut loaded, errors) = config::internal::examine(&arguments.files, &flags, Config::dev());
     let problems = errors.iter().flat_map(ConfigError::problems);
     let (of_servers, mut problems): (Vec<_>, Vec<_>) =
         problems.partition(|problem| problem.fits_client && !loaded.is_server);
@@ -51,7 +51,7 @@ pub(crate) fn run(arguments: &Arguments, json: bool) -> Result<()> {
     let mut warnings: Vec<String> = Vec::new();
     // The `tls` stanza is only complete if every file is valid.
     if problems.is_empty() {
-        match loaded.check_certificates_here() {
+        match config::internal::check_certificates_here(&mut loaded) {
             Ok(expiries) => {
                 warnings.extend(expiries.iter().filter_map(|expiry| expiry_warning(expiry, SystemTime::now())))
             }

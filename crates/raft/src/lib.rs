@@ -11,6 +11,8 @@ mod connection; // requests and replies on a stream
 mod engine; // openraft behind this log and wire
 mod entry; // entries of the log
 mod error; // errors of requests
+#[doc(hidden)]
+pub mod internal; // for the other crates of this workspace
 #[cfg(feature = "engine")]
 mod latch; // an event that happens once
 mod machine; // the replicated state

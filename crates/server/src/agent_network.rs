@@ -1,7 +1,7 @@
 //! Gossip and TLS of this server, as auto-config reports them to agents.
 use std::net::SocketAddr;
 
-use proconsul_gossip::Pool;
+use proconsul_gossip::{Pool, internal::PoolInternals};
 use proconsul_proto::pbconfig;
 use proconsul_services::auto_config::Network;
 use proconsul_tls::{MinVersion, Tls, internal::TlsExt as _};

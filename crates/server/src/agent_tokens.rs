@@ -31,7 +31,6 @@ const FILE: &str = "acl-tokens.json";
 const REGISTRATION: &str = "config_file_service_registration";
 
 /// The ACLs of a node: a server's resolver, or a client agent's.
-#[doc(hidden)]
 pub trait NodeAcls: Send + Sync + 'static {
     /// Returns the node's own tokens.
     fn tokens(&self) -> Arc<AclTokens>;

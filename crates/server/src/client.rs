@@ -38,14 +38,15 @@ use tokio::{
 pub use self::links::ServerLinks;
 pub use crate::gossip::{discover::addresses as discover, point::point};
 use crate::{
-    Config, GossipConfig, LocalNode, NodeAcls, StartError, StopReason,
+    Config, GossipConfig, StartError, StopReason,
     admin::{AdminSource, Admins, Bound, Facts},
-    agent_tokens::{AgentTokens, with_persisted},
+    agent_tokens::{AgentTokens, NodeAcls, with_persisted},
     cluster::{NodeIdentity, canonical_id, data_dir},
     founding::{self, OwnNode},
     gossip::{AskedPools, Pools, Profile},
     grpc_ports::GrpcPorts,
     grpc_routes::GrpcRoutes,
+    local::LocalNode,
     methods,
     supervisor::Supervisor,
 };

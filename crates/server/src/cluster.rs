@@ -28,7 +28,7 @@ use std::{
 
 use parking_lot::Mutex;
 use proconsul_client::grpc::{GrpcChannel, GrpcOptions};
-use proconsul_gossip::{Event, consul::ServerMeta};
+use proconsul_gossip::{Event, consul::ServerMeta, internal::PoolInternals};
 use proconsul_msgpack::{from_bytes, to_vec};
 use proconsul_netrpc::Fault;
 use proconsul_raft::{Raft, Role};

@@ -11,7 +11,6 @@ use proconsul_layers::RequestRates;
 use proconsul_mux::{CONNECTIONS_PER_CLIENT_MAX, driver::HANDSHAKE_TIMEOUT};
 use proconsul_netrpc::server::Limits;
 use proconsul_services::{SESSION_TTL_MIN, blocking::QueryTimes};
-use proconsul_state::Snapshot;
 use proconsul_tls::Settings as TlsSettings;
 
 use crate::Advertise;
@@ -77,10 +76,6 @@ pub struct Config {
     pub grpc_tls: PortAt,
     /// Admin listeners; empty: none.
     pub admin: Vec<AdminAt>,
-    /// Initial content of the store, from a snapshot file; `None`: only the server's own registration. A restored store holds the
-    /// file's content and nothing else.
-    #[doc(hidden)]
-    pub restore: Option<Snapshot>,
 }
 
 /// Default of `ports.grpc` in development mode.
@@ -150,7 +145,6 @@ impl Config {
             grpc: PortAt::At(GRPC_PORT_DEFAULT),
             grpc_tls: PortAt::At(GRPC_TLS_PORT_DEFAULT),
             admin: Vec::new(),
-            restore: None,
         }
     }
 

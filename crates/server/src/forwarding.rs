@@ -135,7 +135,7 @@ pub(crate) struct Forwarder {
 
 /// The innermost net/rpc service: it tries a call on this server, and forwards it if it must be.
 #[derive(Clone)]
-pub struct Forward {
+pub(crate) struct Forward {
     methods: Arc<Methods>,
     /// `None`: no other server is known.
     forwarder: Option<Arc<Forwarder>>,

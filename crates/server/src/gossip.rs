@@ -26,6 +26,6 @@ pub use federation::{GATEWAY_MEMBERS_MAX, GATEWAY_PACKETS_MAX};
 pub use gateway::{GATEWAY_IDLE_MAX, GATEWAY_PACKET_BYTES_MAX};
 pub(crate) use leader::{COORDINATE_INTERVAL, CatalogOrigin, Leader};
 pub(crate) use point::point;
-pub use pools::check_keyrings;
 pub(crate) use pools::{Own, Pools, Profile};
 pub(crate) use services::PoolServices;
+pub use {config::without_secrets, pools::check_keyrings};

@@ -6,8 +6,7 @@ mod admin; // admin listeners and their data source
 mod advertise; // advertised addresses
 mod agent_network; // gossip and TLS, as auto-config reports them to agents
 mod agent_tokens; // the server's own ACL tokens, set while it runs
-#[doc(hidden)]
-pub mod client; // gossip, tokens and listeners of a client agent, made of a server's parts
+mod client; // gossip, tokens and listeners of a client agent, made of a server's parts
 mod cluster; // data on disk, replicated by Raft
 mod config; // configuration of a server
 mod forwarding; // forwarding to the leader and to other datacenters
@@ -15,6 +14,8 @@ mod founding; // first catalog entries of a new cluster
 mod gossip; // gossip pools and their configuration
 mod grpc_ports; // gRPC ports
 mod grpc_routes; // gRPC connections
+#[doc(hidden)]
+pub mod internal; // for the other crates of this workspace
 mod leader_tasks; // work that only the leader does
 mod local; // access for the agent and the listeners of the same process
 mod mesh_tls; // TLS that follows the mesh's certificate authority
@@ -61,16 +62,9 @@ pub use server::{Server, StopReason};
 pub use setup::Setup;
 pub use snapshots::{
     DRAIN_TIME_MAX, REQUEST_BYTES_MAX, RESTORES_OPEN_MAX, SAVES_OPEN_MAX, SNAPSHOT_IDLE_MAX, SNAPSHOTS_AT_ONCE,
-    read_snapshot,
 };
 pub use start_error::StartError;
 pub use stream_resets::RESETS_KEPT;
-#[doc(hidden)]
-pub use {
-    agent_tokens::NodeAcls,
-    local::{LocalNode, LocalServer},
-    proconsul_services::ServerBackend,
-};
 
 /// Version of Consul that this server is compatible with and reports as its own. Clients choose their requests by it.
 pub const CONSUL_VERSION: &str = "1.21.4";

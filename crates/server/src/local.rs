@@ -19,7 +19,6 @@ pub(crate) use self::{client_backend::ClientBackend, node::AgentViewSlot};
 use crate::{admin::AdminSource, cluster::Cluster, rpc_port::RpcPort};
 
 /// Handle of a running server that outlives a borrow of the [`Server`](crate::Server). Clones are cheap.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct LocalServer {
     pub(crate) services: Arc<Services>,

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Handlers of net/rpc behind the stack of middleware layers.
-pub type Handlers = Stack<Forward>;
+pub(crate) type Handlers = Stack<Forward>;
 
 /// The handlers, each call in its span.
 pub(crate) type TracedHandlers = Trace<Handlers>;

@@ -3,11 +3,11 @@
 //! A server imports Consul's Raft data when it starts. [`inspect`] tells beforehand whether that will work, and [`to_consul`] is the way
 //! back. The files outside `raft/` have the same format in both programs. While the Raft data is proconsul's, a marker keeps Consul from
 //! starting: it is written before the import takes effect, and removed after the export has.
-mod differences; // what Consul will read differently
-mod owner; // the user that Consul runs as
+pub(crate) mod differences; // what Consul will read differently
+pub(crate) mod owner; // the user that Consul runs as
 mod privacy; // Consul's files, closed to other users
-mod resources; // permissions and free space
-mod voters; // the other servers, asked directly
+pub(crate) mod resources; // permissions and free space
+pub(crate) mod voters; // the other servers, asked directly
 
 use std::{
     fs, io,
@@ -20,18 +20,16 @@ pub use differences::{Difference, differences};
 pub use proconsul_raft::storage::consul::{LogStore, Summary};
 use proconsul_raft::{
     Options,
+    internal::{SummaryInternals, cannot_switch, is_unfinished},
     storage::{Disk, FileSystem, StorageError, consul, remove_durably},
 };
 use proconsul_state::{Snapshot, Store};
 use proconsul_types::metric;
-#[doc(hidden)]
-pub use {
-    crate::gossip::check_keyrings,
-    owner::{hand_over, hand_over_output},
-    resources::{check_access, check_output, check_space},
-    voters::{VoterStatus, ask_voters},
-};
 
+use self::{
+    owner::hand_over,
+    resources::{check_access, check_space},
+};
 use crate::{
     ClusterConfig,
     cluster::{NodeIdentity, StoreMachine, canonical_id, data_dir},
@@ -56,8 +54,7 @@ pub struct Inspected {
     /// Term, vote, and the extent of log and snapshot.
     pub summary: Summary,
     /// The state after the last entry, committed or not.
-    #[doc(hidden)]
-    pub state: Arc<Snapshot>,
+    pub(crate) state: Arc<Snapshot>,
     /// Why the server would not be the voter that it was, with the remedy; `None`: its node ID is in the Raft configuration.
     pub identity_problem: Option<String>,
 }
@@ -88,7 +85,7 @@ pub fn inspect(config: &ClusterConfig, node_id: Option<&str>) -> io::Result<Opti
         let cause =
             "with raft_logstore.backend = \"boltdb\", Consul would ignore this log, and start from its snapshot";
         let remedy = "If Consul last ran on this log, remove that key. Otherwise move the directory away";
-        return Err(StorageError::cannot_switch(&raft.join("wal"), cause, remedy).into());
+        return Err(cannot_switch(&raft.join("wal"), cause, remedy).into());
     }
     // Beside Consul's data, loading the identity writes nothing.
     let identity = NodeIdentity::load(&FileSystem, data_dir, node_id, String::new())?;
@@ -176,7 +173,7 @@ pub fn to_consul(data_dir: &Path) -> io::Result<Option<Summary>> {
 fn admit_consul(data_dir: &Path) -> io::Result<()> {
     let raft = data_dir.join(RAFT);
     fs::File::open(&raft)?.sync_all()?;
-    if consul::is_unfinished(&FileSystem, &raft)? || !consul::is_consuls(&FileSystem, &raft)? {
+    if is_unfinished(&FileSystem, &raft)? || !consul::is_consuls(&FileSystem, &raft)? {
         return Err(io::Error::other("the switch has taken effect"));
     }
     remove_durably(&FileSystem, &data_dir.join(data_dir::MARKER))

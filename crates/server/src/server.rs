@@ -127,44 +127,6 @@ impl Server {
         Box::pin(Self::start_all(config, setup))
     }
 
-    /// ACLs and service mesh of this server.
-    #[doc(hidden)]
-    pub fn services(&self) -> &Arc<Services> {
-        &self.services
-    }
-
-    /// Typed entry to this server's methods. Its calls are forwarded and authorized as a client's are, and pass no rate limit.
-    #[doc(hidden)]
-    pub fn backend(&self) -> &ServerBackend {
-        &self.backend
-    }
-
-    /// Handle for the agent and the listeners of this process.
-    #[doc(hidden)]
-    pub fn local(&self) -> LocalServer {
-        LocalServer {
-            services: Arc::clone(&self.services),
-            backend: self.client_backend.clone(),
-            port: Arc::clone(&self.port),
-            admin: self.admins.source.clone(),
-            node: LocalNode {
-                registration: self.registration.subscribe(),
-                agent_tokens: Arc::clone(&self.agent_tokens),
-                tls: self.tls.clone(),
-                pools: self.pools.clone(),
-                cluster: self.cluster.clone(),
-                left: Arc::clone(&self.left),
-                agent_view: Arc::clone(self.admins.source.agent_view()),
-            },
-        }
-    }
-
-    /// Answerer of the gRPC DNS service, for the DNS ports of the same process.
-    #[doc(hidden)]
-    pub fn dns(&self) -> &Arc<Answerer<ServerBackend>> {
-        &self.dns
-    }
-
     /// Methods that a server of this version answers, including the methods of type byte 7 and of gRPC.
     pub fn served_methods() -> Vec<&'static MethodRow> {
         let store = Arc::new(Store::new());
@@ -291,18 +253,6 @@ impl Server {
         &self.served
     }
 
-    /// Parked blocking queries.
-    #[doc(hidden)]
-    pub fn lot(&self) -> &Arc<ParkedQueries> {
-        &self.parked_queries
-    }
-
-    /// The store.
-    #[doc(hidden)]
-    pub fn store(&self) -> &Arc<Store> {
-        &self.store
-    }
-
     /// Number of net/rpc and gRPC connections being served.
     pub fn connections(&self) -> usize {
         self.port.connections()
@@ -329,7 +279,7 @@ impl Server {
     }
 
     /// Replaces the rate limits, from the next call on.
-    pub fn set_request_limits(&self, rates: RequestRates) {
+    fn set_request_limits(&self, rates: RequestRates) {
         self.request_limits.set(rates);
     }
 
@@ -412,6 +362,67 @@ impl Server {
             pools.shut_down();
         }
         tracing::info!("server stopped");
+    }
+}
+
+/// The parts of a server that its node and the tests use.
+pub trait ServerInternals {
+    /// ACLs and service mesh of this server.
+    fn services(&self) -> &Arc<Services>;
+
+    /// Typed entry to this server's methods. Its calls are forwarded and authorized as a client's are, and pass no rate limit.
+    fn backend(&self) -> &ServerBackend;
+
+    /// Handle for the agent and the listeners of this process.
+    fn local(&self) -> LocalServer;
+
+    /// Answerer of the gRPC DNS service, for the DNS ports of the same process.
+    fn dns(&self) -> &Arc<Answerer<ServerBackend>>;
+
+    /// Parked blocking queries.
+    fn parked_queries(&self) -> &Arc<ParkedQueries>;
+
+    /// The state store.
+    fn store(&self) -> &Arc<Store>;
+}
+
+impl ServerInternals for Server {
+    fn services(&self) -> &Arc<Services> {
+        &self.services
+    }
+
+    fn backend(&self) -> &ServerBackend {
+        &self.backend
+    }
+
+    fn local(&self) -> LocalServer {
+        LocalServer {
+            services: Arc::clone(&self.services),
+            backend: self.client_backend.clone(),
+            port: Arc::clone(&self.port),
+            admin: self.admins.source.clone(),
+            node: LocalNode {
+                registration: self.registration.subscribe(),
+                agent_tokens: Arc::clone(&self.agent_tokens),
+                tls: self.tls.clone(),
+                pools: self.pools.clone(),
+                cluster: self.cluster.clone(),
+                left: Arc::clone(&self.left),
+                agent_view: Arc::clone(self.admins.source.agent_view()),
+            },
+        }
+    }
+
+    fn dns(&self) -> &Arc<Answerer<ServerBackend>> {
+        &self.dns
+    }
+
+    fn parked_queries(&self) -> &Arc<ParkedQueries> {
+        &self.parked_queries
+    }
+
+    fn store(&self) -> &Arc<Store> {
+        &self.store
     }
 }
 

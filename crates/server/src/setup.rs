@@ -3,6 +3,7 @@ use std::{path::Path, sync::Arc};
 
 use proconsul_admin::Recorded;
 use proconsul_services::Features;
+use proconsul_state::Snapshot;
 
 use crate::{ClusterConfig, GossipConfig};
 
@@ -26,6 +27,8 @@ pub struct Setup {
     pub expiry_thresholds: proconsul_tls::ExpiryThresholds,
     /// `disable_coordinates`: the server does not report its network coordinate.
     pub disable_coordinates: bool,
+    /// Initial content of the state store; `None`: only the server's own registration.
+    pub(crate) restore: Option<Snapshot>,
 }
 
 impl Setup {

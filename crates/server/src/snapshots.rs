@@ -411,7 +411,6 @@ fn unpack(from: impl io::Read) -> Result<Snapshot, GoStr> {
 ///
 /// # Errors
 /// The file cannot be read, is damaged, or has a record that no table takes. The text names the cause.
-#[doc(hidden)]
 pub fn read_snapshot(from: impl io::Read) -> Result<(Meta, Snapshot), String> {
     let mut restore = Restore::new();
     let meta = read_archive(from, |piece| restore.feed(piece)).map_err(|error| match error {

@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use proconsul_backend::token_usage::{CountingServer, HoldTokens, SeenServer, TokenUsage, UsageReport, UsageRequest};
-use proconsul_gossip::{Status, consul::ServerMeta};
+use proconsul_gossip::{Status, consul::ServerMeta, internal::PoolInternals};
 use proconsul_msgpack::{GoStr, from_bytes, to_vec};
 use proconsul_netrpc::Fault;
 use proconsul_router::{Destination, ErrorChain, Outgoing, Router};

@@ -27,7 +27,7 @@ mod payload; // JSON of Consul's HTTP API
 mod read; // JSON to the wire
 mod sequence; // config entries in the messages that carry them
 mod write; // the wire to JSON
-mod zero; // zero values, for fields that are left out
+pub(crate) mod zero; // zero values, for fields that are left out
 
 use proconsul_msgpack::{DecodeError, Decoder, Shape, Shaped, from_slice, internal::decoding_leniently, to_vec};
 use serde::{
@@ -140,12 +140,6 @@ impl Json<'_> {
 /// As [`Json::to_wire`].
 pub fn to_wire(shape: Shape, form: Form, value: &Value) -> Result<Vec<u8>, JsonError> {
     Json::new(form).to_wire(shape, value)
-}
-
-/// Returns the encoding that a value of this shape gets when JSON leaves it out.
-#[doc(hidden)]
-pub fn zero_encoding(shape: Shape) -> Vec<u8> {
-    zero::zero(shape).to_vec()
 }
 
 /// JSON of the one value that bytes hold; see [`Json::from_wire`].

@@ -46,6 +46,9 @@ mod nested; // structures that are one raw value
 mod number_set; // numbers with names
 mod pairs; // maps whose keys are not text
 pub mod protobuf; // protobuf messages inside msgpack
+
+#[doc(hidden)]
+pub mod __private; // for the other crates of this workspace
 mod secret; // values that logs must not show
 mod shared; // records that many replies share
 mod text_set; // closed sets of words that stay open to unknown ones
@@ -68,11 +71,3 @@ pub type List<T> = Option<Vec<T>>;
 
 /// A Go map: `None` is nil (`c0` on the wire), which is not the same as an empty one (`80`). Written in order of key bytes.
 pub type Map<V> = Option<BTreeMap<GoStr, V>>;
-
-/// Folds a name to lower case, as Consul compares the names of nodes, services and checks.
-#[doc(hidden)]
-#[inline]
-pub fn folded(name: &[u8]) -> GoStr {
-    // Peer names are usually empty.
-    if name.is_empty() { GoStr::EMPTY } else { GoStr::from(&*proconsul_types::internal::fold::fold(name)) }
-}

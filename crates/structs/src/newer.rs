@@ -3,9 +3,6 @@
 //! No structure has a field for them. Each stored record keeps its unknown fields as a [`Carrier`] or in its `rest`, and the
 //! functions here read the ones that a server acts on. [`check_write`] decides whether a leader accepts a request that has some.
 
-#[doc(hidden)]
-pub mod entry_fields; // fields of config entries
-
 use proconsul_msgpack::{
     Carrier, GoStr, Shape, Shaped, Value, Verbatim, from_slice,
     internal::{UnknownField, find_unknown},
@@ -15,6 +12,7 @@ use proconsul_types::WireText;
 use serde::de::DeserializeOwned;
 
 use crate::{
+    __private::entry_fields,
     acl::{AclAuthMethod, AclToken},
     catalog::RegisterRequest,
     config_entry::{ConfigEntryKind, ServiceDefaults},

@@ -75,8 +75,7 @@ fn from_json<T: Serialize + DeserializeOwned>(value: &serde_json::Value) -> Resu
 const NIL: u8 = 0xc0;
 
 /// The rows of each file, sorted by name.
-#[doc(hidden)]
-pub const PARTS: [&[TypeRow]; 5] = [frame::TYPES, core::TYPES, acl::TYPES, config::TYPES, rest::TYPES];
+pub(crate) const PARTS: [&[TypeRow]; 5] = [frame::TYPES, core::TYPES, acl::TYPES, config::TYPES, rest::TYPES];
 
 /// Every structure that there is a name for, part by part.
 pub fn types() -> impl Iterator<Item = &'static TypeRow> {

@@ -10,7 +10,7 @@ use proconsul_msgpack::{GoStr, Wire};
 #[derive(Wire, Clone, Default, PartialEq, Eq, Hash)]
 pub struct Token(#[wire(secret)] GoStr);
 
-/// An empty token that was [given](Token::is_given_empty) points to this text, so that the distinction takes no memory.
+/// An empty token that was [given](is_given_empty) points to this text, so that the distinction takes no memory.
 static GIVEN: &str = "given";
 
 impl Token {
@@ -18,13 +18,6 @@ impl Token {
     pub fn new(secret: impl Into<GoStr>) -> Self {
         let secret = secret.into();
         Self(if secret.is_empty() { GoStr::from_static(&GIVEN[..0]) } else { secret })
-    }
-
-    /// Returns true for `Token::new("")`, and false for the default, which means that no token was given. The two are equal, also on the
-    /// wire. Only a client that has a token of its own must tell them apart.
-    #[doc(hidden)]
-    pub fn is_given_empty(&self) -> bool {
-        self.0.is_empty() && std::ptr::eq(self.0.as_ptr(), GIVEN.as_ptr())
     }
 
     /// The secret itself. Not for logs, spans, metrics or errors.
@@ -36,6 +29,12 @@ impl Token {
     pub fn is_anonymous(&self) -> bool {
         self.0.is_empty()
     }
+}
+
+/// Returns true for `Token::new("")`, and false for the default, which means that no token was given. The two are equal, also on the
+/// wire. Only a client that has a token of its own must tell them apart.
+pub fn is_given_empty(token: &Token) -> bool {
+    token.0.is_empty() && std::ptr::eq(token.0.as_ptr(), GIVEN.as_ptr())
 }
 
 impl fmt::Debug for Token {

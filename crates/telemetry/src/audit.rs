@@ -85,7 +85,6 @@ impl AuditFiles {
     }
 
     /// Returns the log that writes to these files.
-    #[doc(hidden)]
     pub fn log(&self) -> AuditLog {
         let queues = Arc::clone(&self.0);
         AuditLog::new(move |line| {

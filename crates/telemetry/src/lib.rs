@@ -3,6 +3,8 @@
 mod audit; // the files of the audit log
 mod dump; // text for people
 mod exposition; // Prometheus's text format
+#[doc(hidden)]
+pub mod internal; // for the other crates of this workspace
 mod interval; // intervals of 10 seconds, in go-metrics' JSON form
 mod log; // the log and its outputs
 mod machine; // resource usage of the process and its machine
@@ -15,7 +17,7 @@ mod settings; // settings of metrics and of the log
 mod sinks; // statsd, statsite and DogStatsD
 mod telemetry; // the metrics of a process, as its settings publish them
 
-pub use audit::{AuditFiles, AuditSettings, AuditSink};
+pub use audit::{AuditSettings, AuditSink};
 pub use log::{Log, LogError, MONITOR_LINES_MAX, MONITORS_MAX};
 pub use machine::describe_machine;
 pub use recorder::MemoryRecorder;

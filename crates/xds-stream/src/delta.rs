@@ -7,6 +7,7 @@ use super::{
     Resources, Version,
     subscription::{Changes, SUBSCRIBED_BYTES_MAX, Subscription},
 };
+use crate::resources::is_inbound;
 
 /// The order of responses. A resource arrives before the resources that use it, and is removed after them.
 const STEPS: [(ResourceType, Changes); 8] = [
@@ -158,7 +159,7 @@ impl DeltaStream {
         let resources = self.resources.as_ref()?;
         let listeners = self.subscriptions[Listener as usize].as_mut()?;
         let inbound: Vec<_> =
-            resources.of(Listener).iter().filter(|it| it.is_inbound() && listeners.knows(it)).collect();
+            resources.of(Listener).iter().filter(|it| is_inbound(it) && listeners.knows(it)).collect();
         if let Some(response) = listeners.respond_among(&inbound, nonce) {
             return Some(response);
         }
@@ -214,24 +215,6 @@ impl DeltaStream {
         self.subscriptions.iter().flatten().any(Subscription::is_rejected)
     }
 
-    /// Returns the versions of the listeners that the proxy has rejected in a response of their own.
-    #[doc(hidden)]
-    pub fn rejected_listeners(&self) -> impl Iterator<Item = Version> {
-        self.subscriptions[Listener as usize].iter().flat_map(Subscription::rejected_versions)
-    }
-
-    /// True if the proxy has accepted the current listeners and their routes. Until it has the routes, Envoy uses the old listener.
-    #[doc(hidden)]
-    pub fn holds_listeners(&self) -> bool {
-        let Some(resources) = &self.resources else { return false };
-        let listeners = resources.of(Listener);
-        let routes = listeners.iter().flat_map(Resource::children).filter_map(|name| resources.get(Route, name));
-        let holds = |resource: &Resource| {
-            self.subscriptions[resource.kind() as usize].as_ref().is_some_and(|it| it.holds(resource))
-        };
-        !self.any_of([Listener], Subscription::is_unanswered) && listeners.iter().chain(routes).all(holds)
-    }
-
     fn any_of<const N: usize>(&self, kinds: [ResourceType; N], test: fn(&Subscription) -> bool) -> bool {
         kinds.into_iter().filter_map(|kind| self.subscriptions[kind as usize].as_ref()).any(test)
     }
@@ -240,6 +223,31 @@ impl DeltaStream {
         for kind in kinds {
             self.subscriptions[kind as usize].iter_mut().for_each(Subscription::retry);
         }
+    }
+}
+
+/// The proxy's responses to its listeners, by which the server chooses substitutes for rejected ones.
+pub trait ListenerAcks {
+    /// Returns the versions of the listeners that the proxy has rejected in a response of their own.
+    fn rejected_listeners(&self) -> impl Iterator<Item = Version>;
+
+    /// True if the proxy has accepted the current listeners and their routes. Until it has the routes, Envoy uses the old listener.
+    fn holds_listeners(&self) -> bool;
+}
+
+impl ListenerAcks for DeltaStream {
+    fn rejected_listeners(&self) -> impl Iterator<Item = Version> {
+        self.subscriptions[Listener as usize].iter().flat_map(Subscription::rejected_versions)
+    }
+
+    fn holds_listeners(&self) -> bool {
+        let Some(resources) = &self.resources else { return false };
+        let listeners = resources.of(Listener);
+        let routes = listeners.iter().flat_map(Resource::children).filter_map(|name| resources.get(Route, name));
+        let holds = |resource: &Resource| {
+            self.subscriptions[resource.kind() as usize].as_ref().is_some_and(|it| it.holds(resource))
+        };
+        !self.any_of([Listener], Subscription::is_unanswered) && listeners.iter().chain(routes).all(holds)
     }
 }
 

@@ -1,5 +1,7 @@
 #![doc = include_str!("../README.md")]
 mod delta; // the state machine of one stream
+#[doc(hidden)]
+pub mod internal; // for the other crates of this workspace
 mod messages; // requests and responses on the wire
 mod resources; // encoded resources and their versions
 mod subscription; // the state of one resource type

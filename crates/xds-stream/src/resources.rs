@@ -145,12 +145,6 @@ impl Resource {
         Self(Arc::new(Encoded { kind, name, version, children, entry, message_len, is_inbound }))
     }
 
-    /// True for a listener of inbound traffic, which is where intentions are enforced.
-    #[doc(hidden)]
-    pub fn is_inbound(&self) -> bool {
-        self.0.is_inbound
-    }
-
     /// The resource's type.
     pub fn kind(&self) -> ResourceType {
         self.0.kind
@@ -243,14 +237,6 @@ impl Resources {
         self.with_all(&resources.into_iter().collect::<Vec<_>>())
     }
 
-    /// Replaces all listeners by these, which are sorted by name. The removal of the last listener is sent too.
-    #[doc(hidden)]
-    pub fn with_listeners(mut self, listeners: Arc<[Resource]>) -> Self {
-        self.may_be_empty[ResourceType::Listener as usize] |= listeners.is_empty();
-        self.lists[ResourceType::Listener as usize] = listeners;
-        self
-    }
-
     fn with_all(mut self, resources: &[Resource]) -> Self {
         for (kind, list) in ResourceType::ALL.into_iter().zip(&mut self.lists) {
             // The sort is stable and `dedup_by` keeps the first element, so the latest resource comes first.
@@ -320,4 +306,16 @@ impl FromIterator<Resource> for Resources {
     fn from_iter<I: IntoIterator<Item = Resource>>(resources: I) -> Self {
         Self::new(resources)
     }
+}
+
+/// True for a listener of inbound traffic, which is where intentions are enforced.
+pub fn is_inbound(resource: &Resource) -> bool {
+    resource.0.is_inbound
+}
+
+/// Replaces all listeners by these, which are sorted by name. The removal of the last listener is sent too.
+pub fn with_listeners(mut resources: Resources, listeners: Arc<[Resource]>) -> Resources {
+    resources.may_be_empty[ResourceType::Listener as usize] |= listeners.is_empty();
+    resources.lists[ResourceType::Listener as usize] = listeners;
+    resources
 }

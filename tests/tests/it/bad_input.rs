@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_server::{Config, Server};
+use proconsul_server::{Config, Server, internal::ServerInternals};
 use proconsul_tests::golden::yamux::frame;
 use proconsul_types::internal::quick_set;
 use serde_json::json;
@@ -83,7 +83,7 @@ async fn random_bytes_harm_nobody() {
     }
     assert_healthy(&server, 1).await;
     neighbour.assert_unaffected().await;
-    assert_eq!(server.lot().counts().parked, 0);
+    assert_eq!(server.parked_queries().counts().parked, 0);
 }
 
 /// Returns random bytes, random frames, or valid requests with a few bytes changed.

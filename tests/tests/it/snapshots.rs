@@ -7,7 +7,10 @@ mod entries;
 use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};
 
 use proconsul_netrpc::client::Client;
-use proconsul_server::{Config, Server, read_snapshot};
+use proconsul_server::{
+    Server, Setup,
+    internal::{ServerInternals, read_snapshot, restoring},
+};
 use proconsul_snapshot::{Meta, read_archive, write_archive};
 use proconsul_structs::{
     METHODS,
@@ -21,7 +24,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::support::{PEER_IP, assert_no_panic, config, dial, promptly, start};
+use crate::support::{PEER_IP, assert_no_panic, config, dial, promptly, start, start_with_setup};
 
 fn file(name: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "golden", "snapshots", name].iter().collect()
@@ -101,7 +104,7 @@ fn sorted(mut services: Value) -> Value {
 
 async fn restored() -> Server {
     let (_, snapshot) = read_snapshot(&rich()[..]).expect("it restores");
-    start(Config { restore: Some(snapshot), ..config() }).await
+    start_with_setup(config(), restoring(Setup::default(), snapshot)).await
 }
 
 #[tokio::test]
@@ -177,7 +180,7 @@ async fn whoever_waits_is_told_of_a_restore() {
     let argument = format!(r#"{{"Key": "", "MinQueryIndex": {index}, "MaxQueryTime": 60000000000}}"#);
     let waiting = call(&server, "KVS.List", &argument);
     let restoring = async {
-        while server.lot().counts().parked == 0 {
+        while server.parked_queries().counts().parked == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         request_snapshot(&server, 1, &rich()).await

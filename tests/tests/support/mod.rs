@@ -14,7 +14,7 @@ use std::{
 };
 
 use proconsul_netrpc::client::Client;
-use proconsul_server::{Config, PortAt, Server};
+use proconsul_server::{Config, PortAt, Server, Setup};
 use proconsul_tests::golden::call;
 use proconsul_yamux::{Connection, Control, Side};
 use serde_json::{Value, json};
@@ -52,8 +52,12 @@ pub(crate) fn unlimited() -> Config {
 
 /// Starts a server. Panics are counted from then on.
 pub(crate) async fn start(config: Config) -> Server {
+    start_with_setup(config, Setup::default()).await
+}
+
+pub(crate) async fn start_with_setup(config: Config, setup: Setup) -> Server {
     count_panics();
-    Server::start(config).await.expect("a port of the operating system's choice is free")
+    Server::start_with_setup(config, setup).await.expect("a port of the operating system's choice is free")
 }
 
 static PANICS: AtomicUsize = AtomicUsize::new(0);

@@ -1,8 +1,8 @@
 //! Requests of subscriptions.
 use proconsul_msgpack::GoStr;
 use proconsul_proto::pbsubscribe::{NamedSubject, SubscribeRequest, Topic, subscribe_request::Subject};
+pub(super) use proconsul_structs::__private::folded;
 use proconsul_structs::Token;
-pub(super) use proconsul_structs::folded;
 
 use crate::shared_token::for_request;
 

@@ -11,7 +11,7 @@ use proconsul_client::{
         query::DcSpecificRequest,
     },
 };
-use proconsul_server::{Config, Server};
+use proconsul_server::{Config, Server, internal::ServerInternals};
 use proconsul_testkit::ReservedPort;
 use proconsul_tls::Tls;
 use proconsul_types::MethodRow;
@@ -46,7 +46,7 @@ async fn waiting(client: &Client, options: CallOptions) -> (KeyRequest, CallOpti
 }
 
 fn parked(server: &Server) -> usize {
-    server.lot().counts().parked
+    server.parked_queries().counts().parked
 }
 
 #[tokio::test]

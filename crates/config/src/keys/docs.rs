@@ -4,7 +4,7 @@ use std::{collections::HashMap, fs, path::PathBuf};
 use proconsul_server::Config;
 
 use super::{Effect, Keys, Kind, TOP, all};
-use crate::{FLAGS, reload::RELOADED};
+use crate::{flags::FLAGS, reload::RELOADED};
 
 fn page(name: &str) -> PathBuf {
     let manifest_dir = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());

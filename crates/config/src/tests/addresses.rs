@@ -23,7 +23,14 @@ fn on(machine: &Machine, text: &str) -> (Config, Vec<String>, Vec<String>) {
     apply(Path::new("a.hcl"), Format::Hcl, text, &mut settings, &mut warnings)
         .unwrap_or_else(|error| panic!("{error}"));
     let mut problems = Vec::new();
-    settings.addresses.take(machine, &mut settings.server, &mut settings.gossip, &mut problems, &mut warnings);
+    settings.addresses.take(
+        machine,
+        &mut settings.server,
+        &settings.features.primary_datacenter,
+        &mut settings.gossip,
+        &mut problems,
+        &mut warnings,
+    );
     let told = |all: Vec<String>| all;
     (
         settings.server,

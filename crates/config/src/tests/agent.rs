@@ -58,23 +58,23 @@ fn read(is_agent: bool, text: &str, flags: &[&str]) -> Result<Loaded, ConfigErro
 
 /// Lists the HTTP and DNS listeners.
 fn listeners(loaded: &Loaded) -> String {
-    let http = loaded.http.endpoints.iter();
+    let http = loaded.parts.http.endpoints.iter();
     let http = http.map(|at| format!("{} {}", if at.is_tls { "https" } else { "http" }, at.address));
-    let dns = loaded.dns.addresses.iter().map(|at| format!("dns {at}"));
+    let dns = loaded.parts.dns.addresses.iter().map(|at| format!("dns {at}"));
     http.chain(dns).collect::<Vec<_>>().join(", ")
 }
 
 #[test]
 fn every_key_reaches_its_setting() {
     let loaded = hcl(AGENT_HCL).unwrap();
-    assert_eq!((&loaded.http.ui_dir, &*loaded.http.ui_content_path), (&Some("pages".into()), "/x/"));
-    assert_eq!(loaded.http.ui_dashboard_url_templates["service"], "https://a/");
+    assert_eq!((&loaded.parts.http.ui_dir, &*loaded.parts.http.ui_content_path), (&Some("pages".into()), "/x/"));
+    assert_eq!(loaded.parts.http.ui_dashboard_url_templates["service"], "https://a/");
     assert_eq!(warned(&loaded), []);
     assert_eq!(
         listeners(&loaded),
         "http 127.0.0.2:1, http unix:///run/http.sock, https 127.0.0.3:2, dns 127.0.0.4:3, dns [::1]:3"
     );
-    let Loaded { http, agent, node, log, metrics, watches, dns, .. } = loaded;
+    let Loaded { node, log, metrics, parts: Parts { http, agent, watches, dns, .. }, .. } = loaded;
     assert_eq!([dns.max_stale, dns.cache_max_age, dns.recursor_timeout], [19, 20, 21].map(Duration::from_secs));
     assert!(!dns.allow_stale && dns.use_cache && dns.translate_wan_addrs && dns.recursors == ["127.0.0.5:53"]);
     assert_eq!(dns.recursor_strategy, proconsul_dns::RecursorStrategy::Random);
@@ -183,7 +183,10 @@ fn agent_runs_a_client_unless_it_is_told_to_run_a_server() {
     assert!(error.contains("data_dir cannot be empty") && error.lines().count() == 1, "{error}");
     assert_eq!(clustered("server = true").unwrap().log.level, "info");
     let dev = read(true, "", &[]).unwrap();
-    assert_eq!((dev.log.level.as_str(), dev.http.enable_debug, dev.agent.enable_script_checks), ("debug", true, false));
+    assert_eq!(
+        (dev.log.level.as_str(), dev.parts.http.enable_debug, dev.parts.agent.enable_script_checks),
+        ("debug", true, false)
+    );
 }
 
 #[test]
@@ -200,7 +203,7 @@ fn definitions_get_the_defaults_that_consul_gives_them_in_files() {
         check { id = "own", service_id = "web", token = "t2", args = ["a", "b"], interval = "1s" }
         enable_local_script_checks = true
     "#;
-    let agent = load_texts(&[("a.hcl", text), ("b.json", r#"{"service": {"name": "db"}}"#)]).unwrap().agent;
+    let agent = load_texts(&[("a.hcl", text), ("b.json", r#"{"service": {"name": "db"}}"#)]).unwrap().parts.agent;
     let [web, db] = &agent.services[..] else { panic!("{:?}", agent.services) };
     assert!(db.name == "db" && web.token == proconsul_structs::Token::new("t1"));
     assert_eq!(web.weights.as_ref().map(|weights| (weights.passing, weights.warning)), Some((1, 0)));
@@ -223,7 +226,7 @@ fn definitions_get_the_defaults_that_consul_gives_them_in_files() {
 fn script_checks_that_anybody_may_register_are_warned_of() {
     assert_eq!(warned(&hcl("enable_script_checks = true").unwrap()), [(1, "enable_script_checks", true)]);
     let loaded = hcl("enable_script_checks = true\nacl { enabled = true }").unwrap();
-    assert!(loaded.warnings.is_empty() && loaded.agent.enable_local_script_checks);
+    assert!(loaded.warnings.is_empty() && loaded.parts.agent.enable_local_script_checks);
 }
 
 #[test]
@@ -281,7 +284,7 @@ fn the_keys_of_the_web_ui_take_effect() {
         ("ui_content_path = \"/\"", true, "/"),
         ("ui_config { content_path = \"/vault/v1\" }", true, "/vault/v1/"),
     ] {
-        let http = hcl(text).unwrap().http;
+        let http = hcl(text).unwrap().parts.http;
         assert_eq!((http.ui_enabled, &*http.ui_content_path), (is_enabled, path), "{text}");
     }
     for invalid in [

@@ -1,6 +1,10 @@
 use std::path::Path;
 
 use super::*;
+use crate::{
+    client::Received,
+    source::{examine_over, valid},
+};
 
 /// Every key of a client agent, but for the switch `auto_config.enabled`.
 pub(super) const CLIENT_HCL: &str = r#"
@@ -28,10 +32,10 @@ fn read(texts: &[&str]) -> Result<Loaded, String> {
 #[test]
 fn a_client_agent_has_consuls_defaults() {
     let loaded = read(&[BASE]).unwrap();
-    assert!(loaded.client.is_some_and(|client| client.enrollment.is_none()) && loaded.cluster.is_none());
+    assert!(loaded.client.as_ref().is_some_and(|client| client.enrollment.is_none()) && loaded.cluster.is_none());
     assert!(loaded.leave.terminate && loaded.leave.interrupt && loaded.gossip.wan.is_none());
     assert_eq!((loaded.server.grpc, loaded.server.grpc_tls), (PortAt::Off, PortAt::Off));
-    assert_eq!([loaded.state_dir(), loaded.agent.data_dir.as_deref()], [Some(Path::new("data")); 2]);
+    assert_eq!([loaded.state_dir(), loaded.parts.agent.data_dir.as_deref()], [Some(Path::new("data")); 2]);
     let leave = read(&[BASE, "leave_on_terminate = false\nskip_leave_on_interrupt = true"]).unwrap().leave;
     assert!(!leave.terminate && !leave.interrupt);
     assert!(read(&[BASE, "server = true"]).unwrap().client.is_none());

@@ -1,5 +1,6 @@
 //! First config entries, and the default of intentions.
 use super::*;
+use crate::internal::parse_entry;
 
 #[test]
 fn first_entries_are_blocks_or_a_list() {

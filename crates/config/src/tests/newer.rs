@@ -22,10 +22,10 @@ fn the_keys_of_newer_consul_are_read() {
     assert!(!loaded.node.disable_kv_key_validation && loaded.warnings.is_empty(), "{:?}", loaded.warnings);
     assert_eq!(loaded.node.token_dirs, ["/a", "/b"].map(PathBuf::from));
     assert_eq!([http.read, http.write, http.read_header, http.idle], [0, 1, 2, 10].map(Duration::from_secs));
-    assert_eq!((loaded.http.write_timeout, loaded.http.idle_timeout), (http.write, http.idle));
+    assert_eq!((loaded.parts.http.write_timeout, loaded.parts.http.idle_timeout), (http.write, http.idle));
     assert_eq!(loaded.features.connect.token_dirs, loaded.node.token_dirs);
     assert_eq!(loaded.setup().ecdh_curves.internal_rpc.len(), ecdh_curves.internal_rpc.len());
-    assert_eq!(loaded.http.tls_ecdh_curves.len(), ecdh_curves.https.len());
+    assert_eq!(loaded.parts.http.tls_ecdh_curves.len(), ecdh_curves.https.len());
     assert_eq!(
         (certificates.enabled, certificates.critical_threshold_days, certificates.warning_threshold_days),
         (false, 1, 2)
@@ -80,7 +80,7 @@ fn invalid_values_of_newer_keys_are_errors() {
 fn a_service_has_named_ports() {
     let text =
         r#"service { name = "a", ports = [{ name = "b", port = 1 }, { name = "c", port = 2, default = true }] }"#;
-    let ports = hcl(text).unwrap().agent.services.remove(0).ports.unwrap();
+    let ports = hcl(text).unwrap().parts.agent.services.remove(0).ports.unwrap();
     assert_eq!(ports, [ServicePort::new("b", 1, false), ServicePort::new("c", 2, true)]);
 }
 

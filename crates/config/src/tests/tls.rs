@@ -188,7 +188,7 @@ fn the_stanza_wins_over_old_names_of_its_file_and_a_later_file_over_both() {
 fn https_has_its_own_policy_over_the_defaults() {
     let loaded = hcl("tls { defaults { ca_file = \"ca\", cert_file = \"all\" }, https { cert_file = \"own\" } }\nverify_incoming_https = true").unwrap();
     let (ca_file, cert_file) = (Some("ca".into()), Some("own".into()));
-    assert_eq!(loaded.http.tls, Policy { ca_file, cert_file, verify_incoming: true, ..Policy::default() });
+    assert_eq!(loaded.parts.http.tls, Policy { ca_file, cert_file, verify_incoming: true, ..Policy::default() });
     assert!(!loaded.server.tls.internal_rpc.verify_incoming);
 }
 
@@ -293,7 +293,7 @@ fn switches_whose_certificates_another_file_may_name_are_warnings_where_files_ar
         ("tls {\n grpc {\n  verify_incoming = true\n }\n}\n", "tls.grpc.verify_incoming"),
     ] {
         let mut loaded = hcl(&text.replace("CERTS", CERTS)).unwrap_or_else(|error| panic!("{error}"));
-        loaded.check_certificates_here().unwrap_or_else(|error| panic!("{text}: {error}"));
+        internal::check_certificates_here(&mut loaded).unwrap_or_else(|error| panic!("{text}: {error}"));
         let alone = "cannot be used with these files alone: ";
         let told: Vec<&str> =
             loaded.warnings.iter().filter(|w| w.text.starts_with(alone)).map(|w| w.key.as_str()).collect();

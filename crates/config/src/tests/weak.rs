@@ -12,7 +12,12 @@ fn a_definition_is_converted_as_by_consuls_decoder() {
     let service = |keys: Value| {
         let mut service = json!({"name": "web"});
         service.as_object_mut().unwrap().extend(keys.as_object().unwrap().clone());
-        of(&json!({"service": service})).unwrap_or_else(|error| panic!("{keys}: {error}")).agent.services.remove(0)
+        of(&json!({"service": service}))
+            .unwrap_or_else(|error| panic!("{keys}: {error}"))
+            .parts
+            .agent
+            .services
+            .remove(0)
     };
     for (weak, plain) in [
         (json!({"meta": {"a": null, "b": ["c"]}}), json!({"meta": {"a": "", "b": "c"}})),
@@ -69,5 +74,5 @@ fn an_agent_starts_on_odd_values_that_consul_starts_on() {
     let loaded = read_agent(&[file]).unwrap();
     assert_eq!((loaded.server.rpc_client_timeout, loaded.node.rpc_max_burst), (Duration::ZERO, u32::MAX));
     assert_eq!(warned(&loaded), [(0, "a sidecar_service", true)]);
-    assert!(loaded.agent.services.len() == 1 && loaded.agent.definition_errors().is_empty());
+    assert!(loaded.parts.agent.services.len() == 1 && loaded.parts.agent.definition_errors().is_empty());
 }

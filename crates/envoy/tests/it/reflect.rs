@@ -2,8 +2,9 @@
 
 use proconsul_envoy::{
     TopLevel,
+    internal::{DEPTH_MAX, sorted},
     listener::Listener,
-    reflect::{DEPTH_MAX, descriptor, sorted},
+    reflect::descriptor,
 };
 use proptest::{collection::vec, prelude::*};
 

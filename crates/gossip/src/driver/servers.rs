@@ -1,8 +1,8 @@
 //! Consul's servers among the members. A server lists them several times a second, and they seldom change.
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use super::Pool;
-use crate::Member;
+use crate::{Member, internal::Measurement};
 
 /// The servers, as they were at or after a revision of the members.
 pub(super) struct CachedServers {
@@ -10,10 +10,17 @@ pub(super) struct CachedServers {
     servers: Arc<[Member]>,
 }
 
-impl Pool {
+/// What a server reads from its pools.
+pub trait PoolInternals {
     /// Members by name whose role is `consul`. Calls return the same allocation until a member of the pool may have changed.
-    #[doc(hidden)]
-    pub fn servers(&self) -> Arc<[Member]> {
+    fn servers(&self) -> Arc<[Member]>;
+
+    /// Takes the samples for histograms since the last call.
+    fn take_samples(&self) -> Vec<(Measurement, Duration)>;
+}
+
+impl PoolInternals for Pool {
+    fn servers(&self) -> Arc<[Member]> {
         let shared = &self.0.shared;
         // Read before the members, so that a change in between makes the next call read them again.
         let revision = shared.serf.lock().members_revision();
@@ -23,6 +30,10 @@ impl Pool {
         let servers = self.members_with_tag("role", "consul").into();
         *shared.servers.lock() = Some(CachedServers { revision, servers: Arc::clone(&servers) });
         servers
+    }
+
+    fn take_samples(&self) -> Vec<(Measurement, Duration)> {
+        std::mem::take(&mut self.0.shared.samples.lock())
     }
 }
 

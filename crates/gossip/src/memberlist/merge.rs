@@ -2,6 +2,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use bytes::Bytes;
+use proconsul_members::internal::VersionBytes;
 use proconsul_msgpack::Decoder;
 
 use super::Memberlist;

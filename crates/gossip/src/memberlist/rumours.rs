@@ -1,6 +1,8 @@
 //! Messages about members. The incarnation decides which is the latest: only the member itself raises its incarnation.
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
+use proconsul_members::internal::VersionBytes;
+
 use super::{Member, Memberlist, Timer};
 use crate::{
     broadcasts::Ticket,

@@ -58,8 +58,8 @@ impl Serf {
 
     /// Takes the measurements since the last call. The core has no clock, so the driver passes the time that its turn has taken, which is
     /// the time of a round of gossip if one ran in that turn.
-    #[doc(hidden)]
-    pub fn take_samples(&mut self, turn: Duration) -> impl Iterator<Item = (Measurement, Duration)> + use<> {
+    #[cfg_attr(not(feature = "tokio"), allow(dead_code, reason = "only the driver takes samples"))]
+    pub(crate) fn take_samples(&mut self, turn: Duration) -> impl Iterator<Item = (Measurement, Duration)> + use<> {
         let samples = [
             (Measurement::Gossip, std::mem::take(&mut self.list.has_gossiped).then_some(turn)),
             (Measurement::Probe, self.list.probe_time.take()),
@@ -91,7 +91,6 @@ impl Serf {
 }
 
 /// What a sample for a histogram measures.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measurement {
     /// The time to compose and send a round of gossip.

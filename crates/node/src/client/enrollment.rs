@@ -20,7 +20,7 @@ use proconsul_mux::{
 };
 use proconsul_proto::{pbautoconf, pbconfig};
 use proconsul_router::{Call, DIAL_TIMEOUT, ErrorChain, Router, internal::call_alone};
-use proconsul_server::client::discover;
+use proconsul_server::internal::discover;
 use proconsul_structs::{
     Method, Secret, Token,
     auto_config::{AutoConfigRequest, AutoConfigResponse},

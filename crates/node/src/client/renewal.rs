@@ -4,9 +4,9 @@ use std::time::{Duration, SystemTime};
 use crate::remote::Remote;
 use proconsul_agent::leaves::renewal::{HeldLeaf, rotation_jitter};
 use proconsul_backend::{Backend, CallError, Origin};
-use proconsul_config::Source;
+use proconsul_config::internal::Source;
 use proconsul_router::ErrorChain;
-use proconsul_server::LocalNode;
+use proconsul_server::internal::LocalNode;
 use proconsul_structs::{
     Token,
     connect_ca::{CaSignRequest, IndexedCaRoots, IssuedCert},

@@ -4,11 +4,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proconsul_config::Source;
+use proconsul_config::internal::Source;
 use proconsul_convert::Mirror;
 use proconsul_os::{Saver, Saving, set_aside};
 use proconsul_proto::{FDS, pbautoconf::AutoConfigResponse};
-use proconsul_server::client::write_durably;
+use proconsul_server::internal::write_durably;
 use proconsul_structs::{auto_config, protobuf::ProtoMessage};
 use prost_reflect::{DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions};
 

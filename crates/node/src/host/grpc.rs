@@ -9,7 +9,7 @@ use crate::remote::call_unary;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus};
-use proconsul_server::LocalServer;
+use proconsul_server::internal::LocalServer;
 use proconsul_types::WireText;
 use tonic::{body::Body, codegen::Service};
 

@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use proconsul_agent::host::{GossipPool, Host, HostError, Member, MemberDiagnosis, MemberStatus};
 use proconsul_gossip::{JoinError, Pool, Status};
-use proconsul_server::{CONSUL_VERSION, client::point};
+use proconsul_server::{CONSUL_VERSION, internal::point};
 use proconsul_structs::coordinate::Point;
 
 use super::NodeHost;

@@ -1,5 +1,5 @@
 //! Settings of a [`NodeHost`](super::NodeHost).
-use proconsul_config::Loaded;
+use proconsul_config::{Loaded, internal::HasParts};
 use proconsul_structs::Token;
 use serde_json::Value;
 
@@ -23,7 +23,7 @@ impl HostSettings {
         Self {
             registration_token: config.node.registration_token.clone(),
             enable_agent_tls_for_checks: config.node.enable_agent_tls_for_checks,
-            disable_coordinates: config.agent.disable_coordinates,
+            disable_coordinates: config.parts().agent.disable_coordinates,
             debug_config: debug_config::describe(config, listening),
         }
     }

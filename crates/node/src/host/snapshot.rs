@@ -10,7 +10,7 @@ use crate::remote::exchange_snapshot;
 use futures_util::FutureExt;
 use proconsul_agent::host::SnapshotStream;
 use proconsul_backend::CallError;
-use proconsul_server::LocalServer;
+use proconsul_server::internal::LocalServer;
 use proconsul_structs::{query::QueryMeta, snapshot::SnapshotRequest};
 use tokio::{
     io::{AsyncRead, DuplexStream, ReadBuf, ReadHalf, duplex, split},

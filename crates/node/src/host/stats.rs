@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use proconsul_agent::host::{Host, Stats};
 use proconsul_gossip::{Pool, Status};
-use proconsul_server::{CONSUL_VERSION, LocalServer};
+use proconsul_server::{CONSUL_VERSION, internal::LocalServer};
 use proconsul_state::WatchSet;
 use proconsul_structs::GoDuration;
 use proconsul_types::metric::{self, Metric};

@@ -6,7 +6,7 @@
 use std::{fs, io, path::Path};
 
 use proconsul_os::set_aside;
-use proconsul_server::client::write_durably;
+use proconsul_server::internal::write_durably;
 
 const FILE: &str = "anti-entropy-since";
 

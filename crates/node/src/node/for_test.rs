@@ -1,5 +1,8 @@
 //! A node for the tests of an application.
-use proconsul_config::{FLAGS, Flags, Mode};
+use proconsul_config::{
+    Mode,
+    internal::{FLAGS, Flags},
+};
 
 use super::{Node, Observability};
 use crate::StartError;
@@ -25,8 +28,8 @@ impl Node {
             fragments: vec![FREE_PORTS.to_owned(), config.to_owned()],
             ..Flags::default()
         };
-        let config =
-            proconsul_config::read_with(&[], flags).map_err(|error| StartError::TestConfig(Box::new(error)))?;
+        let config = proconsul_config::internal::read_with(&[], flags)
+            .map_err(|error| StartError::TestConfig(Box::new(error)))?;
         Self::start(config, Observability::default()).await
     }
 }

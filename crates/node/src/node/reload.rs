@@ -1,7 +1,7 @@
 //! Changes of the configuration at run time.
 use std::sync::Arc;
 
-use proconsul_config::Loaded;
+use proconsul_config::{Loaded, internal::HasParts};
 use proconsul_tls::Policy;
 use tokio::task::spawn_blocking;
 
@@ -21,11 +21,11 @@ impl Node {
     /// new settings.
     pub async fn reload(&mut self, mut config: Loaded) -> Result<Vec<String>, ReloadError> {
         // If HTTPS is gone from the files, or its keys are invalid, the listener stays open until a restart and keeps its policy.
-        if !config.http.endpoints.iter().any(|endpoint| endpoint.is_tls) {
-            config.http.tls = self.config().http.tls.clone();
+        if !config.parts().http.endpoints.iter().any(|endpoint| endpoint.is_tls) {
+            config.parts_mut().http.tls = self.config().parts().http.tls.clone();
         }
-        config.http.tls.use_auto_cert = self.started.http.tls.use_auto_cert;
-        config.dns.translate_wan_addrs = self.started.dns.translate_wan_addrs;
+        config.parts_mut().http.tls.use_auto_cert = self.started.parts().http.tls.use_auto_cert;
+        config.parts_mut().dns.translate_wan_addrs = self.started.parts().dns.translate_wan_addrs;
         let mut applied = reloaded::ALWAYS.to_vec();
         if self.role.server().is_none() {
             applied.extend(reloaded::AFTER_TLS);
@@ -51,14 +51,14 @@ impl Node {
         );
         record("the HTTP API", reloaded::HTTP, self.reload_http(&config).await);
         self.xds.set_update_rate(config.node.xds_update_rate);
-        self.watches.reload(&config.watches);
+        self.watches.reload(&config.parts().watches);
         self.token_reports.reload(&config);
-        self.dns.reload(dns::responses(&self.started, &config), config.dns.clone());
+        self.dns.reload(dns::responses(&self.started, &config), config.parts().dns.clone());
         if let Some(server) = self.role.server() {
             let entries = config.features.bootstrap_entries.clone();
             record("config entries", &[], Box::pin(server.create_config_entries(entries)).await);
         }
-        match self.agent.reload(config.agent.clone()).await {
+        match self.agent.reload(config.parts().agent.clone()).await {
             Ok(()) => applied.extend(reloaded::DEFINITIONS),
             Err(error) => failures.push(text(error)),
         }
@@ -77,15 +77,14 @@ impl Node {
     pub fn keep_tls_policy(&self, config: &mut Loaded) {
         let current = self.config();
         let mut differs = false;
-        for (new, old) in [
-            (&mut config.server.tls.internal_rpc, &current.server.tls.internal_rpc),
-            (&mut config.server.tls.grpc, &current.server.tls.grpc),
-            (&mut config.http.tls, &current.http.tls),
-        ] {
+        let mut keep = |new: &mut Policy, old: &Policy| {
             let kept = Policy { cert_file: new.cert_file.clone(), key_file: new.key_file.clone(), ..old.clone() };
             differs |= *new != kept;
             *new = kept;
-        }
+        };
+        keep(&mut config.server.tls.internal_rpc, &current.server.tls.internal_rpc);
+        keep(&mut config.server.tls.grpc, &current.server.tls.grpc);
+        keep(&mut config.parts_mut().http.tls, &current.parts().http.tls);
         if differs {
             tracing::warn!("auto_reload_config does not change the TLS policy: send SIGHUP, or run `proconsul reload`");
         }
@@ -100,7 +99,7 @@ impl Node {
     }
 
     async fn reload_http(&self, config: &Loaded) -> Result<(), String> {
-        let (http, settings) = (Arc::clone(&self.http), config.http.clone());
+        let (http, settings) = (Arc::clone(&self.http), config.parts().http.clone());
         spawn_blocking(move || http.reload(&settings)).await.map_err(text)?.map_err(text)
     }
 }

@@ -3,9 +3,12 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use proconsul_admin::Address;
 use proconsul_backend::SharedBackend;
-use proconsul_config::Loaded;
+use proconsul_config::{Loaded, internal::HasParts};
 use proconsul_mux::internal::RegistryExt as _;
-use proconsul_server::{LocalNode, Server, StopReason};
+use proconsul_server::{
+    Server, StopReason,
+    internal::{LocalNode, ServerInternals},
+};
 use proconsul_services::acl::Resolver;
 use proconsul_xds::Xds;
 
@@ -39,7 +42,7 @@ impl Role {
         let mut setup = config.setup();
         setup.recorded = recorded;
         let server = Server::start_with_setup(config.server_config(), setup).await?;
-        config.server.restore = None;
+        config.parts_mut().restore = None;
         server.local().set_client_rate(config.node.rpc_rate.unwrap_or(-1.0), config.node.rpc_max_burst);
         let parts = ServerParts::start(&server, config);
         Ok(Self::Server(Box::new(server), parts))
@@ -98,7 +101,7 @@ impl Role {
     }
 
     pub(super) fn serve_dns(&self, ports: DnsPorts, config: &Loaded) -> Dns {
-        let (acls, settings) = (Arc::clone(self.local().acls()), config.dns.clone());
+        let (acls, settings) = (Arc::clone(self.local().acls()), config.parts().dns.clone());
         match self {
             Self::Server(server, _) => ports.serve(Arc::clone(server.dns()), acls, settings),
             Self::Client(role) => ports.serve(Arc::clone(&role.answerer), acls, settings),

@@ -4,10 +4,17 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use proconsul_agent::{Agent, watches::Watches};
 use proconsul_backend::SharedBackend;
-use proconsul_config::Loaded;
+use proconsul_config::{
+    Loaded,
+    internal::{HasParts, check_outputs},
+};
 use proconsul_http::{Address, HttpPorts};
-use proconsul_server::{Server, migrate};
-use proconsul_telemetry::AuditFiles;
+use proconsul_server::{
+    Server,
+    internal::{ServerInternals, check_access},
+    migrate,
+};
+use proconsul_telemetry::internal::AuditFiles;
 
 use super::{Node, Observability, Role, anti_entropy_since, listeners::restrict_grpc_sockets};
 use crate::{
@@ -17,7 +24,7 @@ use crate::{
     dns::DnsPorts,
     held_tokens::{Recipient, TokenReports},
     host::{HostSettings, NodeHost},
-    settle_node_id,
+    node_id::settle_node_id,
 };
 
 /// Time that the node has to stop if a later step of the start fails.
@@ -46,20 +53,20 @@ impl Node {
         let prepared = Box::pin(Prepared::load(&mut config)).await?;
         // A port that is in use fails the start before the data directory is opened. A unix socket is bound after the server's ports:
         // binding replaces its file, and a second process, which fails on the server port, must not take the socket from the first.
-        let is_tcp_only = config.http.endpoints.iter().all(|at| matches!(at.address, Address::Tcp(_)));
-        let http_ports = is_tcp_only.then(|| HttpPorts::bind(&config.http)).transpose()?;
-        let dns_ports = DnsPorts::bind(&config.dns).map_err(StartError::Dns)?;
+        let is_tcp_only = config.parts().http.endpoints.iter().all(|at| matches!(at.address, Address::Tcp(_)));
+        let http_ports = is_tcp_only.then(|| HttpPorts::bind(&config.parts().http)).transpose()?;
+        let dns_ports = DnsPorts::bind(&config.parts().dns).map_err(StartError::Dns)?;
 
         let data_dir = config.cluster.as_ref().map(|cluster| cluster.config.data_dir.clone());
         // The import locks Consul out, so what would fail after the import must fail here.
         if let Some(directory) = data_dir.as_deref().filter(|directory| migrate::is_consuls(directory)) {
-            migrate::check_access(directory).map_err(StartError::DataDir)?;
-            config.check_outputs().map_err(StartError::DataDir)?;
-            config.agent.check_saved_files()?;
+            check_access(directory).map_err(StartError::DataDir)?;
+            check_outputs(&config).map_err(StartError::DataDir)?;
+            config.parts().agent.check_saved_files()?;
         }
         let since = match &data_dir {
             Some(directory) => anti_entropy_since::read(directory).map_err(StartError::DataDir)?,
-            None => Some(config.server.restore.as_ref().map_or(0, |snapshot| snapshot.index)),
+            None => Some(config.parts().restore.as_ref().map_or(0, |snapshot| snapshot.index)),
         };
 
         let audit = AuditFiles::start(&config.node.audit).map_err(StartError::Audit)?;
@@ -69,7 +76,7 @@ impl Node {
 
         let rest = async {
             restrict_grpc_sockets(&config)?;
-            let http_ports = http_ports.map_or_else(|| HttpPorts::bind(&config.http), Ok)?;
+            let http_ports = http_ports.map_or_else(|| HttpPorts::bind(&config.parts().http), Ok)?;
             if let Role::Client(client) = &mut role {
                 client.start_renewal(http_ports.issued_certificate(), &config)?;
             }
@@ -88,7 +95,7 @@ impl Node {
                 observability.clone(),
                 (auditor, role.resolver().free_form_secrets()),
             );
-            let mut settings = config.agent.clone();
+            let mut settings = config.parts().agent.clone();
             settings.anti_entropy_since = match (since, &data_dir, role.server().and_then(Server::raft)) {
                 (None, Some(directory), Some(raft)) => anti_entropy_since::write(directory, raft.progress().last.index),
                 _ => since.unwrap_or(0),
@@ -113,11 +120,11 @@ impl Node {
         let token_reports = TokenReports::start(&agent, &config, recipient);
         let described = agent.clone();
         host.local().set_agent_view(Some(Arc::new(move || Box::pin(agent_view::describe(described.clone())))));
-        let http = Arc::new(http_ports.serve(agent.clone(), config.http.clone()));
+        let http = Arc::new(http_ports.serve(agent.clone(), config.parts().http.clone()));
         let dns = role.serve_dns(dns_ports, &config);
         let xds = crate::xds::start(&agent, role.server(), &config);
         role.serve_xds(&xds);
-        let watches = Watches::start(http.watch_api(), &config.watches);
+        let watches = Watches::start(http.watch_api(), &config.parts().watches);
         let (started, reloaded) = (Box::new(config), None);
         Ok(Self {
             role,

@@ -19,7 +19,7 @@ use super::{
     json::ApiJson,
     text_output::TextOutput,
 };
-use crate::{config::parse_duration, input::inline_or_file, operator::Output, print};
+use crate::{config::internal::parse_duration, input::inline_or_file, operator::Output, print};
 
 /// Subcommands of `proconsul acl auth-method`.
 #[derive(Debug, Subcommand)]

@@ -11,7 +11,7 @@ use proconsul_structs::Token;
 use super::Client;
 use crate::{
     as_consul::is_named_consul,
-    config::parse_bool,
+    config::internal::parse_bool,
     input::{file_or_stdin, token_from_environment},
 };
 

@@ -2,8 +2,8 @@
 use anyhow::Result;
 use proconsul_msgpack::{Shape, Time};
 use proconsul_structs::{
+    __private::entry_fields::extended,
     json::{Form, from_payload, from_wire, to_wire},
-    newer::entry_fields::extended,
 };
 use serde_json::{Map, Value};
 

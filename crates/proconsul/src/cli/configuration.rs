@@ -4,7 +4,10 @@ use std::path::PathBuf;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use proconsul_types::internal::ColdSort;
 
-use crate::config::{FLAGS, Flag, Flags, Form, Format, parse_bool};
+use crate::config::{
+    Format,
+    internal::{FLAGS, Flag, Flags, Form, parse_bool},
+};
 
 const CONFIG_FILE: &str = "config-file";
 const CONFIG_DIR: &str = "config-dir";

@@ -15,7 +15,7 @@ use std::{
 
 use clap::{Arg, ArgAction, Command, Subcommand};
 
-use crate::config::parse_bool;
+use crate::config::internal::parse_bool;
 
 /// Commands that Consul has too, besides the daily commands.
 const CONSULS_COMMANDS: &str = "acl agent config connect event exec force-leave intention join keygen keyring leave members operator \

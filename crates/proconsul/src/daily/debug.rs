@@ -19,7 +19,7 @@ use self::capture::Capture;
 use super::child::StopSignals;
 use crate::{
     api::{ClientFlags, Fields, Request},
-    config::parse_duration,
+    config::internal::parse_duration,
     operator::boolean,
     print::{self, printable},
 };

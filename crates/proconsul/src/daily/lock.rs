@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     api::{QueryFlags, Request},
-    config::parse_duration,
+    config::internal::parse_duration,
     print,
 };
 

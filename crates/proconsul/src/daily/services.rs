@@ -11,7 +11,10 @@ use proconsul_types::internal::GoQuoted;
 use serde_json::{Value, json};
 
 use super::{go_flags::pair, output::line};
-use crate::api::{Fields, QueryFlags, Request, shaped};
+use crate::{
+    api::{Fields, QueryFlags, Request, shaped},
+    config::internal::HasParts,
+};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -143,8 +146,8 @@ fn of_flags(flags: &Register) -> Result<Value> {
 /// Reads the services of configuration files, as bodies of a registration.
 fn of_files(files: &[PathBuf]) -> Result<Vec<Value>> {
     // The files are only a part of the agent's configuration, which decides whether scripts are allowed.
-    let flags = crate::config::Flags { mode: crate::config::Mode::Validate, ..Default::default() };
-    let loaded = crate::config::load_with(files, &flags, proconsul_server::Config::dev()).context("Error")?;
+    let flags = crate::config::internal::Flags { mode: crate::config::Mode::Validate, ..Default::default() };
+    let loaded = crate::config::internal::load_with(files, &flags, proconsul_server::Config::dev()).context("Error")?;
     // The loader leaves out a sidecar that is not valid, and only warns of it.
     let (dropped, warnings): (Vec<_>, Vec<_>) = loaded
         .warnings
@@ -154,7 +157,7 @@ fn of_files(files: &[PathBuf]) -> Result<Vec<Value>> {
         eprintln!("{warning}");
     }
     ensure!(dropped.is_empty(), "Error: {}", dropped.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
-    if loaded.agent.services.is_empty() {
+    if loaded.parts().agent.services.is_empty() {
         eprintln!("Warning: the files have no `service` block, so nothing is changed");
     }
     let body = |service: &ServiceDefinition| {
@@ -162,7 +165,7 @@ fn of_files(files: &[PathBuf]) -> Result<Vec<Value>> {
         for_api(&mut body);
         Ok(body)
     };
-    loaded.agent.services.iter().map(body).collect()
+    loaded.parts().agent.services.iter().map(body).collect()
 }
 
 /// Removes a definition's own token, since the caller's token registers it. Spells out a check's `H2PingUseTLS`, whose default is true.

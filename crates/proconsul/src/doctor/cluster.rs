@@ -259,7 +259,7 @@ fn download(runtime: &Runtime, arguments: &Arguments) -> Result<(Snapshot, bool)
     runtime.block_on(stream.finish())?;
     let (_, first) = runtime.block_on(stream.answer())?;
     let archive = first.as_slice().chain(Download { runtime, stream });
-    let (_, snapshot) = proconsul_server::read_snapshot(archive).map_err(anyhow::Error::msg)?;
+    let (_, snapshot) = proconsul_server::internal::read_snapshot(archive).map_err(anyhow::Error::msg)?;
     Ok((snapshot, is_secondary))
 }
 

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use clap::Args;
+use proconsul_server::internal::SummaryInternals;
 use proconsul_state::{Snapshot, WatchSet};
 use proconsul_structs::{Token, connect_ca::CaConfiguration};
 use proconsul_tls::{Settings, Tls};
@@ -21,7 +22,7 @@ use super::{
 use crate::{
     api::{ConnectionFlags, block_on},
     cli::Configuration,
-    config::{self, Flags, Loaded, Mode},
+    config::{self, Loaded, Mode, internal::Flags},
     print,
 };
 
@@ -51,7 +52,7 @@ struct Part {
 
 pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
     let Configuration { paths, flags } = arguments.configuration.clone();
-    let parts = match config::read_with(&paths, Flags { mode: Mode::Clustered, is_agent: true, ..flags }) {
+    let parts = match config::internal::read_with(&paths, Flags { mode: Mode::Clustered, is_agent: true, ..flags }) {
         Ok(loaded) => examine(&loaded, arguments)?,
         Err(error) => {
             let findings = error.problems().into_iter().map(|it| problem(Cause::Configuration, it.to_string(), ""));
@@ -92,7 +93,7 @@ fn examine(loaded: &Loaded, arguments: &Arguments) -> Result<Vec<Part>> {
     block_on(Box::pin(async {
         parts.push(cluster::examine(loaded, &tls, agent.as_ref(), is_stopped_and_alone).await);
         if let Some(inspected) = &inspected {
-            parts.extend(Box::pin(vault(loaded, &inspected.state)).await);
+            parts.extend(Box::pin(vault(loaded, proconsul_server::internal::inspected_state(inspected))).await);
         }
         parts.push(checks::examine(loaded, &tls, agent.as_ref().ok()).await);
         Ok(())
@@ -103,7 +104,8 @@ fn examine(loaded: &Loaded, arguments: &Arguments) -> Result<Vec<Part>> {
 fn files(loaded: &Loaded) -> Part {
     let role = if loaded.client.is_some() { "client agent" } else { "server" };
     let harmful = loaded.warnings.iter().filter(|it| it.harmful);
-    let unwritable = loaded.check_outputs().err().map(|error| problem(Cause::Configuration, error.to_string(), ""));
+    let unwritable =
+        config::internal::check_outputs(loaded).err().map(|error| problem(Cause::Configuration, error.to_string(), ""));
     Part {
         name: "files",
         summary: format!("valid for the {role} {} in {}", loaded.server.node_name, loaded.server.datacenter),

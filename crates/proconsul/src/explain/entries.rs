@@ -16,8 +16,8 @@ use std::{
 };
 
 use proconsul_msgpack::GoStr;
+use proconsul_structs::__private::folded;
 use proconsul_structs::config_entry::{ConfigEntry, ConfigEntryKind as Kind};
-use proconsul_structs::folded;
 
 /// Kinds of the entries from which chains are compiled.
 pub(super) const KINDS: [Kind; 5] =

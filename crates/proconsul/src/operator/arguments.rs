@@ -5,7 +5,7 @@ use clap::{ArgGroup, Args, Subcommand, builder::NonEmptyStringValueParser};
 
 use super::Remote;
 use crate::{
-    config::{parse_bool, parse_duration},
+    config::internal::{parse_bool, parse_duration},
     number::whole,
     snapshot::Format,
 };

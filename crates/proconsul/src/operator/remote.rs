@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::boolean;
 use crate::{
     api::{self, Client, TenancyFlags},
-    config::parse_duration,
+    config::internal::parse_duration,
     rpc::Session,
     snapshot::ServerArguments,
 };

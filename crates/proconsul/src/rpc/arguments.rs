@@ -141,7 +141,7 @@ pub(crate) struct CallArguments {
     #[arg(long, value_name = "N", value_parser = crate::number::whole::<u64>)]
     pub(crate) index: Option<u64>,
     /// Maximum time to wait for a change, for example 30s. The server's default is 5 minutes, and its maximum 10.
-    #[arg(long, value_name = "DURATION", value_parser = crate::config::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::config::internal::parse_duration)]
     pub(crate) wait: Option<Duration>,
     /// Repeat the call after every change, and print each response that differs from the previous response, until SIGINT.
     #[arg(long)]
@@ -152,7 +152,7 @@ pub(crate) struct CallArguments {
     pub(crate) view: bool,
     /// Timeout for a response; 0: none. The wait of a blocking query is added. Default: 30s, and none for a gRPC response
     /// stream.
-    #[arg(long, value_name = "DURATION", value_parser = crate::config::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::config::internal::parse_duration)]
     pub(crate) timeout: Option<Duration>,
     /// Also print the servers that the call has passed, and the time of each step, on the standard error. Needs operator:read.
     #[arg(long, conflicts_with_all = ["watch", "view", "reflect"])]

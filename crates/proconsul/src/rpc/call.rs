@@ -16,7 +16,7 @@ use super::{
     method::{MethodInfo, find, is_grpc},
     options, own, watch,
 };
-use crate::{address, config::parse_duration, print};
+use crate::{address, config::internal::parse_duration, print};
 
 /// Addition to a query's wait in the time limit: a server adds up to one sixteenth of the wait, and the round trip takes time.
 const WAIT_MARGIN: Duration = Duration::from_secs(45);

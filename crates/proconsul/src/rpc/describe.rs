@@ -16,7 +16,7 @@ use super::{
     method::{MethodInfo, find, honoured, served, streams},
     options::REQUEST_FLAGS,
 };
-use crate::{config::distance, print};
+use crate::{config::internal::distance, print};
 
 pub(super) fn run(arguments: &DescribeArguments, json: bool) -> Result<()> {
     let found = find(&arguments.method)?;

@@ -4,7 +4,10 @@ use std::io::Write;
 use proconsul_http::Address;
 use proconsul_server::{Bootstrap, CONSUL_VERSION, PortAt};
 
-use crate::{as_consul::BUILD_DATE, config::Loaded};
+use crate::{
+    as_consul::BUILD_DATE,
+    config::{Loaded, internal::HasParts},
+};
 
 /// Prints the banner on the standard output. As in Consul, it comes before the log, so it has the ports of the configuration.
 pub(super) fn print(config: &Loaded, node_id: &str) {
@@ -19,17 +22,17 @@ fn text(config: &Loaded, node_id: &str) -> String {
         PortAt::At(port) => i32::from(port),
     };
     let [http, https] = [false, true].map(|is_tls| {
-        let mut endpoints = config.http.endpoints.iter().filter(|endpoint| endpoint.is_tls == is_tls);
+        let mut endpoints = config.parts().http.endpoints.iter().filter(|endpoint| endpoint.is_tls == is_tls);
         endpoints
             .find_map(|at| if let Address::Tcp(at) = &at.address { Some(i32::from(at.port())) } else { None })
             .unwrap_or(-1)
     });
-    let dns = config.dns.addresses.first().map_or(-1, |address| i32::from(address.port()));
+    let dns = config.parts().dns.addresses.first().map_or(-1, |address| i32::from(address.port()));
     let (grpc, grpc_tls) = (number(server.grpc), number(server.grpc_tls));
     let (lan, wan) = (number(gossip.lan.port), gossip.wan.as_ref().map_or(-1, |pool| number(pool.port)));
     let clients: Vec<String> = config.node.client_addresses.iter().map(ToString::to_string).collect();
     let bootstrap = config.cluster.as_ref().is_some_and(|cluster| cluster.config.bootstrap == Bootstrap::Alone);
-    let (https_tls, grpc_policy, rpc) = (&config.http.tls, &server.tls.grpc, &server.tls.internal_rpc);
+    let (https_tls, grpc_policy, rpc) = (&config.parts().http.tls, &server.tls.grpc, &server.tls.internal_rpc);
     let is_server = config.client.is_none();
     let has_auto_encrypt =
         config.client.iter().flat_map(|client| &client.enrollment).any(|it| it.auto_config.is_none());

@@ -4,6 +4,7 @@ use proconsul_node::Node;
 use tokio::task::spawn_blocking;
 
 use super::{announce, systemd};
+use crate::config::internal::HasParts;
 
 /// Cause of a reload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +32,7 @@ pub(super) async fn reload(node: &mut Node, trigger: Trigger) -> Result<(), Stri
 }
 
 async fn apply(node: &mut Node, trigger: Trigger) -> Result<(), String> {
-    let source = node.config().source().clone();
+    let source = node.config().parts().source.clone();
     // Files may be on a network file system, which blocks.
     let read = async { anyhow::Ok(spawn_blocking(move || source.read()).await??) };
     let mut config = read.await.map_err(|error| format!("nothing is changed: {error:#}"))?;

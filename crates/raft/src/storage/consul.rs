@@ -11,24 +11,22 @@ mod bolt; // reader of Bolt files
 mod bolt_writer; // writer of Bolt files
 mod boltdb; // the log store `raft.db`
 #[cfg(feature = "engine")]
-mod export; // from proconsul's files to Consul's
+pub(crate) mod export; // from proconsul's files to Consul's
 mod import; // from Consul's files to proconsul's
 mod sequence; // the stored entries that make the log
 mod snapshot; // the newest snapshot of either program
-mod source; // an opened directory of Consul
-mod switch; // the swap of the two programs' files
+pub(crate) mod source; // an opened directory of Consul
+pub(crate) mod switch; // the swap of the two programs' files
 mod wal; // the log store `wal/`
 
 #[cfg(feature = "engine")]
-pub use export::{export, replay};
+pub use export::export;
 pub use import::{import, inspect, is_consuls};
-#[doc(hidden)]
-pub use switch::is_unfinished;
 
-use std::{fmt, path::Path};
+use std::fmt;
 
-use super::{StorageError, Vote};
-use crate::{Configuration, Position, peers_file};
+use super::Vote;
+use crate::{Configuration, Position};
 
 /// Names in a `raft` directory that keep proconsul from opening its log there.
 pub(super) const FOREIGN_NAMES: [&str; 3] = [boltdb::FILE, wal::DIRECTORY, switch::JOURNAL];
@@ -86,19 +84,5 @@ pub struct Summary {
     /// A running Consul has the directory locked. Only [`inspect`] succeeds then.
     pub is_locked: bool,
     /// The servers in `peers.json`, which replace the configuration at the start after an import.
-    peers: Option<Configuration>,
-}
-
-#[doc(hidden)]
-impl Summary {
-    /// Returns the configuration that the server starts with after the import.
-    pub fn next_configuration(&self) -> &Configuration {
-        self.peers.as_ref().unwrap_or(&self.configuration)
-    }
-
-    /// Checks that the server `id` accepts the `peers.json` in `raft`, if there is one.
-    pub fn check_peers(&self, raft: &Path, id: &str) -> Result<(), StorageError> {
-        let checked = self.peers.iter().try_for_each(|peers| peers_file::check(peers, id, self.last));
-        checked.map_err(|cause| source::invalid_peers(raft, cause))
-    }
+    pub(crate) peers: Option<Configuration>,
 }

@@ -44,13 +44,11 @@ pub trait Disk: Send + Sync + 'static {
     }
 
     /// Returns true if a file system is mounted at this name, which then cannot be renamed.
-    #[doc(hidden)]
     fn is_mount_point(&self, _path: &Path) -> bool {
         false
     }
 
     /// Returns true if this name is a symbolic link.
-    #[doc(hidden)]
     fn is_symlink(&self, _path: &Path) -> bool {
         false
     }

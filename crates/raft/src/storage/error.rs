@@ -85,12 +85,12 @@ pub enum StorageError {
     Locked(PathBuf),
 }
 
-impl StorageError {
-    #[doc(hidden)]
-    pub fn cannot_switch(path: &Path, cause: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self::CannotSwitch { path: path.to_owned(), cause: cause.into(), remedy: remedy.into() }
-    }
+/// Creates a [`StorageError::CannotSwitch`].
+pub fn cannot_switch(path: &Path, cause: impl Into<String>, remedy: impl Into<String>) -> StorageError {
+    StorageError::CannotSwitch { path: path.to_owned(), cause: cause.into(), remedy: remedy.into() }
+}
 
+impl StorageError {
     pub(super) fn damaged(path: &Path, damage: impl Into<String>) -> Self {
         Self::Damaged { path: path.to_owned(), damage: damage.into() }
     }

@@ -4,7 +4,7 @@
 //! though: a server without ACLs checks no token for the requests that it answers.
 use std::time::Duration;
 
-use proconsul_gossip::{Member, Status};
+use proconsul_gossip::{Member, Status, internal::PoolInternals};
 use tokio::time::{Instant, sleep};
 
 use super::{Cluster, runtime::until_multiple_of};

@@ -2,7 +2,7 @@
 use std::{sync::Arc, time::Duration};
 
 use proconsul_backend::{Backend, CallError, Origin};
-use proconsul_gossip::Status;
+use proconsul_gossip::{Status, internal::PoolInternals};
 use proconsul_services::{ServerBackend, Services};
 use proconsul_state::{Peer, WatchSet};
 use proconsul_structs::{

@@ -91,25 +91,22 @@ pub struct RetryJoin {
     pub attempts_max: u32,
 }
 
-impl RetryJoin {
-    /// Returns members to join as they may be shown: without the arguments of a command, and without the secrets of a provider.
-    #[doc(hidden)]
-    pub fn without_secrets(entries: &[String]) -> Vec<String> {
-        let shown = |text: &String| match text {
-            _ if text.starts_with("exec=") => "exec=hidden".to_owned(),
-            _ if Entry::is_meant(text) => {
-                Entry::parse(text).map_or("provider=hidden".to_owned(), |entry| entry.to_string())
-            }
-            _ => text.clone(),
-        };
-        entries.iter().map(shown).collect()
-    }
+/// Returns members to join as they may be shown: without the arguments of a command, and without the secrets of a provider.
+pub fn without_secrets(entries: &[String]) -> Vec<String> {
+    let shown = |text: &String| match text {
+        _ if text.starts_with("exec=") => "exec=hidden".to_owned(),
+        _ if Entry::is_meant(text) => {
+            Entry::parse(text).map_or("provider=hidden".to_owned(), |entry| entry.to_string())
+        }
+        _ => text.clone(),
+    };
+    entries.iter().map(shown).collect()
 }
 
 impl fmt::Debug for RetryJoin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RetryJoin")
-            .field("addresses", &Self::without_secrets(&self.addresses))
+            .field("addresses", &without_secrets(&self.addresses))
             .field("interval", &self.interval)
             .field("attempts_max", &self.attempts_max)
             .finish()
@@ -118,9 +115,7 @@ impl fmt::Debug for RetryJoin {
 
 impl fmt::Debug for MeshGateways {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MeshGateways")
-            .field("primary_gateways", &RetryJoin::without_secrets(&self.primary_gateways))
-            .finish()
+        f.debug_struct("MeshGateways").field("primary_gateways", &without_secrets(&self.primary_gateways)).finish()
     }
 }
 

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 use proconsul_gossip::{
     Pool, Status,
     consul::{ServerMeta, wan_name},
+    internal::PoolInternals,
 };
 use tokio::time::{MissedTickBehavior, interval};
 

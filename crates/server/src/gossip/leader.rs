@@ -1,7 +1,7 @@
 //! The leader's part: members of the datacenter's pool are nodes in the catalog.
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use proconsul_gossip::{Event, Member, MemberChange, Pool, Status, consul::NEW_LEADER_EVENT};
+use proconsul_gossip::{Event, Member, MemberChange, Pool, Status, consul::NEW_LEADER_EVENT, internal::PoolInternals};
 use proconsul_services::{
     Log,
     members::{self, Here, reconcile, reconcile_reaped},

@@ -2,7 +2,10 @@
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use metrics::{counter, gauge, histogram};
-use proconsul_gossip::{Measurement, MemberChange, Pool};
+use proconsul_gossip::{
+    MemberChange, Pool,
+    internal::{Measurement, PoolInternals},
+};
 use proconsul_types::metric;
 use tokio::time::{MissedTickBehavior, interval};
 

@@ -1,5 +1,5 @@
 //! The parts that a server and a client agent share: gossip, the node's own tokens, its certificates and its registration.
-use std::{io, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -24,7 +24,6 @@ pub(crate) type AgentViewSlot = Arc<RwLock<Option<AgentViewSource>>>;
 type AgentViewSource = Arc<dyn Fn() -> BoxFuture<'static, AgentView> + Send + Sync>;
 
 /// Handle of a running server or client agent, for the agent and the listeners of its process. Clones are cheap.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct LocalNode {
     pub(crate) registration: watch::Receiver<RegisterRequest>,

@@ -11,13 +11,14 @@ use proconsul_msgpack::{
 };
 use proconsul_raft::{
     Entry, Image, Output, StateMachine,
-    storage::{Disk, FileSystem, consul},
+    storage::{Disk, FileSystem},
 };
 use proconsul_state::{
     Snapshot, Store, WatchSet,
     snapshot::{AnyItem, Item, Records, write_snapshot},
 };
 use proconsul_structs::{
+    __private::entry_fields::{Effect, used_by},
     acl::{AclAuthMethod, AclBindingRule, AclPolicy, AclRole, AclToken},
     catalog::RegisterRequest,
     config_entry::{ConfigEntry, ConfigEntryKind, ConfigEntryRequest},
@@ -25,7 +26,6 @@ use proconsul_structs::{
     federation::FederationStateRequest,
     intention::Intention,
     kvs::DirEntry,
-    newer::entry_fields::{Effect, used_by},
     operator::AutopilotConfig,
     prepared_query::PreparedQuery,
     raft::{IGNORE_UNKNOWN_TYPE_FLAG, MessageType},
@@ -51,14 +51,14 @@ pub struct Difference {
     pub effect: String,
 }
 
-impl Difference {
-    #[doc(hidden)]
-    pub fn new(is_harmful: bool, subject: impl Into<String>, effect: impl Into<String>) -> Self {
-        Self { is_harmful, subject: subject.into(), effect: effect.into() }
-    }
+/// Creates a difference.
+pub fn difference(is_harmful: bool, subject: impl Into<String>, effect: impl Into<String>) -> Difference {
+    Difference { is_harmful, subject: subject.into(), effect: effect.into() }
+}
 
+impl Difference {
     fn dropped(is_harmful: bool, subject: &str, field: &str) -> Self {
-        Self::new(is_harmful, subject, format!("Consul does not know {field}"))
+        difference(is_harmful, subject, format!("Consul does not know {field}"))
     }
 }
 
@@ -87,15 +87,15 @@ pub fn differences(data_dir: &Path) -> io::Result<Vec<Difference>> {
     let store = Arc::new(Store::new());
     let replay = Replay { machine: StoreMachine::new(Arc::clone(&store)), store, found: Mutex::default() };
     let disk: Arc<dyn Disk> = Arc::new(FileSystem);
-    let replayed = consul::replay(&disk, &data_dir.join(RAFT), &replay)?;
+    let replayed = proconsul_raft::internal::replay(&disk, &data_dir.join(RAFT), &replay)?;
     let mut found = replay.found.into_inner();
     if let Err(error) = replayed.and_then(|()| of_state(&replay.store.snapshot(), &mut found)) {
-        found.insert(Difference::new(true, "the Raft data", format!("it cannot be examined: {error}")));
+        found.insert(difference(true, "the Raft data", format!("it cannot be examined: {error}")));
     }
     found.extend(children(&data_dir.join("services")).filter_map(|path| of_service_file(&path)));
     found.extend(owner::other_user(data_dir).map(|user| {
         let effect = format!("Consul's user {user} cannot read the files of this user; run this command as root");
-        Difference::new(true, data_dir.display().to_string(), effect)
+        difference(true, data_dir.display().to_string(), effect)
     }));
     Ok(found.into_iter().collect())
 }
@@ -139,12 +139,12 @@ fn of_command(command: &[u8]) -> Option<Difference> {
 }
 
 fn of_newer_type(byte: u8) -> Difference {
-    Difference::new(true, format!("records of message type {byte}"), "only a newer Consul starts with them")
+    difference(true, format!("records of message type {byte}"), "only a newer Consul starts with them")
 }
 
 fn of_kind(entry: &ConfigEntry) -> Option<Difference> {
     let effect = "Consul does not start with this kind in its snapshot or log, even if the entry was deleted since";
-    matches!(entry.kind(), ConfigEntryKind::Unknown(_)).then(|| Difference::new(true, subject_of(entry), effect))
+    matches!(entry.kind(), ConfigEntryKind::Unknown(_)).then(|| difference(true, subject_of(entry), effect))
 }
 
 fn subject_of(entry: &ConfigEntry) -> String {

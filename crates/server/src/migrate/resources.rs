@@ -5,7 +5,7 @@ use std::{
     path::Path,
 };
 
-use proconsul_raft::storage::StorageError;
+use proconsul_raft::internal::cannot_switch;
 use rustix::{
     fs::{Access, access, statvfs},
     io::Errno,
@@ -65,7 +65,7 @@ fn require(path: &Path, needed: Access) -> io::Result<()> {
     let Some(error) = access(path, needed).err().filter(|error| *error != Errno::NOENT) else { return Ok(()) };
     let verb = if needed.contains(Access::WRITE_OK) { "write" } else { "read" };
     let remedy = "Run proconsul as the user that runs Consul, and give the file to that user";
-    Err(StorageError::cannot_switch(path, format!("this user cannot {verb} it: {error}"), remedy).into())
+    Err(cannot_switch(path, format!("this user cannot {verb} it: {error}"), remedy).into())
 }
 
 /// Checks that each file system has room for the import, and for these further bytes of log and of snapshots.
@@ -102,9 +102,7 @@ pub fn check_space(
         } else {
             continue;
         };
-        return Err(
-            StorageError::cannot_switch(&path, cause, "Free space on that disk, but delete nothing in raft/").into()
-        );
+        return Err(cannot_switch(&path, cause, "Free space on that disk, but delete nothing in raft/").into());
     }
     Ok(())
 }

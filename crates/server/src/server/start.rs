@@ -53,9 +53,9 @@ struct Basis {
 }
 
 impl Server {
-    pub(super) async fn start_all(mut config: Config, mut setup: Setup) -> Result<Self, StartError> {
+    pub(super) async fn start_all(config: Config, mut setup: Setup) -> Result<Self, StartError> {
         setup.features.acl.tokens = with_persisted(&setup.features.acl, setup.data_dir());
-        let restore = config.restore.take();
+        let restore = setup.restore.take();
         let (basis, sockets) = Basis::bind(config).await?;
         basis.tls.set_ecdh_curves(setup.ecdh_curves.clone())?;
         basis.tls.set_expiry_thresholds(setup.expiry_thresholds);

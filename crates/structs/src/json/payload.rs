@@ -12,7 +12,7 @@ use super::{
     Form,
     forms::{bytes_to_json, shown},
 };
-use crate::newer::entry_fields::extended;
+use crate::__private::entry_fields::extended;
 
 /// Names that are no spelling of the field that they stand for: structure, name without case and underscores, field.
 const ALIASES: &[(&str, &str, &str)] = &[

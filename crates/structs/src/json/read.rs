@@ -14,7 +14,7 @@ use super::{
     payload::same_name,
     sequence, zero,
 };
-use crate::{GoDuration, newer::entry_fields::extended};
+use crate::{__private::entry_fields::extended, GoDuration};
 
 impl Problem {
     /// Another kind of value than is wanted.

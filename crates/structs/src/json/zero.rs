@@ -38,3 +38,8 @@ pub(super) fn fields(of: &StructShape, but: &[&str]) -> Node {
             .collect(),
     )
 }
+
+/// Returns the encoding that a value of this shape gets when JSON leaves it out.
+pub fn zero_encoding(shape: Shape) -> Vec<u8> {
+    zero(shape).to_vec()
+}

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use proconsul_msgpack::{GoStr, Layout, Offset, Rest, Shape, Shaped, Time, Value as Any, Wire, from_slice, to_vec};
 use proconsul_structs::{
+    __private::zero_encoding,
     catalog::RegisterRequest,
     config_entry::ConfigEntryRequest,
     intention::Intention,

@@ -3,8 +3,9 @@
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use proconsul_structs::{
+    __private::PARTS,
     METHODS,
-    registry::{PARTS, find, types},
+    registry::{find, types},
 };
 use serde_json::Value;
 

@@ -1,7 +1,10 @@
 //! ACL records of Consul's snapshot.
 use std::fs;
 
-use proconsul_server::{Config, Server, Setup, read_snapshot};
+use proconsul_server::{
+    Server, Setup,
+    internal::{read_snapshot, restoring},
+};
 use proconsul_state::{
     WatchSet,
     acl::{policy_hash, role_hash, token_hash},
@@ -20,8 +23,8 @@ async fn acl_records_are_listed_as_consul_did() {
     let theirs: Value = serde_json::from_slice(&fs::read(file("rich.json")).unwrap()).unwrap();
     let mut setup = Setup::default();
     (setup.features.acl.enabled, setup.features.acl.tokens.initial_management) = (true, Token::new("root"));
-    let restore = Some(read_snapshot(&rich()[..]).unwrap().1);
-    let server = Server::start_with_setup(Config { restore, ..config() }, setup).await.unwrap();
+    let setup = restoring(setup, read_snapshot(&rich()[..]).unwrap().1);
+    let server = Server::start_with_setup(config(), setup).await.unwrap();
     for (path, method, field) in [
         ("/v1/acl/auth-methods", "ACL.AuthMethodList", "AuthMethods"),
         ("/v1/acl/binding-rules", "ACL.BindingRuleList", "BindingRules"),

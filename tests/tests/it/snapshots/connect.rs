@@ -1,17 +1,21 @@
 //! The certificate authority in Consul's snapshot.
 use proconsul_ca::{Certificate, KeyKind, Names, PrivateKey};
-use proconsul_server::{Config, PortAt, read_snapshot};
+use proconsul_server::{
+    Config, PortAt, Setup,
+    internal::{ServerInternals, read_snapshot, restoring},
+};
 use proconsul_tls::internal::TlsExt as _;
 use serde_json::json;
 
 use super::{call, rich};
-use crate::support::{config, start};
+use crate::support::{config, start_with_setup};
 
 #[tokio::test]
 async fn consuls_authority_is_taken_over_without_a_write_and_signs() {
     let (_, snapshot) = read_snapshot(&rich()[..]).unwrap();
     let index = snapshot.index;
-    let server = start(Config { restore: Some(snapshot), grpc_tls: PortAt::At(0), ..config() }).await;
+    let server =
+        start_with_setup(Config { grpc_tls: PortAt::At(0), ..config() }, restoring(Setup::default(), snapshot)).await;
     assert_eq!(server.store().snapshot().index, index + 1, "only the restore takes an index");
     let roots = call(&server, "ConnectCA.Roots", "{}").await;
     let (domain, record) = (roots["TrustDomain"].as_str().unwrap(), &roots["Roots"][0]);

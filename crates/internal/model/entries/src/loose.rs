@@ -4,7 +4,7 @@
 mod scalar; // numbers, text, truth values, durations and times
 
 use proconsul_msgpack::{GoStr, Shape, Shaped, StructShape, Value};
-use proconsul_structs::{json::same_name, newer::entry_fields, proxy::Opaque};
+use proconsul_structs::{__private::entry_fields, json::same_name, proxy::Opaque};
 use proconsul_types::{WireText, internal::ColdSort};
 use serde::de::DeserializeOwned;
 

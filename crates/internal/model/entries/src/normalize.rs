@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use proconsul_msgpack::{GoStr, Value, Wire};
 use proconsul_state::entry_rules::{self, upper_case};
-use proconsul_structs::folded;
+use proconsul_structs::__private::folded;
 use proconsul_structs::{
     List, Shared,
     config_entry::{

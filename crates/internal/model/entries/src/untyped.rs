@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use proconsul_msgpack::{EncodeError, GoStr, Shape, Shaped, Value, from_slice, to_vec};
 use proconsul_state::entry_rules::{fields_of, refuse_each};
 use proconsul_structs::{
+    __private::entry_fields,
     config_entry::{ConfigEntry, ConfigEntryResponse},
-    newer::{entry_fields, has_valid_type},
+    newer::has_valid_type,
 };
 use proconsul_types::WireText;
 

@@ -1,9 +1,9 @@
 //! The JSON that Consul's commands print. They encode the structures of Consul's Go client, whose fields differ from the server's.
 use proconsul_msgpack::{DecodeError, FieldShape, Shape, StructShape, Time, from_slice};
 use proconsul_structs::{
+    __private::entry_fields::extended,
     GoDuration,
     json::{Form, from_wire, to_wire},
-    newer::entry_fields::extended,
 };
 use proconsul_types::internal::ColdSort;
 use serde_json::{Map, Value};

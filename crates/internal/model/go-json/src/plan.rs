@@ -6,7 +6,7 @@ use std::{
 
 use parking_lot::RwLock;
 use proconsul_msgpack::{FieldShape, Layout, OneOf, Shape, StructShape};
-use proconsul_structs::{json::same_name, newer::entry_fields::extended};
+use proconsul_structs::{__private::entry_fields::extended, json::same_name};
 use proconsul_types::internal::ColdSort;
 
 use crate::{

@@ -76,7 +76,8 @@ pub use store::{Follower, Snapshot, Store};
 pub use tables::entry_rules;
 pub use tables::{
     BadKey, Comparison, Difference, EmptyKey, Indexes, KindName, KvRead, NodeServicesRead, NodeWithAll,
-    NodeWithServices, PeerIndexes, Record, ResourceMissing, ResourceQuery, Tables, WILDCARD, limits, validate_metadata,
+    NodeWithServices, PeerIndexes, Record, RecordTables, ResourceMissing, ResourceQuery, Tables, WILDCARD, limits,
+    validate_metadata,
 };
 pub use tables::{ChainRead, check_template_limits, is_http, query_name, same_instances, validate_metadata_filter};
 pub use tables::{Exports, PeeringFacts};

@@ -3,7 +3,7 @@
 use crate::compact::is_plain;
 use crate::fold::same;
 use proconsul_msgpack::GoStr;
-use proconsul_structs::folded;
+use proconsul_structs::__private::folded;
 
 /// Cluster that data belongs to: this one, or the peered one that it was imported from. It is a part of every key of the catalog,
 /// so that two clusters may have nodes and services of one name. Letter case does not count, as for other names.

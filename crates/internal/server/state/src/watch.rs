@@ -14,7 +14,7 @@ pub use index::{WatchIndex, WatchKey};
 
 use crate::peer::{Peer, PeeredName};
 use proconsul_msgpack::GoStr;
-use proconsul_structs::folded;
+use proconsul_structs::__private::folded;
 use std::collections::BTreeSet;
 
 /// Watches of a set that are searched one by one for a duplicate.

@@ -13,7 +13,7 @@ use crate::{
         flags::{Common, Switch},
         grants::{ChangedTemplated, Grants, NewTemplated, any_grant, node_identity, service_identity},
     },
-    config::parse_duration,
+    config::internal::parse_duration,
 };
 
 /// Subcommands of `proconsul acl token`.

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     api::{Fields, QueryFlags, Request},
-    config::parse_duration,
+    config::internal::parse_duration,
     operator::Output,
     print::{aligned, printable},
     snapshot::Format,

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     api::{Fields, QueryFlags, Request},
-    config::parse_bool,
+    config::internal::parse_bool,
     daily::output::line,
     print,
     snapshot::Format,

@@ -1,8 +1,8 @@
 //! Fields of config entries that proconsul stores, and gives to no proxy.
 use proconsul_state::{Tables, WatchSet};
 use proconsul_structs::{
+    __private::entry_fields::{Effect, used_by},
     config_entry::ConfigEntry,
-    newer::entry_fields::{Effect, used_by},
 };
 
 use super::versions::listed;

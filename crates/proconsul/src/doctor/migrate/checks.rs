@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::Part;
 use crate::{
     api::{Client, Fields, Request},
-    config::Loaded,
+    config::{Loaded, internal::HasParts},
     doctor::finding::{Cause, Finding, note, problem},
 };
 
@@ -18,7 +18,7 @@ const OUTPUT_CHARS_MAX: usize = 300;
 
 pub(super) async fn examine(loaded: &Loaded, tls: &Tls, agent: Option<&Client>) -> Part {
     let part = |summary, findings| Part { name: "checks", summary, findings };
-    let mut settings = loaded.agent.clone();
+    let mut settings = loaded.parts().agent.clone();
     settings.data_dir.clone_from(&loaded.admin.data_dir);
     let tls = loaded.node.enable_agent_tls_for_checks.then(|| AgentTls::of(tls, &loaded.server.datacenter));
     let rehearsal = match Box::pin(rehearse(&settings, tls)).await {

@@ -13,7 +13,7 @@ use tokio_rustls::TlsConnector;
 use super::{Arguments, Part, quorum};
 use crate::{
     api::{Client, Fields, Request},
-    config::Loaded,
+    config::{Loaded, internal::HasParts},
     doctor::finding::{Cause, Finding, problem, warning},
     input::token_from_environment,
 };
@@ -29,7 +29,7 @@ pub(super) fn agent_client(loaded: &Loaded, arguments: &Arguments) -> Result<Cli
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     if flags.http_addr.is_none() && !is_set("CONSUL_HTTP_ADDR") {
         let wants_tls = crate::api::environment_asks_for_tls()?;
-        let endpoint = loaded.http.endpoints.iter().min_by_key(|endpoint| endpoint.is_tls != wants_tls);
+        let endpoint = loaded.parts().http.endpoints.iter().min_by_key(|endpoint| endpoint.is_tls != wants_tls);
         let endpoint = endpoint.context("the agent has no HTTP port")?;
         let scheme = if endpoint.is_tls { "https" } else { "http" };
         flags.http_addr = Some(match &endpoint.address {
@@ -40,7 +40,7 @@ pub(super) fn agent_client(loaded: &Loaded, arguments: &Arguments) -> Result<Cli
             address => format!("{scheme}://{address}"),
         });
     }
-    let policy = &loaded.http.tls;
+    let policy = &loaded.parts().http.tls;
     for (flag, variable, file) in [
         (&mut flags.ca_file, "CONSUL_CACERT", &policy.ca_file),
         (&mut flags.ca_path, "CONSUL_CAPATH", &policy.ca_path),

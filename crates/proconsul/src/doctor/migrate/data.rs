@@ -5,7 +5,10 @@ use std::{
 };
 
 use anyhow::{Result, bail, ensure};
-use proconsul_server::migrate::{self, Inspected};
+use proconsul_server::{
+    internal::{SummaryInternals, check_access, check_keyrings, check_space, inspected_state},
+    migrate::{self, Inspected},
+};
 use proconsul_services::duties;
 
 use super::Part;
@@ -34,8 +37,8 @@ fn rehearse(loaded: &Loaded, findings: &mut Vec<Finding>) -> Result<(String, Opt
         bail!("data_dir does not exist, so the node would start as a new one: {GIVE_FLAGS}");
     };
     findings.extend(of_owner(data_dir));
-    migrate::check_access(data_dir)?;
-    migrate::check_keyrings(&loaded.gossip, data_dir)?;
+    check_access(data_dir)?;
+    check_keyrings(&loaded.gossip, data_dir)?;
     let socket = data_dir.join(ADMIN_SOCKET);
     let is_taken = socket.symlink_metadata().is_ok_and(|file| !file.file_type().is_socket());
     ensure!(!is_taken, "{} is no socket: move it away", socket.display());
@@ -54,12 +57,13 @@ fn rehearse(loaded: &Loaded, findings: &mut Vec<Finding>) -> Result<(String, Opt
         ensure!(data_dir.join("raft/log").exists(), "data_dir has no usable Raft data: {GIVE_FLAGS}");
         return Ok(("has no Raft data of Consul, so nothing is imported".to_owned(), None));
     };
-    let Inspected { summary, state, identity_problem, .. } = &inspected;
+    let Inspected { summary, identity_problem, .. } = &inspected;
+    let state = inspected_state(&inspected);
     findings.extend(
         identity_problem.iter().map(|what| problem(Cause::NodeIdChanged, what, "check node_id and the file node-id")),
     );
     // Only a write would show whether the file system has hard links. Without them the import copies the snapshot.
-    let space = migrate::check_space(data_dir, summary, SPARE_BYTES, summary.snapshot_bytes);
+    let space = check_space(data_dir, summary, SPARE_BYTES, summary.snapshot_bytes);
     findings.extend(space.err().map(|error| problem(Cause::DiskSpace, error.to_string(), "")));
     findings.extend(["raft/wal", "raft/raft.db"].iter().filter(|name| data_dir.join(name).is_symlink()).map(|name| {
         let what = format!("{name} is a symbolic link, and the new log will be on the disk of raft/");

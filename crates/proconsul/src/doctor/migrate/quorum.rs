@@ -4,7 +4,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use proconsul_server::{
     Bootstrap,
-    migrate::{VoterStatus, ask_voters},
+    internal::{VoterStatus, ask_voters},
 };
 use proconsul_tls::Tls;
 use serde_json::Value;

@@ -76,7 +76,6 @@ pub fn export(
 ///
 /// # Errors
 /// The outer error is one that [`export`] has too. The inner error says why the snapshot or an entry was not applied.
-#[doc(hidden)]
 pub fn replay(disk: &Arc<dyn Disk>, raft: &Path, machine: &dyn StateMachine) -> Result<io::Result<()>, StorageError> {
     let Some((log, _, meta)) = open(disk, raft)? else { return Ok(Ok(())) };
     let fill = || {

@@ -14,8 +14,15 @@ use super::{
     wal::{self, Wal},
 };
 use crate::{
-    Configuration, Entry, Position, peers_file,
-    storage::{Disk, SnapshotMeta, StorageError, Vote, disk, error::At, recovery::names, snapshots::SNAPSHOTS},
+    Configuration, Entry, Position,
+    internal::SummaryInternals,
+    peers_file,
+    storage::{
+        Disk, SnapshotMeta, StorageError, Vote, disk,
+        error::{At, cannot_switch},
+        recovery::names,
+        snapshots::SNAPSHOTS,
+    },
 };
 
 /// Kinds of the entries with which Raft protocols before version 3 changed the servers.
@@ -97,13 +104,13 @@ fn read_peers(disk: &dyn Disk, raft: &Path) -> Result<Option<Configuration>, Sto
     if !names(disk, raft)?.iter().any(|name| name == PEERS_INFO) {
         let cause = format!("Consul would delete it unread, because {PEERS_INFO} is missing");
         let remedy = format!("Remove the file. To recover with it, create an empty {PEERS_INFO} beside it");
-        return Err(StorageError::cannot_switch(&path, cause, remedy));
+        return Err(cannot_switch(&path, cause, remedy));
     }
     peers_file::parse(&bytes).map(Some).map_err(|cause| invalid_peers(raft, cause))
 }
 
-pub(super) fn invalid_peers(raft: &Path, cause: String) -> StorageError {
-    StorageError::cannot_switch(&raft.join(peers_file::NAME), cause, "Correct or remove the file")
+pub(crate) fn invalid_peers(raft: &Path, cause: String) -> StorageError {
+    cannot_switch(&raft.join(peers_file::NAME), cause, "Correct or remove the file")
 }
 
 impl Source {
@@ -116,7 +123,7 @@ impl Source {
             if disk.open(&path).and_then(|file| file.size()).at(&path)? == 0 {
                 let remedy =
                     "Do not start Consul on it. Put the original back; if there is none, remove the empty file";
-                return Err(StorageError::cannot_switch(&path, "it is empty, and hides any log in wal/", remedy));
+                return Err(cannot_switch(&path, "it is empty, and hides any log in wal/", remedy));
             }
             BoltDb::open(disk, raft).map(|(store, stable)| (Entries::BoltDb(store), stable))?
         } else if stores.iter().any(|name| name == wal::DIRECTORY) {
@@ -222,7 +229,7 @@ impl Source {
             "Let Consul run here, and repeat `consul operator raft transfer-leader` until `consul info` shows a term above {term}. \
              Then use `consul snapshot save -stale FILE` against each server, and try again"
         );
-        StorageError::cannot_switch(&self.raft, cause, remedy)
+        cannot_switch(&self.raft, cause, remedy)
     }
 
     /// Returns the error for a log that does not continue the newest snapshot, if another snapshot may have the missing writes.
@@ -232,7 +239,7 @@ impl Source {
         let cause =
             format!("{outranked} has a higher index than {newest}, which Consul would start from because of its term");
         let remedy = "Move the older of the two out of this directory: each name ends in its time. Then try again";
-        Some(StorageError::cannot_switch(&self.raft.join(SNAPSHOTS), cause, remedy))
+        Some(cannot_switch(&self.raft.join(SNAPSHOTS), cause, remedy))
     }
 
     /// Returns the vote with the candidate's ID. An address that the configuration lacks stays: it matches no candidate, so the server

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::{boltdb, snapshot, wal};
 use crate::storage::{
     Disk, SnapshotMeta, StorageError, disk, document,
-    error::At,
+    error::{At, cannot_switch},
     log::{LOG, VOTE},
     recovery::names,
     snapshots::{Name, SNAPSHOTS},
@@ -71,14 +71,14 @@ pub(super) fn check(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), Sto
                 "Stop the server, and mount the volume at {} instead, with all files of that directory",
                 raft.display()
             );
-            return Err(StorageError::cannot_switch(
+            return Err(cannot_switch(
                 &path,
                 "it is a mount point, and the new log would not be on its volume",
                 remedy,
             ));
         }
         if disk.is_symlink(&path) && disk::found(disk.open_directory(&path)).at(&path)?.is_none() {
-            return Err(StorageError::cannot_switch(&path, "it is a symbolic link without a target", "Mount its disk"));
+            return Err(cannot_switch(&path, "it is a symbolic link without a target", "Mount its disk"));
         }
     }
     Ok(())
@@ -144,11 +144,7 @@ fn begin(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> 
         if let Err(error) = disk.rename(old, aside) {
             outgoing[..done].iter().rev().try_for_each(|(old, aside)| rename(disk, aside, old))?;
             remove_journal(disk, raft)?;
-            return Err(StorageError::cannot_switch(
-                old,
-                format!("renaming it failed: {error}"),
-                "Remove the cause, and try again",
-            ));
+            return Err(cannot_switch(old, format!("renaming it failed: {error}"), "Remove the cause, and try again"));
         }
         sync_rename(disk, old, aside)?;
     }
@@ -166,7 +162,7 @@ pub(super) fn finish(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
     // A stored journal does not prove that none of its names is a mount point.
     if let Some((path, _)) = outgoing.iter().find(|(old, _)| disk.is_mount_point(old)) {
         let remedy = "Unmount it, and try again: the unfinished switch has a copy of its data";
-        return Err(StorageError::cannot_switch(path, "it is a mount point", remedy));
+        return Err(cannot_switch(path, "it is a mount point", remedy));
     }
     outgoing.iter().chain(&incoming).try_for_each(|(from, to)| rename(disk, from, to))?;
     remove_all(disk, raft, STAGED)?;

@@ -14,7 +14,10 @@ use super::{
 };
 use crate::{
     Entry,
-    storage::{Disk, StorageError, disk, error::At},
+    storage::{
+        Disk, StorageError, disk,
+        error::{At, cannot_switch},
+    },
 };
 
 pub(super) const DIRECTORY: &str = "wal";
@@ -122,7 +125,7 @@ impl Segment {
         }
         let remedy = "If Consul was killed before it created this file, start and stop Consul once, which repairs the \
             log, and try again. If the file was deleted, do not start Consul: see docs/run/data-directory.md";
-        StorageError::cannot_switch(path, "the newest segment of Consul's log is missing", remedy)
+        cannot_switch(path, "the newest segment of Consul's log is missing", remedy)
     }
 
     fn read(&self, file: &Bytes, path: &Path, snapshot_index: u64, visit: Visit<'_>) -> Result<(), StorageError> {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use proconsul_gossip::{Status, consul::ServerMeta};
+use proconsul_gossip::{Status, consul::ServerMeta, internal::PoolInternals};
 use proconsul_raft::{Role, View};
 use proconsul_router::{Destination, ErrorChain, Outgoing};
 use proconsul_services::autopilot::{Member, Observation, Peer, Presence, ready_servers};

@@ -1,7 +1,7 @@
 //! ACL records in two datacenters.
 use proconsul_msgpack::to_vec;
 use proconsul_mux::driver::dial::Via;
-use proconsul_server::{GossipConfig, PortAt, Server};
+use proconsul_server::{GossipConfig, PortAt, Server, internal::ServerInternals};
 use proconsul_state::WatchSet;
 use proconsul_structs::Token;
 use serde_json::{Value, json};

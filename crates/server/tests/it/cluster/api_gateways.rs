@@ -1,5 +1,6 @@
 //! The leader's binding of routes to API gateways.
 use proconsul_mux::driver::dial::Via;
+use proconsul_server::internal::ServerInternals;
 use proconsul_state::WatchSet;
 use proconsul_structs::config_entry::{ApiGateway, ConfigEntry, ConfigEntryRequest, HttpRoute, ServiceDefaults};
 use serde::de::DeserializeOwned;

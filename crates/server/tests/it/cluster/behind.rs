@@ -16,7 +16,7 @@ use proconsul_proto_public::{
     pbserverdiscovery::{WatchServersRequest, server_discovery_service_client::ServerDiscoveryServiceClient},
 };
 use proconsul_raft::wire::{Header, InstallSnapshotRequest, Request};
-use proconsul_server::{PortAt, Server};
+use proconsul_server::{PortAt, Server, internal::ServerInternals};
 use proconsul_services::Access;
 use proconsul_state::snapshot::write_snapshot;
 use proconsul_structs::Token;
@@ -74,7 +74,7 @@ async fn a_follower_that_holds_a_snapshot_back_forwards_reads_and_ends_its_waits
     let follower = cluster.server(behind);
     let query = json!({"Key": "k", "AllowStale": true, "MinQueryIndex": follower.store().snapshot().index});
     let falls_behind = async {
-        until("the query to be parked", async || follower.lot().counts().parked > 0).await;
+        until("the query to be parked", async || follower.parked_queries().counts().parked > 0).await;
         hold_back(follower).await;
     };
     tokio::join!(call(follower, "KVS.Get", query), falls_behind).0.unwrap();

@@ -9,7 +9,7 @@ use proconsul_netrpc::client::Client;
 use proconsul_proto_public::pbconnectca::{
     SignRequest, WatchRootsRequest, connect_ca_service_client::ConnectCaServiceClient,
 };
-use proconsul_server::{PortAt, Server};
+use proconsul_server::{PortAt, Server, internal::ServerInternals};
 use proconsul_services::connect::{StoredCa, peering_server_name};
 use proconsul_structs::{Token, connect_ca::SignedResponse};
 use proconsul_tls::provider;

@@ -7,7 +7,7 @@ use proconsul_msgpack::{from_slice, to_vec};
 use proconsul_raft::{
     Change, Connect, Entry, Image, Options, Output, Raft, Server, StateMachine, Stream, storage::FileSystem,
 };
-use proconsul_server::MixedRole;
+use proconsul_server::{MixedRole, internal::ServerInternals};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::{

@@ -13,7 +13,7 @@ use proconsul_proto::{
         TrustBundleListByServiceRequest, peering_service_client::PeeringServiceClient,
     },
 };
-use proconsul_server::{PortAt, Server};
+use proconsul_server::{PortAt, Server, internal::ServerInternals};
 use proconsul_structs::{
     config_entry::{ConfigEntryOp, ConfigEntryRequest},
     methods::config_entry::Apply,

@@ -6,6 +6,7 @@ use proconsul_client::{
     grpc::{GrpcChannel, GrpcOptions},
 };
 use proconsul_proto::pbpeering::{PeeringListRequest, peering_service_client::PeeringServiceClient};
+use proconsul_server::internal::ServerInternals;
 use serde_json::json;
 
 use super::{

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use proconsul_msgpack::to_vec;
 use proconsul_mux::{Route, driver::dial::Via};
 use proconsul_raft::wire::{Decoder, Header, Request, VoteRequest};
-use proconsul_server::Server;
+use proconsul_server::{Server, internal::ServerInternals};
 use proconsul_state::{Entry, Snapshot};
 use proconsul_structs::{
     kvs::{DirEntry, KvOp, KvsRequest},
@@ -66,7 +66,7 @@ async fn a_snapshot_is_saved_and_restored_through_a_follower() {
     set(cluster.server(one), "k", "saved").await;
     set(cluster.server(two), "other", "saved").await;
     let file = snapshot(cluster.server(one), 0, &[]).await;
-    assert_eq!(proconsul_server::read_snapshot(&file[..]).unwrap().0.configuration.servers.unwrap().len(), 3);
+    assert_eq!(proconsul_server::internal::read_snapshot(&file[..]).unwrap().0.configuration.servers.unwrap().len(), 3);
     set(cluster.server(leader), "k", "later").await;
     snapshot(cluster.server(two), 1, &file).await;
     set(cluster.server(one), "after", "restore").await;

@@ -1,5 +1,5 @@
 //! Tokens on followers, and on their way to another datacenter.
-use proconsul_server::{Bootstrap, GossipConfig, PortAt, Server};
+use proconsul_server::{Bootstrap, GossipConfig, PortAt, Server, internal::ServerInternals};
 use proconsul_structs::Token;
 use serde_json::{Value, json};
 

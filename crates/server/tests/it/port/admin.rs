@@ -8,7 +8,7 @@ use proconsul_admin::{
 };
 use proconsul_mux::{Route, driver::dial::Via};
 use proconsul_netrpc::{client::Client, internal::write_request_header, server::BACKLOG_BYTES_STOP_SERVING};
-use proconsul_server::{AdminAt, Config, PortAt, Server, StartError};
+use proconsul_server::{AdminAt, Config, PortAt, Server, StartError, internal::ServerInternals};
 use proconsul_types::RequestSeq;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
@@ -43,7 +43,7 @@ async fn a_connection_is_shown_with_its_certificate_its_calls_and_what_they_wait
     let waiting = tokio::spawn(async move {
         waits.call::<Value>("Catalog.ListNodes", &json!({"Datacenter": "dc1", "MinQueryIndex": 1_000_000})).await
     });
-    until("the query to wait", async || server.lot().counts().parked == 1).await;
+    until("the query to wait", async || server.parked_queries().counts().parked == 1).await;
 
     let [conn] = &conns(&admin).await[..] else { panic!("one connection") };
     assert_eq!((conn.route.as_str(), conn.state), ("rpc_multi", ConnState::Parked));
@@ -75,7 +75,7 @@ async fn a_connection_is_shown_with_its_certificate_its_calls_and_what_they_wait
     let killed = admin.kill(conn.id, Some(server.admin_token())).await.expect("an answer");
     assert!(killed);
     assert!(promptly("the end", waiting).await.expect("no panic").is_err(), "its connection is gone");
-    assert_eq!(server.lot().counts().parked, 0, "and with it what waited");
+    assert_eq!(server.parked_queries().counts().parked, 0, "and with it what waited");
     assert!(conns(&admin).await.is_empty());
     let closed: Vec<ClosedView> = admin.get("/v1/closed").await.expect("an answer");
     assert_eq!(closed.first().map(|closed| (closed.reason.as_str(), closed.count)), Some(("killed", 1)));

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use proconsul_entries::guards::is_required_callout;
 use proconsul_structs::{connect_ca::IssuedCert, proxy::ConnectProxyConfig};
+use proconsul_xds_stream::internal::is_inbound;
 
 use super::{Kind, Snapshot, group::Published};
 use crate::{ResourceType, translate::translate};
@@ -66,7 +67,7 @@ impl Untranslated {
             return BTreeSet::new();
         };
         let listeners = translation.shared.of(ResourceType::Listener).iter();
-        listeners.filter(|listener| !listener.is_inbound()).map(|listener| listener.name().to_owned()).collect()
+        listeners.filter(|listener| !is_inbound(listener)).map(|listener| listener.name().to_owned()).collect()
     }
 }
 

@@ -5,9 +5,9 @@ use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use proconsul_msgpack::{GoStr, to_vec};
 use proconsul_structs::{
+    __private::folded,
     catalog::{IndexedNodeServiceList, NodeSpecificRequest},
     check::CheckType,
-    folded,
     methods::{Method, catalog::NodeServiceList},
     proxy::{ConnectProxyConfig, ExposePath},
     service::{NodeService, ServiceKind},

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use proconsul_msgpack::GoStr;
+use proconsul_xds_stream::internal::{is_inbound, with_listeners};
 
 use super::{Resource, ResourceType::Listener, Resources, Version};
 use crate::needs::{Alternative, Alternatives};
@@ -43,7 +44,7 @@ impl Substitutes {
         let chosen: Vec<_> = self.wanted.of(Listener).iter().filter_map(|listener| self.choose(listener)).collect();
         let denials: BTreeSet<_> = chosen.iter().flat_map(|&(_, denials)| denials).collect();
         Alternative {
-            resources: self.wanted.clone().with_listeners(chosen.iter().map(|&(form, _)| form.clone()).collect()),
+            resources: with_listeners(self.wanted.clone(), chosen.iter().map(|&(form, _)| form.clone()).collect()),
             denials: denials.into_iter().cloned().collect(),
         }
     }
@@ -56,7 +57,7 @@ impl Substitutes {
         let others =
             others.filter_map(|other| Some((other.resources.get(Listener, wanted.name())?, &other.denials[..])));
         let usable = std::iter::once(real).chain(others).find(|(form, _)| !self.rejected.contains(&form.version()));
-        let fails_closed = wanted.is_inbound() && self.alternatives.has_custom_filters;
+        let fails_closed = is_inbound(wanted) && self.alternatives.has_custom_filters;
         usable.or((!fails_closed).then_some(real))
     }
 }

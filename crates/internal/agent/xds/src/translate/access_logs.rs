@@ -8,7 +8,10 @@ use proconsul_envoy::{
     core::{SubstitutionFormatString, substitution_format_string::Format},
     json, pack,
 };
-use proconsul_structs::proxy::{ACCESS_LOG_FIELDS, AccessLogsConfig, LogSink};
+use proconsul_structs::{
+    __private::ACCESS_LOG_FIELDS,
+    proxy::{AccessLogsConfig, LogSink},
+};
 use prost_types::Any;
 
 use super::{TranslateError, validation::syntax::is_format, values::inline};

@@ -2,8 +2,8 @@
 use proconsul_entries::CURVES;
 use proconsul_envoy::cluster::OutlierDetection;
 use proconsul_structs::{
+    __private::entry_fields::{CONSECUTIVE_5XX, CONSECUTIVE_GATEWAY_FAILURE, ECDH_CURVES, ENFORCING_GATEWAY_FAILURE},
     config_entry::{MeshDirectionalTlsConfig, PassiveHealthCheck},
-    newer::entry_fields::{CONSECUTIVE_5XX, CONSECUTIVE_GATEWAY_FAILURE, ECDH_CURVES, ENFORCING_GATEWAY_FAILURE},
 };
 
 use super::Warnings;

@@ -5,9 +5,9 @@
 use proconsul_entries::loose::{self, Mode};
 use proconsul_msgpack::{GoStr, Rest, Value};
 use proconsul_structs::{
+    __private::entry_fields::{CONSECUTIVE_5XX, CONSECUTIVE_GATEWAY_FAILURE, ENFORCING_GATEWAY_FAILURE},
     GoDuration,
     config_entry::{PassiveHealthCheck, UpstreamLimits},
-    newer::entry_fields::{CONSECUTIVE_5XX, CONSECUTIVE_GATEWAY_FAILURE, ENFORCING_GATEWAY_FAILURE},
     proxy::{MeshGatewayMode, Opaque},
 };
 

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use proconsul_msgpack::GoStr;
 use proconsul_state::entry_rules::quoted;
 use proconsul_structs::{
+    __private::entry_fields::speaks_http2,
     List, Pairs,
     catalog::ServiceName,
     config_entry::{
         ApiGatewayListener, ApiGatewayListenerProtocol as Protocol, BoundApiGateway, BoundApiGatewayListener,
         ConfigEntry, ConfigEntryKind, ResourceReference,
     },
-    newer::entry_fields::speaks_http2,
 };
 use proconsul_types::internal::ColdSort;
 

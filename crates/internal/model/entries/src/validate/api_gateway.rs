@@ -3,13 +3,13 @@ use std::collections::{HashMap, HashSet};
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
+    __private::entry_fields::speaks_http2,
     List,
     config_entry::{
         ApiGateway, ApiGatewayListener, ApiGatewayListenerProtocol, BoundApiGateway, ConfigEntryKind as Kind,
         HttpHeaderMatchType, HttpMatch, HttpMatchMethod, HttpPathMatch, HttpPathMatchType, HttpQueryMatchType,
         HttpRoute, ResourceReference, TcpRoute,
     },
-    newer::entry_fields::speaks_http2,
 };
 
 use super::{is_port, meta, newer, tls};

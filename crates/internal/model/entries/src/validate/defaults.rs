@@ -4,11 +4,11 @@ use std::collections::HashSet;
 use proconsul_msgpack::Value;
 use proconsul_state::entry_rules::meta_faults;
 use proconsul_structs::{
+    __private::entry_fields::{ENFORCING_GATEWAY_FAILURE, LIMITS_HEALTH_CHECK},
     config_entry::{
         DestinationConfig, FailoverMode, PassiveHealthCheck, ProxyDefaults, ServiceDefaults, UpstreamConfig,
         UpstreamConfiguration, UpstreamLimits,
     },
-    newer::entry_fields::{ENFORCING_GATEWAY_FAILURE, LIMITS_HEALTH_CHECK},
     proxy::{AccessLogsConfig, LogSink, MutualTlsMode},
 };
 

@@ -3,8 +3,8 @@ use std::collections::HashSet;
 
 use proconsul_msgpack::{GoStr, Rest};
 use proconsul_structs::{
+    __private::entry_fields::{ECDH_CURVES, GATEWAY_DEFAULTS, GATEWAY_TLS, LISTENER_SDS, SERVICE_LIMITS, SERVICE_TLS},
     config_entry::{ApiGateway, GatewayTlsSdsConfig, HttpRoute, MeshDirectionalTlsConfig, TlsVersion},
-    newer::entry_fields::{ECDH_CURVES, GATEWAY_DEFAULTS, GATEWAY_TLS, LISTENER_SDS, SERVICE_LIMITS, SERVICE_TLS},
 };
 
 use super::{defaults::limits, tls};

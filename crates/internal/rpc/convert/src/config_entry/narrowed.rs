@@ -5,11 +5,11 @@
 
 use proconsul_msgpack::Rest;
 use proconsul_structs::{
+    __private::entry_fields::{GATEWAY_TLS, INVERT, LISTENER_SDS, SERVICE_TLS, speaks_http2},
     config_entry::{
         ApiGateway, ApiGatewayListener, ConfigEntry, GatewayTlsConfig, GatewayTlsSdsConfig, HttpMatch, HttpRoute,
         TcpRoute, TlsVersion,
     },
-    newer::entry_fields::{GATEWAY_TLS, INVERT, LISTENER_SDS, SERVICE_TLS, speaks_http2},
 };
 
 /// Returns the entry without the listeners, rules and matches whose meaning its message would change.

@@ -1,5 +1,8 @@
 //! Access loggers of Envoy's admin listener, as JSON of Envoy's configuration. Source: `agent/xds/accesslogs`.
-use proconsul_structs::proxy::{ACCESS_LOG_FIELDS, AccessLogsConfig, LogSink};
+use proconsul_structs::{
+    __private::ACCESS_LOG_FIELDS,
+    proxy::{AccessLogsConfig, LogSink},
+};
 use serde_json::{Map, Value, json};
 
 const TYPES: &str = "type.googleapis.com/envoy.extensions.access_loggers";

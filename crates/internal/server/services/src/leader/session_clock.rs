@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Applied, Change, Entry, Follower, LockDelay, Outcome, Snapshot, Store, WatchSet};
-use proconsul_structs::folded;
+use proconsul_structs::__private::folded;
 use proconsul_structs::{
     GoDuration,
     session::{Session, SessionOp, SessionRequest},

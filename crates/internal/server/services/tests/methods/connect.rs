@@ -65,7 +65,7 @@ async fn set(services: &Arc<Services>, configuration: Value) -> Result<(), Strin
     reply.map(drop).map_err(|fault| fault.to_string())
 }
 
-async fn configure(services: &Services, config: Value) -> Result<(), String> {
+async fn configure(services: &Arc<Services>, config: Value) -> Result<(), String> {
     set(services, json!({"Provider": "consul", "Config": config})).await
 }
 
@@ -74,7 +74,7 @@ fn active(services: &Services) -> CaRoot {
 }
 
 /// True if a new leaf leads to this root, through the certificates that come with it.
-async fn signs_under(services: &Services, root: &CaRoot) -> bool {
+async fn signs_under(services: &Arc<Services>, root: &CaRoot) -> bool {
     let names = named(&WEB.replace("dc1", &services.context.datacenter.to_string()));
     let chain = sign(services, &names).await.unwrap().cert_pem.to_string();
     let mut blocks = chain.split_inclusive("-----END CERTIFICATE-----\n").map(str::as_bytes);

@@ -7,7 +7,7 @@ use super::{StoredInstance, Tables};
 use crate::peer::{Peer, PeeredName};
 use crate::watch::{Change, Changes};
 use crate::{LockDelay, ResourceEvent};
-pub(super) use proconsul_structs::folded;
+pub(super) use proconsul_structs::__private::folded;
 
 /// Tables that an entry is changing, with its changes so far.
 pub(super) struct Transaction<'a> {

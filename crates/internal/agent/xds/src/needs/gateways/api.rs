@@ -9,6 +9,7 @@ use std::{
 use proconsul_entries::guards;
 use proconsul_msgpack::{GoStr, Rest};
 use proconsul_structs::{
+    __private::entry_fields::{GATEWAY_DEFAULTS, GATEWAY_TLS, SERVICE_LIMITS, SERVICE_TLS},
     List, Shared,
     config_entry::{
         self, ApiGatewayListener, BoundApiGatewayListener, ConditionStatus, ConfigEntry, ConfigEntryKind,
@@ -16,7 +17,6 @@ use proconsul_structs::{
         UpstreamLimits,
     },
     connect_ca::IssuedCert,
-    newer::entry_fields::{GATEWAY_DEFAULTS, GATEWAY_TLS, SERVICE_LIMITS, SERVICE_TLS},
 };
 
 use super::add_upstream;

@@ -11,7 +11,7 @@ use proconsul_envoy::{
     tls::{CommonTlsContext, SdsSecretConfig, Secret, TlsParameters, secret},
 };
 use proconsul_msgpack::GoStr;
-use proconsul_structs::{config_entry::GatewayTlsSdsConfig, newer::entry_fields::speaks_http2};
+use proconsul_structs::{__private::entry_fields::speaks_http2, config_entry::GatewayTlsSdsConfig};
 use x509_parser::{extensions::GeneralName, pem::parse_x509_pem};
 
 use super::{

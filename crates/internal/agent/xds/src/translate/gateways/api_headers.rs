@@ -6,7 +6,7 @@ use proconsul_envoy::{
     route::RouteConfiguration,
     unpack,
 };
-use proconsul_structs::{config_entry::ApiGatewayListener, newer::entry_fields::MAX_REQUEST_HEADERS_KB};
+use proconsul_structs::{__private::entry_fields::MAX_REQUEST_HEADERS_KB, config_entry::ApiGatewayListener};
 
 use crate::translate::{Context, newer::request_headers_kb, settings::Keys};
 

@@ -2,11 +2,11 @@
 use proconsul_envoy::cluster::Cluster;
 use proconsul_msgpack::Rest;
 use proconsul_structs::{
-    GoDuration,
-    config_entry::{PassiveHealthCheck, UpstreamLimits},
-    newer::entry_fields::{
+    __private::entry_fields::{
         CONSECUTIVE_5XX, CONSECUTIVE_GATEWAY_FAILURE, ENFORCING_GATEWAY_FAILURE, LIMITS_HEALTH_CHECK,
     },
+    GoDuration,
+    config_entry::{PassiveHealthCheck, UpstreamLimits},
 };
 
 use crate::translate::clusters::{circuit_breakers, outlier_detection};

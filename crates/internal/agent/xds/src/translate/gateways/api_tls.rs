@@ -2,8 +2,8 @@
 use std::collections::BTreeMap;
 
 use proconsul_structs::{
+    __private::entry_fields::{LISTENER_SDS, SERVICE_TLS},
     config_entry::{GatewayTlsConfig, GatewayTlsSdsConfig, HttpRoute, TlsVersion},
-    newer::entry_fields::{LISTENER_SDS, SERVICE_TLS},
 };
 
 use super::{

@@ -12,12 +12,12 @@ use proconsul_envoy::route::{
 };
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
+    __private::entry_fields::INVERT,
     config_entry::{
         HttpHeaderFilter, HttpHeaderMatchType, HttpHeaderModifiers, HttpMatch, HttpMatchMethod, HttpPathMatch,
         HttpPathMatchType, HttpQueryMatchType, HttpRouteRule, HttpService, ServiceRoute, ServiceRouteDestination,
         ServiceRouteHttpMatch, ServiceRouteHttpMatchHeader, ServiceRouteHttpMatchQueryParam, ServiceRouteMatch,
     },
-    newer::entry_fields::INVERT,
 };
 use proconsul_types::internal::ColdSort;
 

@@ -12,8 +12,8 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Peer, Tables, WatchSet};
 use proconsul_structs::{
+    __private::entry_fields::{Effect, Series, used_by},
     config_entry::{ApiGateway, BoundApiGateway, ConfigEntry, ConfigEntryKind, ConfigEntryQuery},
-    newer::entry_fields::{Effect, Series, used_by},
     service_config::ServiceConfigRequest,
 };
 

@@ -3,8 +3,8 @@
 //! Consul drops a field that it does not know. A gateway that gets its configuration from such a server would match the opposite requests
 //! without `Invert`, and accept plaintext without `TLS`.
 use proconsul_structs::{
+    __private::entry_fields::{Effect, Series, used_by},
     config_entry::ConfigEntry,
-    newer::entry_fields::{Effect, Series, used_by},
 };
 use proconsul_types::WireText;
 

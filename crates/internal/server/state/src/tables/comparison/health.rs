@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use proconsul_msgpack::GoStr;
-use proconsul_structs::folded;
+use proconsul_structs::__private::folded;
 use proconsul_structs::health::CheckServiceNode;
 use proconsul_structs::service::ServiceKind;
 use smallvec::SmallVec;

@@ -8,10 +8,9 @@ use crate::tables::nodes::{Found, ID_PREFIX_BYTES_MIN};
 use crate::watch::{Watch, WatchSet};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Shared;
-use proconsul_structs::conditions::{has_tags, satisfies};
+use proconsul_structs::conditions::has_tags;
 use proconsul_structs::node::Node;
 use proconsul_structs::service::{NodeService, ServiceKind, ServiceNode};
-use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 /// Selects instances for a service name.

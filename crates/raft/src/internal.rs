@@ -1,0 +1,33 @@
+//! Items that only the other crates of this workspace use. They may change in any release.
+use std::path::Path;
+
+#[cfg(feature = "engine")]
+pub use crate::storage::consul::export::replay;
+pub use crate::storage::{consul::switch::is_unfinished, error::cannot_switch};
+use crate::{
+    Configuration, peers_file,
+    storage::{
+        StorageError,
+        consul::{Summary, source},
+    },
+};
+
+/// The effect of a `peers.json` on an import.
+pub trait SummaryInternals {
+    /// Returns the configuration that the server starts with after the import.
+    fn next_configuration(&self) -> &Configuration;
+
+    /// Checks that the server `id` accepts the `peers.json` in `raft`, if there is one.
+    fn check_peers(&self, raft: &Path, id: &str) -> Result<(), StorageError>;
+}
+
+impl SummaryInternals for Summary {
+    fn next_configuration(&self) -> &Configuration {
+        self.peers.as_ref().unwrap_or(&self.configuration)
+    }
+
+    fn check_peers(&self, raft: &Path, id: &str) -> Result<(), StorageError> {
+        let checked = self.peers.iter().try_for_each(|peers| peers_file::check(peers, id, self.last));
+        checked.map_err(|cause| source::invalid_peers(raft, cause))
+    }
+}

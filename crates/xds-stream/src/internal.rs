@@ -1,0 +1,5 @@
+//! Items that only the other crates of this workspace use. They may change in any release.
+pub use crate::{
+    delta::ListenerAcks,
+    resources::{is_inbound, with_listeners},
+};
