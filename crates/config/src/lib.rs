@@ -48,17 +48,14 @@ use proconsul_server::{Config, Features, GossipConfig};
 use proconsul_telemetry::{LogSettings, MetricsSettings};
 use proconsul_tls::{Expiry, Place as Listener, Policy, Settings as TlsSettings, Tls};
 
-pub use {
-    admin::{ADMIN_PORT_DEFAULT, ADMIN_SOCKET, Admin, AdminPort},
-    client::{AutoConfig, ClientSettings, Enrollment},
-    cluster::{Clustered, Mode},
-    error::{ConfigError, Place, PlacedProblem, Problem, Syntax, Warning},
-    files::{FILE_BYTES_MAX, Format},
-    gossip::LeaveOn,
-    newer::{CertificateTelemetry, EcdhCurves, HttpTimeouts},
-    node::NodeSettings,
-    ports::{DNS_PORT_DEFAULT, HTTP_PORT_DEFAULT},
-};
+pub use admin::{ADMIN_PORT_DEFAULT, ADMIN_SOCKET, Admin, AdminPort};
+pub use client::{AutoConfig, ClientSettings, Enrollment};
+pub use cluster::{Clustered, Mode};
+pub use error::{ConfigError, Place, PlacedProblem, Problem, Syntax, Warning};
+pub use files::{FILE_BYTES_MAX, Format};
+pub use gossip::LeaveOn;
+pub use newer::{CertificateTelemetry, EcdhCurves, HttpTimeouts};
+pub use node::NodeSettings;
 
 use self::{
     flags::Flags,

@@ -11,9 +11,9 @@ use super::{
 };
 
 /// Default of `ports.http`.
-pub const HTTP_PORT_DEFAULT: u16 = 8500;
+pub(crate) const HTTP_PORT_DEFAULT: u16 = 8500;
 /// Default of `ports.dns`.
-pub const DNS_PORT_DEFAULT: u16 = 8600;
+pub(crate) const DNS_PORT_DEFAULT: u16 = 8600;
 
 /// The ports while they are being loaded.
 #[derive(Debug, Default)]

@@ -16,7 +16,7 @@ const BLOCK_BYTES: usize = 16;
 
 /// Version of the encrypted form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SealVersion {
+pub(crate) enum SealVersion {
     /// Padded to whole blocks. Members with protocol version 1 write it.
     Padded = 0,
     /// Not padded.

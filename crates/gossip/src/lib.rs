@@ -38,7 +38,8 @@ pub use delegate::{Change, Delegate};
 #[cfg(feature = "tokio")]
 pub use driver::*;
 pub use interner::Interner;
-pub use keyring::{KEYS_MAX, Key, KeyError, Keyring, SealVersion};
+pub(crate) use keyring::SealVersion;
+pub use keyring::{KEYS_MAX, Key, KeyError, Keyring};
 pub use memberlist::{Counts, Identity, Memberlist, RELAYS_MAX, StreamId, StreamReply, TRANSMITS_MAX, Transmit};
 pub use node::{META_BYTES_MAX, NAME_BYTES_MAX, Node, State, Versions};
 pub use packet::PACKET_EXPANDED_BYTES_MAX;
@@ -46,4 +47,4 @@ pub use ping::{PROBED_MEMBERS_MAX, Probe, Reply};
 pub use serf::*;
 pub use shared_node::SharedNode;
 pub use stream::{Assembler, STREAM_BYTES_MAX, STREAM_EXPANDED_BYTES_MAX};
-pub use trouble::{FailedProbe, Refusal, TROUBLE_TIME, TROUBLES_MAX, TcpProbe, Trouble};
+pub use trouble::{FailedProbe, Refusal, TROUBLES_MAX, TcpProbe, Trouble};

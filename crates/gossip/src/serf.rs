@@ -30,6 +30,7 @@ pub use proconsul_members::MemberChange;
 pub(crate) use self::members::member_of;
 #[cfg(feature = "tokio")]
 pub(crate) use self::roster::Unread;
+pub(crate) use self::snapshot::SNAPSHOT_BYTES_MIN;
 pub use self::{
     config::{AllowAll, KeyStore, Rules, SerfConfig},
     events::{EVENT_BYTES_PER_TIME_MAX, EventTooLong},
@@ -37,8 +38,8 @@ pub use self::{
     keys::{KeyOperation, KeySummary},
     members::{Member, Status, TAGS_BYTES_MAX, Tags, encode_tags},
     queries::{QUERIES_OPEN_MAX, Query, QueryError, QueryId, QueryOptions},
-    snapshot::{LEAVE_LINE, SNAPSHOT_BYTES_MIN, Snapshot},
-    state::{EVENTS_PER_TIME_MAX, INTENTS_MAX},
+    snapshot::{LEAVE_LINE, Snapshot},
+    state::EVENTS_PER_TIME_MAX,
 };
 use self::{leave::Leaving, state::State};
 use crate::{

@@ -12,7 +12,7 @@ use crate::node::NAME_BYTES_MAX;
 pub const TROUBLES_MAX: usize = 256;
 
 /// Time after which a trouble is forgotten.
-pub const TROUBLE_TIME: Duration = Duration::from_secs(600);
+pub(crate) const TROUBLE_TIME: Duration = Duration::from_secs(600);
 
 /// Most bytes of a text of another member that a refusal repeats.
 const TEXT_BYTES_MAX: usize = 1024;

@@ -51,10 +51,10 @@ use crate::{
 };
 
 /// Time that connections have to describe their calls. A connection that misses it is busy with a call.
-pub const DESCRIBE_TIME_MAX: Duration = Duration::from_millis(250);
+pub(crate) const DESCRIBE_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// Maximum connections that describe their calls at a time.
-pub const DESCRIBED_AT_ONCE: usize = 256;
+pub(crate) const DESCRIBED_AT_ONCE: usize = 256;
 
 /// Name of the file with the admin token, in the data directory.
 const TOKEN_FILE: &str = "admin-token";

@@ -38,12 +38,9 @@ use proconsul_state::Store;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{sync::mpsc, time::sleep};
 
+pub use self::config::{Bootstrap, ClusterConfig, MixedRole};
 use self::membership::{Membership, Parts};
 pub(crate) use self::own_node::OwnReports;
-pub use self::{
-    config::{Bootstrap, ClusterConfig, MixedRole},
-    replicated::RESERVED_DESCRIPTORS,
-};
 pub(crate) use self::{
     lost_leader::{LeaderLoss, LeaderPresence},
     machine::StoreMachine,

@@ -79,9 +79,9 @@ pub struct Config {
 }
 
 /// Default of `ports.grpc` in development mode.
-pub const GRPC_PORT_DEFAULT: u16 = 8502;
+pub(crate) const GRPC_PORT_DEFAULT: u16 = 8502;
 /// Default of `ports.grpc_tls`.
-pub const GRPC_TLS_PORT_DEFAULT: u16 = 8503;
+pub(crate) const GRPC_TLS_PORT_DEFAULT: u16 = 8503;
 
 /// Address or unix socket that a port listens on.
 #[derive(Clone, Debug, PartialEq, Eq)]

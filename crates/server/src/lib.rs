@@ -36,10 +36,9 @@ mod supervisor; // supervision of long-lived tasks
 mod token_usage; // the use of tokens, merged over the servers and saved
 mod tombstones; // reaping of tombstones
 
-pub use admin::{DESCRIBE_TIME_MAX, DESCRIBED_AT_ONCE};
 pub use advertise::Advertise;
-pub use cluster::{Bootstrap, ClusterConfig, MixedRole, RESERVED_DESCRIPTORS};
-pub use config::{AdminAt, Config, GRPC_PORT_DEFAULT, GRPC_TLS_PORT_DEFAULT, ListenAt, NodeId, PortAt};
+pub use cluster::{Bootstrap, ClusterConfig, MixedRole};
+pub use config::{AdminAt, Config, ListenAt, NodeId, PortAt};
 pub use gossip::grace::RESTART_GRACE_MAX;
 pub use gossip::{
     EncryptionKey, GATEWAY_IDLE_MAX, GATEWAY_MEMBERS_MAX, GATEWAY_PACKET_BYTES_MAX, GATEWAY_PACKETS_MAX, GossipConfig,
@@ -47,7 +46,6 @@ pub use gossip::{
     RetryJoin, SERF_LAN_PORT_DEFAULT, SERF_WAN_PORT_DEFAULT,
 };
 pub use grpc_ports::GRPC_HANDSHAKE_TIMEOUT;
-pub use methods::Handlers;
 pub use proconsul_admin::{Address as AdminAddress, BindError, Recorded, Token as AdminToken, view::MethodView};
 pub use proconsul_dns::{Domains, Settings as DnsSettings, Soa};
 pub use proconsul_layers::{LimitMode, RequestRates};
@@ -60,11 +58,8 @@ pub use proconsul_services::{
 };
 pub use server::{Server, StopReason};
 pub use setup::Setup;
-pub use snapshots::{
-    DRAIN_TIME_MAX, REQUEST_BYTES_MAX, RESTORES_OPEN_MAX, SAVES_OPEN_MAX, SNAPSHOT_IDLE_MAX, SNAPSHOTS_AT_ONCE,
-};
+pub use snapshots::{DRAIN_TIME_MAX, RESTORES_OPEN_MAX, SAVES_OPEN_MAX, SNAPSHOT_IDLE_MAX};
 pub use start_error::StartError;
-pub use stream_resets::RESETS_KEPT;
 
 /// Version of Consul that this server is compatible with and reports as its own. Clients choose their requests by it.
 pub const CONSUL_VERSION: &str = "1.21.4";

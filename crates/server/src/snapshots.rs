@@ -51,10 +51,10 @@ use self::{
 use crate::forwarding::audit_status;
 use crate::server_log::ServerLog;
 
-pub use self::request::REQUEST_BYTES_MAX;
+pub(crate) use self::request::REQUEST_BYTES_MAX;
 
 /// Maximum snapshots that are packed or unpacked at a time; further ones wait. A snapshot does not count while it waits for its client.
-pub const SNAPSHOTS_AT_ONCE: usize = 4;
+pub(crate) const SNAPSHOTS_AT_ONCE: usize = 4;
 /// Maximum clients that save snapshots at a time, slow ones included; further ones wait.
 pub const SAVES_OPEN_MAX: usize = 256;
 /// Maximum clients that restore snapshots at a time, as each builds separate tables. Further ones wait.

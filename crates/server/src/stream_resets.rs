@@ -12,7 +12,7 @@ use proconsul_types::metric;
 use crate::admin::millis;
 
 /// Maximum reset streams that are kept; the oldest are dropped first.
-pub const RESETS_KEPT: usize = 128;
+pub(crate) const RESETS_KEPT: usize = 128;
 
 /// The latest [`RESETS_KEPT`] streams that yamux sessions reset.
 #[derive(Debug)]

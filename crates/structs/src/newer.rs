@@ -29,7 +29,7 @@ const PATH_CHARS_MAX: usize = 200;
 /// Kind of the config entry with the cluster's rate limits, since Consul 2.0.
 pub const RATE_LIMIT: &str = "rate-limit";
 /// Kind of the config entry of an inference gateway, since Consul 2.1.
-pub const INFERENCE_GATEWAY: &str = "inference-gateway";
+pub(crate) const INFERENCE_GATEWAY: &str = "inference-gateway";
 
 const TOKEN_NAME: &str = "Name";
 const TOKEN_NAME_FORMAT: &str = "TokenNameFormat";

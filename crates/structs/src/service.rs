@@ -10,7 +10,6 @@ use crate::{
 };
 
 pub use ports::ServicePort;
-pub use validate::METRICS_SOCKET_DIR_BYTES_MAX;
 
 /// Name and id of the service that the servers themselves are.
 pub const CONSUL_SERVICE: &str = "consul";

@@ -18,7 +18,7 @@ mod sinks; // statsd, statsite and DogStatsD
 mod telemetry; // the metrics of a process, as its settings publish them
 
 pub use audit::{AuditSettings, AuditSink};
-pub use log::{Log, LogError, MONITOR_LINES_MAX, MONITORS_MAX};
+pub use log::{Log, LogError, MONITORS_MAX};
 pub use machine::describe_machine;
 pub use recorder::MemoryRecorder;
 pub use settings::{Console, LogSettings, MetricsSettings};

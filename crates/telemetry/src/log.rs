@@ -31,7 +31,7 @@ use crate::{Console, LogSettings};
 pub const MONITORS_MAX: usize = 64;
 
 /// Lines that wait for one listener of [`Log::monitor`]; Consul's number. Further lines are lost to that listener only.
-pub const MONITOR_LINES_MAX: usize = 512;
+pub(crate) const MONITOR_LINES_MAX: usize = 512;
 
 /// Time for which a process that exits waits for its last lines to be written.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);

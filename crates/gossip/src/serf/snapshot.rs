@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, fmt::Write, net::SocketAddr};
 use super::{Event, MemberChange, Serf, members::Status, roster::Row};
 
 /// File size below which it is not written anew, in bytes.
-pub const SNAPSHOT_BYTES_MIN: usize = 128 * 1024;
+pub(crate) const SNAPSHOT_BYTES_MIN: usize = 128 * 1024;
 
 /// Bytes of a member in a new file, as an estimate.
 const MEMBER_BYTES: usize = 128;

@@ -35,7 +35,7 @@ pub(super) const TIMES_KEPT: usize = 512;
 pub const EVENTS_PER_TIME_MAX: usize = 256;
 
 /// Joins and leaves of unknown members that are kept until the members are known.
-pub const INTENTS_MAX: usize = 65_536;
+pub(crate) const INTENTS_MAX: usize = 65_536;
 
 /// A join or leave of a member that is not known yet.
 #[derive(Clone, Copy, Debug)]

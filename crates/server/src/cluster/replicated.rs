@@ -21,7 +21,7 @@ use super::{
 use crate::StartError;
 
 /// File descriptors that clients' connections leave for Raft's files and connections; at most half of the process's limit.
-pub const RESERVED_DESCRIPTORS: u64 = 192;
+pub(crate) const RESERVED_DESCRIPTORS: u64 = 192;
 
 /// A running Raft whose state is the store.
 pub(crate) struct Replicated {

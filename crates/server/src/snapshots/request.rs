@@ -4,7 +4,7 @@ use proconsul_msgpack::{DecodeError, Scan, Scanner, from_slice};
 use proconsul_structs::snapshot::SnapshotRequest;
 
 /// Maximum bytes of a request. It has four fields; the longest is a token.
-pub const REQUEST_BYTES_MAX: usize = 4096;
+pub(crate) const REQUEST_BYTES_MAX: usize = 4096;
 
 /// Buffer of a request that is not complete yet.
 #[derive(Debug, Default)]

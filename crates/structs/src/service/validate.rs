@@ -17,7 +17,7 @@ const PORT_MAX: i64 = 65535;
 /// Setting of a proxy: the directory for its metrics socket.
 const METRICS_SOCKET_DIR: &str = "envoy_hcp_metrics_bind_socket_dir";
 /// Maximum length of that directory's path, so that a socket in it has a path that every system takes.
-pub const METRICS_SOCKET_DIR_BYTES_MAX: usize = 70;
+pub(crate) const METRICS_SOCKET_DIR_BYTES_MAX: usize = 70;
 
 impl NodeService {
     /// Checks that the service makes sense as it stands in a registration, as Consul does before it looks at names and rights.

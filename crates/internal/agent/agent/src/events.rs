@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Number of received events that an agent keeps. A new event replaces the oldest.
-pub const EVENTS_MAX: usize = 256;
+pub(crate) const EVENTS_MAX: usize = 256;
 
 /// Name of the event by which `consul exec` asks nodes to run a command. It is never acted on, and never listed.
 const REMOTE_EXEC_NAME: &str = "_rexec";

@@ -30,12 +30,8 @@ pub use error::{LoadError, RegistrationError};
 pub use host::Host;
 pub use outbound::lookup::{LOOKUPS_MAX, LOOKUPS_PER_DOMAIN_MAX};
 pub use outbound::response_head::check_response_head;
-pub use registrations::{
-    CHECKS_MAX, DEFINITION_BYTES_MAX, NODE_MAINTENANCE_ID, REGISTERED_BYTES_MAX, SERVICE_MAINTENANCE_PREFIX,
-    SERVICES_MAX,
-};
+pub use registrations::{CHECKS_MAX, DEFINITION_BYTES_MAX, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX};
 pub use settings::Settings;
-pub use storage::UNSAVED_CHANGES_MAX;
 pub use storage::decode_saved_file;
 
 /// For the HTTP API, which renders templated policies without a server.

@@ -27,7 +27,7 @@ pub(crate) mod tests;
 pub(crate) use checks::maintenance_id;
 pub use checks::{NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX};
 pub(crate) use expose::Exposure;
-pub use limits::{CHECKS_MAX, DEFINITION_BYTES_MAX, REGISTERED_BYTES_MAX, SERVICES_MAX};
+pub use limits::{CHECKS_MAX, DEFINITION_BYTES_MAX};
 pub(crate) use load::Saved;
 pub(crate) use services::numbered_check_id;
 

@@ -37,7 +37,7 @@ pub(crate) mod statuses; // the recent status of checks, for the next start
 mod tests;
 
 pub(crate) use backlog::Receipt;
-pub use backlog::UNSAVED_CHANGES_MAX;
+pub(crate) use backlog::UNSAVED_CHANGES_MAX;
 pub(crate) use format::TtlState;
 pub use format::decode_saved_file;
 

@@ -14,7 +14,5 @@ mod wan; // WAN addresses for other datacenters
 
 pub use answerer::{Answerer, Client};
 pub use ports::{
-    CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX, IDLE_TIMEOUT, Ports, Respond, Serving, TCP_WAITING_MAX,
-    TCP_WAITING_PER_CLIENT_MAX, WAITING_MAX, WAITING_PER_CLIENT_MAX,
+    CONNECTIONS_MAX, CONNECTIONS_PER_CLIENT_MAX, IDLE_TIMEOUT, Ports, Respond, Serving, TCP_WAITING_MAX, WAITING_MAX,
 };
-pub use recursor::RECURSIONS_MAX;

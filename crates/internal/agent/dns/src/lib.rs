@@ -21,11 +21,12 @@ mod write; // encoder of messages
 
 pub use accept::{Accepted, accept};
 pub use catalog::{Catalog, LookupError, NodeLookup, QueryLookup, ServiceLookup};
+pub use edns::{Edns, Subnet};
 pub use listener_settings::{ListenerSettings, RecursorStrategy, recursor_address};
 pub use read::{Question, Request};
 pub use record::record_type;
 pub use recursion::{ExternalRecord, RecursorReply};
-pub use respond::{ALIAS_LOOKUPS_MAX, ALIAS_RECORDS_MAX, Moment, Response, Transport, respond, respond_or_recurse};
+pub use respond::{Moment, Response, Transport, respond, respond_or_recurse};
 pub use settings::{Domains, ServiceTtl, Settings, Soa};
 pub use target::{Place, Target, parse};
 pub use text::Unreadable;

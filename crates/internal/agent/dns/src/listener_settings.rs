@@ -60,7 +60,7 @@ impl Default for ListenerSettings {
 
 impl ListenerSettings {
     /// Returns the age up to which a server's own data may answer a lookup; `None`: only the leader answers.
-    pub fn staleness_max(&self) -> Option<Duration> {
+    pub(crate) fn staleness_max(&self) -> Option<Duration> {
         if self.use_cache && !self.cache_max_age.is_zero() {
             return Some(self.max_stale.min(self.cache_max_age));
         }

@@ -22,11 +22,11 @@ pub mod record_type {
     /// Host and port of a service.
     pub const SRV: u16 = 33;
     /// Options of a message.
-    pub const OPT: u16 = 41;
+    pub(crate) const OPT: u16 = 41;
     /// A signer of a zone: the zone above answers.
     pub const DS: u16 = 43;
     /// Transfer of a whole zone.
-    pub const AXFR: u16 = 252;
+    pub(crate) const AXFR: u16 = 252;
     /// Records of every type.
     pub const ANY: u16 = 255;
 }

@@ -34,7 +34,7 @@ pub struct RecursorReply {
 
 impl RecursorReply {
     /// Makes the query for the IPv4 addresses of a name, with id 0; `None`: the name has no wire form.
-    pub fn address_query(name: &str) -> Option<(Vec<u8>, Question)> {
+    pub(crate) fn address_query(name: &str) -> Option<(Vec<u8>, Question)> {
         Self::query(name, record_type::A, bits::RECURSION_DESIRED)
     }
 
@@ -94,7 +94,7 @@ impl RecursorReply {
     }
 
     /// True for success and for NXDOMAIN. After any other code the next recursor is asked.
-    pub fn is_final(&self) -> bool {
+    pub(crate) fn is_final(&self) -> bool {
         [Code::Success as u16, Code::NoSuchName as u16].contains(&(self.flags & bits::CODE))
     }
 
@@ -103,7 +103,7 @@ impl RecursorReply {
     }
 
     /// Returns the aliases and addresses of the name in question.
-    pub fn into_records(self) -> Vec<ExternalRecord> {
+    pub(crate) fn into_records(self) -> Vec<ExternalRecord> {
         self.records
     }
 

@@ -15,10 +15,10 @@ use crate::{
 };
 
 /// Number of aliases that one response resolves. Further aliases are returned without their addresses.
-pub const ALIAS_LOOKUPS_MAX: usize = 128;
+pub(crate) const ALIAS_LOOKUPS_MAX: usize = 128;
 
 /// Number of records of aliases after which one response resolves no further alias.
-pub const ALIAS_RECORDS_MAX: usize = 16_384;
+pub(crate) const ALIAS_RECORDS_MAX: usize = 16_384;
 
 /// Size of the largest message.
 const MESSAGE_BYTES_MAX: usize = 65_535;

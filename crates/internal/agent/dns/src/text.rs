@@ -7,25 +7,25 @@ pub struct Unreadable(Cow<'static, str>);
 
 impl Unreadable {
     /// A name, or the data of an option, goes beyond its end.
-    pub const BUFFER: Self = Self(Cow::Borrowed("dns: buffer size too small"));
+    pub(crate) const BUFFER: Self = Self(Cow::Borrowed("dns: buffer size too small"));
     /// A number of two bytes is cut.
-    pub const UINT16: Self = Self(Cow::Borrowed("dns: overflow unpacking uint16"));
+    pub(crate) const UINT16: Self = Self(Cow::Borrowed("dns: overflow unpacking uint16"));
     /// A number of four bytes is cut.
-    pub const UINT32: Self = Self(Cow::Borrowed("dns: overflow unpacking uint32"));
+    pub(crate) const UINT32: Self = Self(Cow::Borrowed("dns: overflow unpacking uint32"));
     /// Options are cut.
-    pub const OPT: Self = Self(Cow::Borrowed("dns: overflow unpacking opt"));
+    pub(crate) const OPT: Self = Self(Cow::Borrowed("dns: overflow unpacking opt"));
     /// A record says that it is longer than the message.
     pub const RECORD: Self = Self(Cow::Borrowed("dns: overflowing header size"));
     /// A label's length has undefined type bits.
-    pub const LABEL: Self = Self(Cow::Borrowed("dns: bad rdata"));
+    pub(crate) const LABEL: Self = Self(Cow::Borrowed("dns: bad rdata"));
     /// A name is longer than 255 bytes.
     pub const LONG_NAME: Self = Self(Cow::Borrowed("dns: domain name exceeded 255 wire-format octets"));
     /// A name has too many pointers.
-    pub const POINTERS: Self = Self(Cow::Borrowed("dns: too many compression pointers"));
+    pub(crate) const POINTERS: Self = Self(Cow::Borrowed("dns: too many compression pointers"));
     /// A client's network has an unknown address family.
-    pub const FAMILY: Self = Self(Cow::Borrowed("dns: bad address family"));
+    pub(crate) const FAMILY: Self = Self(Cow::Borrowed("dns: bad address family"));
     /// The prefix of a client's network is longer than an address.
-    pub const NETMASK: Self = Self(Cow::Borrowed("dns: bad netmask"));
+    pub(crate) const NETMASK: Self = Self(Cow::Borrowed("dns: bad netmask"));
 
     /// The keepalive option has data that is no number of two bytes.
     pub(crate) fn keepalive(len: usize) -> Self {

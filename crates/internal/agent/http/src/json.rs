@@ -50,7 +50,7 @@ pub fn decode<T: Shaped + DeserializeOwned>(body: &[u8], mode: Mode) -> Result<T
 ///
 /// # Errors
 /// See [`BodyError`].
-pub fn decode_over<T: Shaped + Serialize + DeserializeOwned>(
+pub(crate) fn decode_over<T: Shaped + Serialize + DeserializeOwned>(
     base: &T,
     body: &[u8],
     mode: Mode,

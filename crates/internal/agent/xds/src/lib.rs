@@ -7,6 +7,4 @@ pub mod stream; // the delta protocol, and its gRPC service
 mod translate; // from what a proxy needs to its resources
 
 pub use stream::{Load, Resource, ResourceType, Resources, Settings, Version, Xds};
-pub use translate::limits::{
-    INTENTIONS_BYTES_MAX, PROXY_BYTES_MAX, SERVICE_BYTES_MAX, WARNING_CHARS_MAX, WARNINGS_MAX,
-};
+pub use translate::limits::SERVICE_BYTES_MAX;

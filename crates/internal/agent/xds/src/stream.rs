@@ -11,12 +11,10 @@ mod service; // the gRPC handler
 mod session; // the driver of one stream
 mod substitutes; // replacements for rejected listeners
 
-pub use capacity::{Load, REFUSAL_TIME_MAX};
+pub use capacity::Load;
 pub use proconsul_xds_stream::{
     DeltaRequest, DeltaResponse, DeltaStream, InvalidMessage, ProtocolError, ProxyNode, Received, Resource,
     ResourceType, Resources, SUBSCRIBED_BYTES_MAX, Version,
 };
-pub use record::NACK_REASON_CHARS_MAX;
 pub use registry::CLOSED_STREAMS_KEPT;
 pub use service::{LoadSource, Settings, Xds};
-pub use session::PROXY_NAME_BYTES_MAX;

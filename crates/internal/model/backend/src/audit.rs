@@ -14,8 +14,8 @@ mod record; // the record of a call
 mod secrets; // finds and hides secrets in a caller's text
 mod targets; // names of the records that a call changes
 
-pub use auditor::{AuditLog, Auditor, IDENTIFY_TIME_MAX, Operation};
-pub use event::{Auth, Request, TEXT_CHARS_MAX, bounded_text, dropped_events};
+pub use auditor::{AuditLog, Auditor, Operation};
+pub use event::{Auth, Request, TEXT_CHARS_MAX, dropped_events};
 pub use {
     current::in_current_call,
     free_form::FreeFormSecrets,

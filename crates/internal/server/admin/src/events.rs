@@ -40,7 +40,7 @@ pub const LATEST_SHOWN_MAX: usize = 50;
 pub const NAMES_SHOWN_MAX: usize = 8;
 
 /// Longest name in a snapshot, in characters; the rest is cut off.
-pub const NAME_CHARS_MAX: usize = 128;
+pub(crate) const NAME_CHARS_MAX: usize = 128;
 
 /// First field of the stream: the time after which a browser connects again, in milliseconds.
 const RETRY: &[u8] = b"retry: 2000\n\n";

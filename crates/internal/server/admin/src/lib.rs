@@ -23,20 +23,18 @@ mod write_timeout; // time limit for peers that do not read
 pub mod client; // client of an admin listener
 pub mod view; // types of the JSON answers
 
+pub use access::{Authorizer, Permission};
+pub use bind::{Address, Admin, BindError, Listen, OwnSocket, bind_unix};
 pub use events::snapshot;
-pub use {
-    access::{Authorizer, Permission},
-    bind::{Address, Admin, BindError, Listen, OwnSocket, bind_unix},
-    events::{CONNS_SHOWN_MAX, LATEST_SHOWN_MAX, NAME_CHARS_MAX, NAMES_SHOWN_MAX, SNAPSHOT_INTERVAL, SUBSCRIBERS_MAX},
-    guard::TOKEN_HEADER,
-    members::{MEMBERS_SHOWN_MAX, WHY_CHARS_MAX, WHY_SHOWN_MAX},
-    page::Page,
-    request::{BODY_BYTES_MAX, BODY_TIME_MAX, GOSSIP_BODY_BYTES_MAX},
-    serve::{
-        ANSWER_TIME_MAX, CONNECTIONS_MAX, DRAIN_TIME_MAX, EXPLAIN_TIME_MAX, GOSSIP_TIME_MAX, HEADER_BYTES_MAX,
-        HEADER_TIME_MAX, HEADERS_MAX, PROXY_REPORTS_MAX,
-    },
-    source::{Proxies, Recorded, Source},
-    token::Token,
-    write_timeout::WRITE_TIME_MAX,
+pub use events::{CONNS_SHOWN_MAX, LATEST_SHOWN_MAX, NAMES_SHOWN_MAX, SNAPSHOT_INTERVAL, SUBSCRIBERS_MAX};
+pub use guard::TOKEN_HEADER;
+pub use members::MEMBERS_SHOWN_MAX;
+pub use page::Page;
+pub use request::{BODY_BYTES_MAX, BODY_TIME_MAX, GOSSIP_BODY_BYTES_MAX};
+pub use serve::{
+    ANSWER_TIME_MAX, CONNECTIONS_MAX, DRAIN_TIME_MAX, EXPLAIN_TIME_MAX, GOSSIP_TIME_MAX, HEADER_BYTES_MAX,
+    HEADER_TIME_MAX, HEADERS_MAX, PROXY_REPORTS_MAX,
 };
+pub use source::{Proxies, Recorded, Source};
+pub use token::Token;
+pub use write_timeout::WRITE_TIME_MAX;

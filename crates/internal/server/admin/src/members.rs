@@ -12,10 +12,10 @@ use crate::{
 pub const MEMBERS_SHOWN_MAX: usize = 200;
 
 /// Number of sentences about a member that a snapshot shows.
-pub const WHY_SHOWN_MAX: usize = 5;
+pub(crate) const WHY_SHOWN_MAX: usize = 5;
 
 /// Longest sentence about a member in a snapshot, in characters; the rest is cut off.
-pub const WHY_CHARS_MAX: usize = 300;
+pub(crate) const WHY_CHARS_MAX: usize = 300;
 
 /// Tags that a snapshot shows.
 const TAGS_SHOWN: [&str; 3] = ["build", "dc", "role"];

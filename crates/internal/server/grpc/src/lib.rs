@@ -44,8 +44,7 @@ pub use proconsul_grpc_server::{
 };
 pub use reach::Reach;
 pub use registered::{Deps, Surfaces};
-pub use resource::{Reaper, SECOND_PASS_DELAY, WATCH_BYTES_MAX, WATCH_EVENTS_MAX, WATCHES_BYTES_MAX, WATCHES_MAX};
-pub use server_discovery::READY_SERVERS_EVERY;
+pub use resource::{Reaper, SECOND_PASS_DELAY, WATCHES_MAX};
 pub use tonic_reflection::server::Error as ReflectionError;
 pub use xds::{XDS_METHODS, XdsRoute};
 

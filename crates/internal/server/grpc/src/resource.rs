@@ -45,8 +45,8 @@ use backend::Backend;
 pub(crate) use forwarding::Forwarding;
 pub use reaper::{Reaper, SECOND_PASS_DELAY};
 use watch_list::Events;
+pub use watches::WATCHES_MAX;
 pub(crate) use watches::Watches;
-pub use watches::{WATCH_BYTES_MAX, WATCH_EVENTS_MAX, WATCHES_BYTES_MAX, WATCHES_MAX};
 
 #[derive(Clone)]
 pub(crate) struct Resources {

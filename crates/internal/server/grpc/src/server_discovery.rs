@@ -23,7 +23,7 @@ use crate::{implement::implement, options};
 
 /// Interval between two checks of the client's token, and of the ready servers' addresses in the catalog.
 /// Changes that autopilot sees are sent at once.
-pub const READY_SERVERS_EVERY: Duration = Duration::from_secs(10);
+pub(crate) const READY_SERVERS_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 pub(crate) struct ServerDiscovery {

@@ -20,12 +20,12 @@ mod parked; // parked queries
 mod shared; // evaluations that queries with different tokens share
 mod times; // wait times
 
-pub use cache::{KEPT_ANSWER_BYTES_MIN, KEPT_ANSWERS_MAX, KEPT_BYTES_MAX};
+pub use cache::KEPT_BYTES_MAX;
 pub(crate) use method::fingerprint_of;
 pub use method::query;
 pub use method::{Found, Query};
-pub use parked::{Counts, PARKED_LARGE_BYTES_MAX, PARKED_MAX, ParkedQueries, WaitingElsewhere};
-pub use times::{DEFAULT_QUERY_TIME, JITTER_FRACTION, MAX_QUERY_TIME, QueryTimes};
+pub use parked::{Counts, PARKED_MAX, ParkedQueries, WaitingElsewhere};
+pub use times::{DEFAULT_QUERY_TIME, MAX_QUERY_TIME, QueryTimes};
 
 #[cfg(test)]
 mod tests;

@@ -20,7 +20,7 @@ pub use feed::{Ended, Feed, SUBSCRIPTIONS_MAX, Subscription, TOGETHER_BYTES_MAX}
 pub use messages::EVENTS_BYTES_MAX;
 pub use payload::{Op, Payload, ReadyServer};
 pub use subject::{Refused, Selection, Subject};
-pub use topic::{PRIVATE_TOPICS, Topic};
+pub use topic::Topic;
 
 use std::iter;
 

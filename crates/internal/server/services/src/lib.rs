@@ -26,24 +26,16 @@ pub use call::{
     read_waiters::{ReadWaiters, WAITING_MAX, Waiter},
     services::{Services, Task},
 };
+pub(crate) use leader::session_clock::SESSION_TTL_MAX;
 pub use leader::{
     autopilot, duties, members,
-    session_clock::{
-        ENDINGS_MAX, LOCK_DELAYS_MAX, RETRY_FIRST, RETRY_MAX, SESSION_TTL_MAX, SESSION_TTL_MIN, SESSION_TTL_MULTIPLIER,
-        SessionClock,
-    },
+    session_clock::{RETRY_FIRST, RETRY_MAX, SESSION_TTL_MIN, SessionClock},
 };
 pub use methods::{
     auto_config, connect,
-    coordinate::{
-        COORDINATE_BATCH_SIZE, COORDINATE_BATCHES_MAX, COORDINATE_UPDATE_PERIOD, CoordinateUpdates,
-        PENDING_NAME_BYTES_MAX,
-    },
-    fragments::{FRAGMENT_BYTES_MAX, FRAGMENTS_BYTES_MAX},
+    coordinate::CoordinateUpdates,
     gossip,
-    internal::MANUAL_VIRTUAL_IPS_MAX,
     operator::{Consensus, ConsensusFuture, SoleServer},
-    prepared_query::QUERY_NOT_FOUND,
     register, register_consensus, register_insecure, register_with_gossip,
 };
 pub use proconsul_entries::central;

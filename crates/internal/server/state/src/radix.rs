@@ -129,7 +129,7 @@ impl<V> Radix<V> {
     }
 
     /// Visits every value whose key is a prefix of `key`, the key itself included, shortest first.
-    pub fn on_the_way_to<'a>(&'a self, key: &[u8], mut visit: impl FnMut(&'a V)) {
+    pub(crate) fn on_the_way_to<'a>(&'a self, key: &[u8], mut visit: impl FnMut(&'a V)) {
         let (mut node, mut rest) = (&*self.root, key);
         while let Some(after) = node.label.strip_from(rest) {
             if let Some(value) = &node.value {
@@ -151,7 +151,7 @@ impl<V> Radix<V> {
     }
 
     /// The values whose keys are greater than `key`, in byte order of their keys. A reader resumes here after its last key.
-    pub fn values_behind(&self, key: &[u8]) -> Values<'_, V> {
+    pub(crate) fn values_behind(&self, key: &[u8]) -> Values<'_, V> {
         let mut node = &*self.root;
         let Some(mut rest) = node.label.strip_from(key) else {
             return Values::new((node.label.bytes() > key).then_some(node));
@@ -200,7 +200,7 @@ impl<V> Radix<V> {
     }
 
     /// True if any key begins with `prefix`.
-    pub fn any_below(&self, prefix: &[u8]) -> bool {
+    pub(crate) fn any_below(&self, prefix: &[u8]) -> bool {
         self.values_below(prefix).next().is_some()
     }
 
@@ -281,7 +281,7 @@ impl<V: Clone> Radix<V> {
     }
 
     /// Removes every key that begins with `prefix` and returns them as a tree of their own, with their whole keys.
-    pub fn remove_prefix(&mut self, prefix: &[u8]) -> Radix<V> {
+    pub(crate) fn remove_prefix(&mut self, prefix: &[u8]) -> Radix<V> {
         if self.root.label.bytes().starts_with(prefix) {
             return mem::take(self);
         }

@@ -45,7 +45,7 @@ pub use records::PeeringFacts;
 pub use records::config_graph::{ChainRead, is_http};
 pub use records::entry_rules;
 pub use records::prepared_queries::{check_template_limits, query_name};
-pub use records::{BadKey, Record, TokenLink};
+pub use records::{BadKey, Record, RecordTables, TokenLink};
 pub use resources::{ResourceMissing, ResourceQuery, WILDCARD};
 pub use same::instances as same_instances;
 pub use services::{InstanceSelector, NodeServicesRead, NodeWithServices, StoredInstance, merged_tags};
@@ -53,13 +53,10 @@ pub use services::{InstanceSelector, NodeServicesRead, NodeWithServices, StoredI
 /// Limits of the tables, and well-known addresses.
 pub mod limits {
     pub use super::metadata::{META_KEY_BYTES_MAX, META_PAIRS_MAX, META_VALUE_BYTES_MAX};
-    pub use super::records::config_graph::{CHAIN_WALK_BYTES_MAX, SPLITS_BYTES_MAX, WRITE_WALKS_BYTES_MAX};
-    pub use super::records::prepared_queries::{
-        TEMPLATE_REGEXP_BYTES_MAX, TEMPLATE_REGEXP_COMPILED_BYTES_MAX, TEMPLATE_TEXT_BYTES_MAX,
-    };
+    pub use super::records::config_graph::{CHAIN_WALK_BYTES_MAX, WRITE_WALKS_BYTES_MAX};
     pub use super::sessions::LOCK_DELAY_MAX;
     pub use super::txn::{TXN_RESULT_BYTES_MAX, TXN_RESULTS_MAX};
-    pub use super::virtual_ip::{TAGGED_ADDRESS_VIRTUAL_IP, VIRTUAL_IP_OFFSET_END, VIRTUAL_IP_START};
+    pub use super::virtual_ip::TAGGED_ADDRESS_VIRTUAL_IP;
 }
 
 use crate::watch::{self, Changes};
@@ -84,7 +81,7 @@ pub struct Tables {
     kind_names: CopyOnWrite<kinds::KindNames>,
     gateways: CopyOnWrite<gateways::Gateways>,
     coordinates: CopyOnWrite<coordinates::CoordinateTable>,
-    records: CopyOnWrite<records::RecordTables>,
+    records: CopyOnWrite<RecordTables>,
     dependents: CopyOnWrite<records::config_graph::Dependents>,
     queries: CopyOnWrite<records::prepared_queries::QueryLookup>,
     resources: CopyOnWrite<resources::ResourceTable>,

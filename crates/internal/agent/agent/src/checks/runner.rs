@@ -192,7 +192,7 @@ impl Runner {
 
     /// Restarts the timer of a TTL check, and returns `output` cut to the check's limit. The caller stores the new status with this
     /// output; the sink hears only of an expiry. Returns `None` for a check of another kind.
-    pub fn refresh_ttl(&self, output: &[u8]) -> Option<GoStr> {
+    pub(crate) fn refresh_ttl(&self, output: &[u8]) -> Option<GoStr> {
         let output = self.ttl_timer.as_ref()?.refresh(output);
         self.epoch.fetch_add(1, Ordering::SeqCst);
         Some(output)

@@ -15,13 +15,13 @@ use crate::{
 };
 
 /// Maximum number of services on the node.
-pub const SERVICES_MAX: usize = 16_384;
+pub(crate) const SERVICES_MAX: usize = 16_384;
 /// Maximum number of checks on the node.
 pub const CHECKS_MAX: usize = 32_768;
 /// Maximum size of what one request registers, in bytes. Each check counts with the name and the tags of its service, which it copies.
 pub const DEFINITION_BYTES_MAX: usize = 2 << 20;
 /// Maximum size of all services and checks on the node, counted in the same way.
-pub const REGISTERED_BYTES_MAX: usize = 256 << 20;
+pub(crate) const REGISTERED_BYTES_MAX: usize = 256 << 20;
 
 /// Memory of a string without its content.
 const STRING_BYTES: usize = 32;

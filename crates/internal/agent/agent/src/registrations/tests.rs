@@ -232,7 +232,7 @@ fn checks_count_with_the_tags_that_they_copy() {
 fn a_full_node_accepts_replacements_but_no_further_service() {
     let mut all = empty();
     let entry = Arc::new(ServiceEntry::new(NodeService::default(), Token::default(), Source::Api));
-    all.services.extend((0..SERVICES_MAX).map(|number| (number.to_string().into(), Arc::clone(&entry))));
+    all.services.extend((0..limits::SERVICES_MAX).map(|number| (number.to_string().into(), Arc::clone(&entry))));
     assert_eq!(all.register(&json!({"Name": "7"})), Ok(()));
     assert!(all.register(&json!({"Name": "more"})).unwrap_err().to_string().contains("limit of 16384 services"));
 }

@@ -19,7 +19,7 @@ use super::batch::Batch;
 
 /// Number of changes waiting for the disk at which new services and checks are rejected. Other changes concern what is registered
 /// already, so they are limited by the number of registrations, and never rejected.
-pub const UNSAVED_CHANGES_MAX: usize = 4096;
+pub(crate) const UNSAVED_CHANGES_MAX: usize = 4096;
 
 pub(super) struct Backlog {
     queue: Arc<Mutex<Vec<UnsavedChange>>>,

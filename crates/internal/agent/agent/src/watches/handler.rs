@@ -26,7 +26,7 @@ impl Handler {
     ///
     /// # Errors
     /// The command cannot start or exits with a failure, or the endpoint does not respond with a 2xx status.
-    pub async fn invoke(&self, change: Change) -> Result<String, String> {
+    pub(crate) async fn invoke(&self, change: Change) -> Result<String, String> {
         let (index, input) = (change.index.to_string(), change.json + "\n");
         match self {
             Self::Command(args) => run(&args.iter().map(String::as_bytes).collect::<Vec<_>>(), &index, &input).await,

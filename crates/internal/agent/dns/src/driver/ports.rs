@@ -36,7 +36,7 @@ use crate::{Accepted, ListenerSettings, RecursorReply, Request, Transport, accep
 /// dropped, and its client repeats it. A query that is answered from local data never waits.
 pub const WAITING_MAX: usize = 4096;
 /// Part of [`WAITING_MAX`] that one client address may use.
-pub const WAITING_PER_CLIENT_MAX: usize = 1024;
+pub(crate) const WAITING_PER_CLIENT_MAX: usize = 1024;
 /// Open TCP connections. Further ones are closed at once.
 pub const CONNECTIONS_MAX: usize = 1024;
 /// Part of [`CONNECTIONS_MAX`] that one client address may use.
@@ -45,7 +45,7 @@ pub const CONNECTIONS_PER_CLIENT_MAX: usize = 256;
 /// [`CONNECTIONS_MAX`], so that queries for a silent destination cannot hold every connection.
 pub const TCP_WAITING_MAX: usize = CONNECTIONS_MAX / 4 * 3;
 /// Part of [`TCP_WAITING_MAX`] that one client address may use.
-pub const TCP_WAITING_PER_CLIENT_MAX: usize = CONNECTIONS_PER_CLIENT_MAX / 4 * 3;
+pub(crate) const TCP_WAITING_PER_CLIENT_MAX: usize = CONNECTIONS_PER_CLIENT_MAX / 4 * 3;
 /// Time in which a TCP client must send its next query, or take a response.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(8);
 

@@ -28,7 +28,7 @@ use crate::{Question, RecursorReply, Transport};
 
 /// Queries that wait for one recursor over one transport; each has a socket. Beyond it, a query for the slowest name goes on to the
 /// next recursor, or gets SERVFAIL after the last.
-pub const RECURSIONS_MAX: usize = 512;
+pub(crate) const RECURSIONS_MAX: usize = 512;
 
 /// Shortest time between two rounds of probes to a silent recursor.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use std::{
 };
 
 /// A proxy that this server has been rejecting for this long is accepted above the limit: no other server has taken it.
-pub const REFUSAL_TIME_MAX: Duration = Duration::from_secs(60);
+pub(crate) const REFUSAL_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The counts from which a server's limit follows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl Load {
     }
 
     /// Time between two drained streams: a second up to 767 proxies, and a tenth of a second from 2,816.
-    pub fn drain_interval(self) -> Duration {
+    pub(crate) fn drain_interval(self) -> Duration {
         let per_second = (self.proxies / 256).saturating_sub(1).clamp(1, 10);
         Duration::from_millis(1000 / per_second)
     }

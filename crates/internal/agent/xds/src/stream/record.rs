@@ -14,7 +14,7 @@ use super::{DeltaStream, ResourceType, Resources};
 use crate::needs::ProxyProbe;
 
 /// Most characters that are kept of Envoy's reason for a NACK.
-pub const NACK_REASON_CHARS_MAX: usize = 2048;
+pub(crate) const NACK_REASON_CHARS_MAX: usize = 2048;
 
 /// The part of a stream that other tasks see.
 pub(super) struct Record {

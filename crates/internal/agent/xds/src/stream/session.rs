@@ -30,7 +30,7 @@ use crate::needs::{ProxyRequest, ProxyWatch};
 const ENVOY_VERSION_MIN: [u32; 3] = [1, 31, 0];
 
 /// Longest service ID or node name of a proxy, in bytes.
-pub const PROXY_NAME_BYTES_MAX: usize = 4096;
+pub(crate) const PROXY_NAME_BYTES_MAX: usize = 4096;
 
 /// Size from which a request is processed on the pool for costly work.
 const COSTLY_REQUEST_BYTES: usize = 256 << 10;

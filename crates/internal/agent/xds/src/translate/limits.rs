@@ -23,16 +23,16 @@ use crate::needs::best_address;
 pub const SERVICE_BYTES_MAX: usize = 32 << 20;
 
 /// Most memory, by estimate, for the resources of one proxy. A sidecar's public listener does not count.
-pub const PROXY_BYTES_MAX: usize = 128 << 20;
+pub(crate) const PROXY_BYTES_MAX: usize = 128 << 20;
 
 /// Most memory, by estimate, for the HTTP intentions of one service. Above it, every request is denied.
-pub const INTENTIONS_BYTES_MAX: usize = 128 << 20;
+pub(crate) const INTENTIONS_BYTES_MAX: usize = 128 << 20;
 
 /// Most ignored settings that are reported for one proxy.
-pub const WARNINGS_MAX: usize = 200;
+pub(crate) const WARNINGS_MAX: usize = 200;
 
 /// Longest report of an ignored setting, in characters.
-pub const WARNING_CHARS_MAX: usize = 1000;
+pub(crate) const WARNING_CHARS_MAX: usize = 1000;
 
 /// Estimate of a leaf certificate with its key. The real size varies, and all servers must leave out the same parts.
 const LEAF_BYTES: usize = 2048;

@@ -9,7 +9,7 @@ use proconsul_types::metric;
 use crate::audit::{Auth, CallRecord, FreeFormSecrets, Request, Secrecy};
 
 /// Time for which a request waits for the record of its token, which a client agent may have to fetch from a server.
-pub const IDENTIFY_TIME_MAX: Duration = Duration::from_secs(1);
+pub(crate) const IDENTIFY_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The destination of events. Clones are cheap.
 #[derive(Clone)]
@@ -89,11 +89,6 @@ impl fmt::Debug for Auditor {
 pub struct Operation(CallRecord);
 
 impl Operation {
-    /// Replaces the endpoint of the second event.
-    pub fn set_endpoint(&mut self, endpoint: String) {
-        self.0.set_endpoint(endpoint);
-    }
-
     /// Writes the second event. A token that was unresolved at the start gets one more lookup, so that a slow server does not hide who
     /// has made a request that it then served.
     pub async fn complete(self, status: &str) {

@@ -109,7 +109,7 @@ impl Request {
 }
 
 /// Returns the first [`TEXT_CHARS_MAX`] characters of some bytes.
-pub fn bounded_text(bytes: &[u8]) -> String {
+pub(crate) fn bounded_text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(4 * TEXT_CHARS_MAX)]).chars().take(TEXT_CHARS_MAX).collect()
 }
 

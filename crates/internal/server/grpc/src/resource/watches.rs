@@ -23,11 +23,11 @@ use slab::Slab;
 /// Subscribers of one server. One more is refused.
 pub const WATCHES_MAX: usize = 65_536;
 /// Events in the queue of one client. One more ends its stream.
-pub const WATCH_EVENTS_MAX: usize = 4096;
+pub(crate) const WATCH_EVENTS_MAX: usize = 4096;
 /// Bytes of the resources in the queue of one client. More end its stream; a single resource may be larger.
-pub const WATCH_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const WATCH_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes of the resources in all queues. More end the stream of the client with the largest queue.
-pub const WATCHES_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub(crate) const WATCHES_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Subscribers of a server, with their queues.
 #[derive(Default)]

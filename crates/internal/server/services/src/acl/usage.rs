@@ -19,10 +19,10 @@ use proconsul_types::{internal::ColdSort, metric};
 use tokio::sync::Notify;
 
 /// Tokens whose use is kept. The eighth that was used least recently makes room then.
-pub const USED_TOKENS_MAX: usize = 100_000;
+pub(crate) const USED_TOKENS_MAX: usize = 100_000;
 
 /// Addresses whose calls with unknown tokens are kept, likewise.
-pub const UNKNOWN_ADDRESSES_MAX: usize = 4096;
+pub(crate) const UNKNOWN_ADDRESSES_MAX: usize = 4096;
 
 /// Gaps that are kept. A period that includes an older gap includes these too, so it is never taken for complete.
 const GAPS_MAX: usize = 16;

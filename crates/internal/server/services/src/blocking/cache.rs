@@ -20,13 +20,13 @@ use proconsul_state::{Changes, Store, WatchIndex, WatchKey, WatchSet};
 use slab::Slab;
 
 /// Number of cached answers, at most.
-pub const KEPT_ANSWERS_MAX: usize = 1024;
+pub(crate) const KEPT_ANSWERS_MAX: usize = 1024;
 
 /// Total length of the cached answers in bytes, at most.
 pub const KEPT_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Shortest answer that is cached, in bytes. A shorter one takes about as long to find as to make.
-pub const KEPT_ANSWER_BYTES_MIN: usize = 4 * 1024;
+pub(crate) const KEPT_ANSWER_BYTES_MIN: usize = 4 * 1024;
 
 /// Cached answers of a server.
 pub(super) struct AnswerCache {

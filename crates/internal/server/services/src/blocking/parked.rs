@@ -21,7 +21,6 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::{QueryTimes, cache::AnswerCache, guard::ParkedGuard, shared::SharedEvaluations};
 pub(super) use cost::Cost;
-pub use entries::PARKED_LARGE_BYTES_MAX;
 pub(super) use entries::Ticket;
 use entries::{Entry, Flag, Flags, State};
 pub(super) use erased::{ErasedQuery, Evaluated, Version};
@@ -191,7 +190,7 @@ impl ParkedQueries {
 
     /// Answers every waiter with the current state, since everything may have changed, as after a restore. Indexes may have gone
     /// back, and a waiter could wait forever for one to be exceeded.
-    pub fn changed_entirely(&self) {
+    pub(crate) fn changed_entirely(&self) {
         self.cache.clear();
         self.shared.clear();
         self.end_all(&mut self.state.lock());

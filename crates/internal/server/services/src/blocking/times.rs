@@ -13,7 +13,7 @@ pub const DEFAULT_QUERY_TIME: Duration = Duration::from_secs(300);
 pub const MAX_QUERY_TIME: Duration = Duration::from_secs(600);
 
 /// Fraction of a wait that is added to it at random, at most: one in this many. Queries that start together then end apart.
-pub const JITTER_FRACTION: u32 = 16;
+pub(crate) const JITTER_FRACTION: u32 = 16;
 
 /// Configured wait times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,10 +4,10 @@ use std::{future::Future, path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, Snapshot, Store, WatchSet};
-use proconsul_structs::{RpcInfo, Token, coordinate::DatacenterMap};
-use proconsul_types::{AnsweredBy, WireText};
+use proconsul_structs::{Token, coordinate::DatacenterMap};
+use proconsul_types::WireText;
 
-use super::{Attempt, Consistency, Failure};
+use super::{Attempt, Failure};
 use crate::{
     AllowAll, Authorizers, CoordinateUpdates, GuardedLog, Rights, SESSION_TTL_MIN, SessionClock,
     blocking::ParkedQueries, events::Feed,
@@ -269,26 +269,5 @@ impl Context {
             None if self.leadership.is_behind_leader() => Err(WireText::NO_LEADER.into()),
             None => self.authorizers.watching(token, &self.store.snapshot(), &mut WatchSet::off()),
         }
-    }
-
-    /// Checks that a request is for this datacenter. An empty name means this one.
-    ///
-    /// # Errors
-    /// The request is for another datacenter, and there is no path to it.
-    pub fn check_datacenter(&self, request: &impl RpcInfo) -> Result<(), Fault> {
-        self.check_target(AnsweredBy::Datacenter, request)
-    }
-
-    /// Checks that this server may handle a request: it is for this datacenter, and this server leads or the request allows a stale read.
-    ///
-    /// # Errors
-    /// The call is for another server. [`forward_target`](Self::forward_target) says which.
-    pub fn check_destination(&self, request: &impl RpcInfo) -> Result<(), Fault> {
-        self.check_target(AnsweredBy::Leader, request)
-    }
-
-    fn check_target(&self, answered_by: AnsweredBy, request: &impl RpcInfo) -> Result<(), Fault> {
-        let target = self.forward_target(answered_by, request.datacenter(), Consistency::of(request));
-        target.map_or(Ok(()), |target| Err(Failure::Forward(target).into()))
     }
 }

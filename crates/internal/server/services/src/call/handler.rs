@@ -139,7 +139,7 @@ impl<M: Servable> Handler<M> {
     /// Reports a bad argument in preference to any other error, such as an unknown token, as Consul does for this method. `check` runs
     /// only after a call has failed, so the handler must make the same check.
     #[must_use]
-    pub fn arguments_first<Checked: 'static, Refusal: Into<Fault> + 'static>(
+    pub(crate) fn arguments_first<Checked: 'static, Refusal: Into<Fault> + 'static>(
         self,
         check: fn(&M::Request) -> Result<Checked, Refusal>,
     ) -> Self {

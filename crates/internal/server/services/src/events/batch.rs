@@ -58,7 +58,7 @@ impl EventBatch {
     }
 
     /// True if subscribers receive all events in one message, and so take them together. A batch that cannot be encoded counts, too.
-    pub fn is_one_message(&self) -> bool {
+    pub(crate) fn is_one_message(&self) -> bool {
         // A single event is not encoded for this.
         self.events.len() == 1 || self.encoded().map_or(true, |messages| is_one(messages.framed()))
     }
@@ -92,7 +92,7 @@ impl EventBatch {
     ///
     /// # Errors
     /// An event has no protobuf form.
-    pub fn framed_for(&self, rights: &Rights) -> Result<Option<Bytes>, Unencodable> {
+    pub(crate) fn framed_for(&self, rights: &Rights) -> Result<Option<Bytes>, Unencodable> {
         if rights.allows_all() || self.events.iter().all(|event| event.is_visible_to(rights)) {
             return self.encoded().map(|messages| Some(messages.framed().clone()));
         }

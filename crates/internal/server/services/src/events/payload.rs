@@ -61,7 +61,7 @@ const RECORD_BYTES: usize = 512;
 
 impl Payload {
     /// True if a caller with these permissions may read the event. Demands what Consul demands for it.
-    pub fn is_visible_to(&self, rights: &Rights) -> bool {
+    pub(crate) fn is_visible_to(&self, rights: &Rights) -> bool {
         if rights.allows_all() {
             return true;
         }

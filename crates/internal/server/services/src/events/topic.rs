@@ -6,7 +6,7 @@ use super::sources::{
 };
 
 /// Numbers of topics that Consul does not have. Consul's numbers are lower, and new ones are unlikely to come this far.
-pub const PRIVATE_TOPICS: RangeFrom<i32> = 1000..;
+pub(crate) const PRIVATE_TOPICS: RangeFrom<i32> = 1000..;
 
 /// Subjects of a topic that a subscriber can ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -29,13 +29,13 @@ use crate::{Appended, Log};
 /// Default of `session_ttl_min`: the shortest TTL of a session.
 pub const SESSION_TTL_MIN: Duration = Duration::from_secs(10);
 /// Longest TTL of a session.
-pub const SESSION_TTL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const SESSION_TTL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Number of TTLs after which a session expires that is not renewed. The margin covers delays on the way.
-pub const SESSION_TTL_MULTIPLIER: u32 = 2;
+pub(crate) const SESSION_TTL_MULTIPLIER: u32 = 2;
 /// Number of keys under a lock delay, at most. A further one replaces the one whose delay ends first.
-pub const LOCK_DELAYS_MAX: usize = 1 << 20;
+pub(crate) const LOCK_DELAYS_MAX: usize = 1 << 20;
 /// Number of expired sessions that are ended through the log at once, at most.
-pub const ENDINGS_MAX: usize = 64;
+pub(crate) const ENDINGS_MAX: usize = 64;
 /// Delay until the first retry to end a session that the log did not end. Each further retry doubles it, up to [`RETRY_MAX`].
 pub const RETRY_FIRST: Duration = Duration::from_secs(10);
 /// Longest delay between such retries. Consul gives up after the sixth attempt, and the session stays.
@@ -102,7 +102,7 @@ impl SessionClock {
     }
 
     /// Shortest TTL of a session.
-    pub fn ttl_min(&self) -> Duration {
+    pub(crate) fn ttl_min(&self) -> Duration {
         self.ttl_min
     }
 
@@ -151,7 +151,7 @@ impl SessionClock {
     }
 
     /// True while the key is under a lock delay.
-    pub fn is_delayed(&self, key: &GoStr) -> bool {
+    pub(crate) fn is_delayed(&self, key: &GoStr) -> bool {
         self.state.lock().delays.get(key).is_some_and(|until| until > Instant::now())
     }
 

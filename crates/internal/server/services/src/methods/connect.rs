@@ -30,6 +30,7 @@ use arc_swap::ArcSwapOption;
 use proconsul_msgpack::Time;
 use proconsul_netrpc::Fault;
 
+pub(crate) use self::sign::sign_unchecked;
 pub(crate) use self::{
     leader_tasks::leader_tasks,
     methods::{register, register_insecure},
@@ -40,7 +41,7 @@ pub use self::{
     provider::is_supported,
     server_leaf::{Serial, ServerLeaf, peering_server_name},
     settings::ConnectSettings,
-    sign::{SignError, sign, sign_unchecked},
+    sign::{SignError, sign},
     stored::{StoredCa, roots, trust_domain},
 };
 

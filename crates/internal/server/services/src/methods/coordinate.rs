@@ -20,9 +20,7 @@ use crate::{
     blocking::{Found, Query, query},
     call::{Methods, immediate},
 };
-pub use updates::{
-    COORDINATE_BATCH_SIZE, COORDINATE_BATCHES_MAX, COORDINATE_UPDATE_PERIOD, CoordinateUpdates, PENDING_NAME_BYTES_MAX,
-};
+pub use updates::CoordinateUpdates;
 
 pub(crate) fn register(methods: &mut Methods) {
     let context = &methods.context();

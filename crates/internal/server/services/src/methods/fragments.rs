@@ -27,9 +27,9 @@ use serde::Serialize;
 use super::generations::{Cached, Generations};
 
 /// Total size in bytes of the encodings in one cache and of their records, at most.
-pub const FRAGMENTS_BYTES_MAX: usize = 32 * 1024 * 1024;
+pub(crate) const FRAGMENTS_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Longest encoding that is cached, in bytes.
-pub const FRAGMENT_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const FRAGMENT_BYTES_MAX: usize = 64 * 1024;
 
 /// Room for the encoding of an ordinary instance with its checks.
 const USUAL_FRAGMENT_BYTES: usize = 4096;

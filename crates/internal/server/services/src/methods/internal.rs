@@ -8,8 +8,6 @@ mod keyring; // gossip encryption keys
 mod overview; // health of the whole catalog in numbers
 mod virtual_ips; // manually assigned virtual IPs
 
-pub use virtual_ips::MANUAL_VIRTUAL_IPS_MAX;
-
 use std::sync::Arc;
 
 use proconsul_structs::methods::internal::{

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Error for an unknown prepared query. Agents match on it.
-pub const QUERY_NOT_FOUND: &str = "Query not found";
+pub(crate) const QUERY_NOT_FOUND: &str = "Query not found";
 
 /// Text in place of a captured token that the caller may not see.
 const REDACTED: &str = "<hidden>";

@@ -204,7 +204,7 @@ impl Tables {
     }
 
     /// Every resource, in order of keys.
-    pub fn all_resources(&self) -> impl Iterator<Item = &Arc<Resource>> {
+    pub(crate) fn all_resources(&self) -> impl Iterator<Item = &Arc<Resource>> {
         self.resources.by_key.values()
     }
 

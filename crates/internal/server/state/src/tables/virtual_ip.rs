@@ -29,9 +29,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 /// Start of the range. The first address that is assigned is the next one.
-pub const VIRTUAL_IP_START: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);
+pub(crate) const VIRTUAL_IP_START: Ipv4Addr = Ipv4Addr::new(240, 0, 0, 0);
 /// Offset from the start at which the range is exhausted.
-pub const VIRTUAL_IP_OFFSET_END: u32 = Ipv4Addr::new(15, 255, 255, 254).to_bits();
+pub(crate) const VIRTUAL_IP_OFFSET_END: u32 = Ipv4Addr::new(15, 255, 255, 254).to_bits();
 
 /// Tag of the virtual IP among a service's tagged addresses.
 pub const TAGGED_ADDRESS_VIRTUAL_IP: &str = "consul-virtual";

@@ -5,7 +5,10 @@ use super::{
     watch_event::{Delete, Event, Upsert},
     *,
 };
-use crate::resource::{WATCH_EVENTS_MAX, WATCHES_BYTES_MAX, watch_list::Events};
+use crate::resource::{
+    watch_list::Events,
+    watches::{WATCH_EVENTS_MAX, WATCHES_BYTES_MAX},
+};
 use proconsul_state::Snapshot;
 use tokio_stream::StreamExt;
 

@@ -25,7 +25,7 @@ const ROOM_MIN: usize = 16;
 const SMALL_REQUEST_BYTES_MAX: usize = 1024;
 
 /// Total length in bytes of the parked requests that are longer than 1 KiB. A further one is answered as if its wait were over.
-pub const PARKED_LARGE_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub(crate) const PARKED_LARGE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Returns the bytes of a request that count against [`PARKED_LARGE_BYTES_MAX`].
 fn large_bytes(body: &[u8]) -> usize {

@@ -22,7 +22,7 @@ use proconsul_types::WireText;
 
 use crate::{
     Access, Authorizer, Rights,
-    events::{EventBatch, Op, PRIVATE_TOPICS, Payload, Refused, Subject, Topic},
+    events::{EventBatch, Op, Payload, Refused, Subject, Topic, topic::PRIVATE_TOPICS},
 };
 
 #[test]

@@ -68,7 +68,7 @@ pub async fn sign(services: &Services, csr: &[u8], token: Option<&Token>) -> Res
 ///
 /// # Errors
 /// See [`SignError`].
-pub async fn sign_unchecked(services: &Services, mut csr: Csr, id: SpiffeId) -> Result<IssuedCert, SignError> {
+pub(crate) async fn sign_unchecked(services: &Services, mut csr: Csr, id: SpiffeId) -> Result<IssuedCert, SignError> {
     let authority = Authority::ready(services).await?;
     let id = within(&authority.trust_domain, id)?;
     csr.names = Names { uris: vec![certified_uri(&authority.trust_domain, &id)], emails: Vec::new(), ..csr.names };

@@ -15,13 +15,13 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::Log;
 
 /// Interval between writes of the buffer.
-pub const COORDINATE_UPDATE_PERIOD: Duration = Duration::from_secs(5);
+pub(crate) const COORDINATE_UPDATE_PERIOD: Duration = Duration::from_secs(5);
 /// Number of coordinates in one log entry, at most.
-pub const COORDINATE_BATCH_SIZE: usize = 128;
+pub(crate) const COORDINATE_BATCH_SIZE: usize = 128;
 /// Number of log entries in one period, at most. Updates beyond that are discarded.
-pub const COORDINATE_BATCHES_MAX: usize = 5;
+pub(crate) const COORDINATE_BATCHES_MAX: usize = 5;
 /// Total length of buffered node and segment names in bytes, at most. Names that agents use need a hundredth of it.
-pub const PENDING_NAME_BYTES_MAX: usize = 1 << 20;
+pub(crate) const PENDING_NAME_BYTES_MAX: usize = 1 << 20;
 
 /// Coordinate updates since the last write. Holds at most as many as one period may write.
 #[derive(Debug, Default)]

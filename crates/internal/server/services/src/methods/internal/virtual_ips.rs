@@ -14,7 +14,7 @@ use proconsul_types::{WireText, internal::GoQuoted};
 use crate::{Access, Caller, call::Refused};
 
 /// Number of manual virtual IPs of a service, at most.
-pub const MANUAL_VIRTUAL_IPS_MAX: usize = 8;
+pub(crate) const MANUAL_VIRTUAL_IPS_MAX: usize = 8;
 
 /// Checks the addresses and drops duplicates. Skips the log if the service already has exactly these.
 pub(super) fn prepare(

@@ -33,7 +33,6 @@ use affected::Affected;
 pub use chain::is_http;
 pub(in crate::tables) use dependents::Dependents;
 pub use read::ChainRead;
-pub use splits::SPLITS_BYTES_MAX;
 pub(super) use view::Proposal;
 use view::View;
 pub use walk_limits::{CHAIN_WALK_BYTES_MAX, WRITE_WALKS_BYTES_MAX};

@@ -17,7 +17,6 @@ use crate::tables::keys::compose;
 use crate::tables::transaction::Transaction;
 use crate::{Outcome, Radix, Tables, WatchSet};
 use template::{Flaw, Template};
-pub use template::{TEMPLATE_REGEXP_BYTES_MAX, TEMPLATE_REGEXP_COMPILED_BYTES_MAX, TEMPLATE_TEXT_BYTES_MAX};
 
 const MISSING_ID: &str = "Missing Query ID";
 

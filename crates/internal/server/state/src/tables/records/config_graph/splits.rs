@@ -10,7 +10,7 @@ use super::chain::{Chain, Hop, Step, qualified};
 use crate::tables::records::refusal::{Verdict, quoted, refuse_if};
 
 /// Size in bytes of all splits of one chain, inner ones included, at most. Their number can double with each nested splitter.
-pub const SPLITS_BYTES_MAX: usize = 16 << 20;
+pub(crate) const SPLITS_BYTES_MAX: usize = 16 << 20;
 /// Bytes that count for a split besides its texts.
 const SPLIT_BYTES: usize = 256;
 /// Bytes that count for each text of a header besides its length.

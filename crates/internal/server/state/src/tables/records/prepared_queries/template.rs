@@ -12,13 +12,13 @@ use proconsul_structs::List;
 use proconsul_structs::prepared_query::{PreparedQuery, QueryTemplateType, ServiceQuery};
 
 /// Length of a template's regular expression in bytes, at most.
-pub const TEMPLATE_REGEXP_BYTES_MAX: usize = 16 * 1024;
+pub(crate) const TEMPLATE_REGEXP_BYTES_MAX: usize = 16 * 1024;
 /// Compiled size of a new template's regular expression in bytes, at most. Each character of a name may run the whole program.
-pub const TEMPLATE_REGEXP_COMPILED_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const TEMPLATE_REGEXP_COMPILED_BYTES_MAX: usize = 256 * 1024;
 /// Compiled size of a regular expression times the length of a committed template's name, up to which its groups are found.
 const CHECKED_MATCH_COST_MAX: usize = REGEX_BYTES_MAX * MATCHED_NAME_BYTES_MAX;
 /// Length of all texts with interpolations in one template, before and after they are filled in, at most.
-pub const TEMPLATE_TEXT_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const TEMPLATE_TEXT_BYTES_MAX: usize = 256 * 1024;
 /// Length of a name that a regular expression is run on, at most. Callers need no right for that. DNS names have 255 bytes.
 const MATCHED_NAME_BYTES_MAX: usize = 1024;
 
