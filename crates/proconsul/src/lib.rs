@@ -1,4 +1,4 @@
-//! The commands of the `proconsul` binary, one module for each. Programs that embed a server use `proconsul-node` instead.
+//! The commands of the `proconsul` binary, one module for each. To embed a server, use `proconsul-node` instead.
 //!
 //! `cargo doc --open` opens the first package in alphabetical order, which is this one. Its page therefore redirects to
 //! [`proconsul-rpc`](../proconsul_rpc/index.html).

@@ -62,7 +62,7 @@ mod tests {
             assert!(may_have_value(&meta("role", &value), &value), "{value}");
         }
         assert!(may_have_value(b"consul", "consul"));
-        assert!(!may_have_value(&meta("proconsul", "0.1.4"), "consul"));
+        assert!(!may_have_value(&meta("proconsul", "0.2.0"), "consul"));
     }
 
     #[test]

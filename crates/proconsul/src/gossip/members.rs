@@ -214,11 +214,11 @@ c     10.0.0.1:8301  alive   ap=default,build=1.21.4:4ddd23a3,dc=dc1,role=node,s
 
     #[test]
     fn the_last_column_shows_the_program() {
-        let tags = [("role", "consul"), ("build", "1.21.4"), ("vsn", "2"), ("dc", "dc1"), ("proconsul", "0.1.3")];
+        let tags = [("role", "consul"), ("build", "1.21.4"), ("vsn", "2"), ("dc", "dc1"), ("proconsul", "0.2.0")];
         let members = vec![member("a", MemberStatus::Alive, &tags), member("b", MemberStatus::Alive, &tags[..4])];
         let expected = "\
 Node  Address        Status  Type    Build   Protocol  DC   Partition  Segment  Program
-a     10.0.0.1:8301  alive   server  1.21.4  2         dc1  default    <all>    proconsul-0.1.3
+a     10.0.0.1:8301  alive   server  1.21.4  2         dc1  default    <all>    proconsul-0.2.0
 b     10.0.0.1:8301  alive   server  1.21.4  2         dc1  default    <all>    consul";
         assert_eq!(text(members, &Line::parse_from(["members"]).arguments, true), expected);
     }

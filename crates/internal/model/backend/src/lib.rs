@@ -4,7 +4,7 @@ mod cache_status; // how a cache served a call
 mod kind; // what an error means to its caller
 mod late_writes; // which writes do harm after their client has gone
 mod shared; // a backend as a trait object
-pub mod token_usage; // the method that reports the use of tokens
+pub mod token_usage; // the methods that report the use of tokens
 mod watch; // repeats a blocking query
 
 use std::{

@@ -1,4 +1,5 @@
-//! Cloud auto-join: the addresses that an entry `provider=…` of `retry_join` stands for.
+//! The addresses that a configuration stands for: cloud auto-join entries (`provider=…` in `retry_join`), and the templates of
+//! [`sockaddr`], which select addresses of this machine.
 //!
 //! [`Entry::parse`] reads an entry, and [`Entry::addresses`] asks its provider. A lookup keeps nothing, not even credentials, and is
 //! limited in time, requests and bytes. No error and no `Debug` output has a secret of the entry, or text of a response other than an
