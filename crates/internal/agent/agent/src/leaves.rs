@@ -71,7 +71,12 @@ pub struct Leaf {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LeafSubject {
     /// A service, with DNS names besides its SPIFFE ID.
-    Service { name: GoStr, dns_names: Vec<String> },
+    Service {
+        /// Name of the service.
+        name: GoStr,
+        /// DNS names that the certificate has besides its SPIFFE ID.
+        dns_names: Vec<String>,
+    },
     /// The mesh gateways of this datacenter.
     MeshGateway,
 }

@@ -104,11 +104,15 @@ fn constraints(list: &GoStr) -> Verdict {
     Ok(())
 }
 
+/// Arguments of `builtin/aws/lambda`, which sends the requests for a service to a function.
 #[derive(Default, Wire)]
 pub struct Lambda {
+    /// ARN of the function.
     #[wire("ARN")]
     pub arn: GoStr,
+    /// The function gets the request's body as it is, and not the whole request as JSON.
     pub payload_passthrough: bool,
+    /// With `asynchronous`, the proxy does not wait for the function's result.
     pub invocation_mode: GoStr,
 }
 
@@ -119,10 +123,14 @@ fn lambda(arguments: &Value) -> Verdict {
     faults.verdict()
 }
 
+/// Arguments of `builtin/lua`, which runs a script for each HTTP request.
 #[derive(Default, Wire)]
 pub struct Lua {
+    /// Kind of proxy that the extension applies to.
     pub proxy_type: GoStr,
+    /// `inbound` or `outbound`: the listeners that the extension applies to.
     pub listener: GoStr,
+    /// Source code of the script.
     pub script: GoStr,
 }
 
@@ -139,17 +147,23 @@ fn lua(arguments: &Value) -> Verdict {
 /// Service that an extension calls or applies to.
 #[derive(Default, Wire)]
 pub struct Service {
+    /// Name of the service.
     pub name: GoStr,
+    /// Its namespace.
     pub namespace: GoStr,
+    /// Its admin partition.
     pub partition: GoStr,
 }
 
 /// Place that a proxy sends requests to.
 #[derive(Default, Wire)]
 pub struct Target {
+    /// An upstream service, in place of `uri`.
     pub service: Service,
+    /// Host and port, in place of `service`.
     #[wire("URI")]
     pub uri: GoStr,
+    /// Timeout of a request, as a Go duration.
     pub timeout: GoStr,
 }
 

@@ -20,7 +20,7 @@ pub use {
     address::{Flags, InterfaceAddress},
     error::TemplateError,
     machine::{ADDRESSES_MAX, Machine},
-    networks::Network,
+    networks::{Network, NoNetwork},
     run::{OUTPUT_BYTES_MAX, STEPS_MAX, expand},
     syntax::{DEPTH_MAX, TEMPLATE_BYTES_MAX},
 };

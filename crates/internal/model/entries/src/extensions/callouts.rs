@@ -114,116 +114,187 @@ fn on_loopback(uri: &GoStr) -> Verdict {
     }
 }
 
+/// Conditions on the names of headers. A header is selected if it meets any of them.
 pub type Matchers = List<Option<Matcher>>;
 
+/// Arguments of `builtin/ext-authz`, which asks an external service whether to allow a request.
 #[derive(Default, Wire)]
 pub struct Authorization {
+    /// Kind of proxy that the extension applies to.
     pub proxy_type: GoStr,
+    /// `inbound` or `outbound`: the listeners that the extension applies to.
     pub listener_type: GoStr,
+    /// Position of the filter among the listener's filters.
     pub insert_options: InsertOptions,
+    /// Settings of the filter.
     pub config: AuthorizationConfig,
 }
 
+/// Position of a new filter in a filter chain.
 #[derive(Default, Wire)]
 pub struct InsertOptions {
+    /// A position such as `First` or `BeforeFirstMatch`.
     pub location: GoStr,
+    /// Name of the filter that a position with `Match` refers to.
     pub filter_name: GoStr,
 }
 
+/// Settings of Envoy's `ext_authz` filter. It needs either `grpc_service` or `http_service`.
 #[derive(Default, Wire)]
 pub struct AuthorizationConfig {
+    /// Key in the node's metadata whose labels are sent as the destination's labels.
     pub bootstrap_metadata_labels_key: GoStr,
+    /// The route is chosen again after the service has changed headers.
     pub clear_route_cache: bool,
+    /// The authorization service, if it speaks gRPC.
     pub grpc_service: Option<GrpcService>,
+    /// The authorization service, if it speaks HTTP.
     pub http_service: Option<HttpService>,
+    /// The client's certificate is sent to the service.
     pub include_peer_certificate: bool,
+    /// Namespaces of filter metadata that are sent to the service.
     pub metadata_context_namespaces: List<GoStr>,
+    /// HTTP status for the client if the service fails.
     pub status_on_error: Option<i64>,
+    /// Prefix of the filter's statistics.
     pub stat_prefix: GoStr,
+    /// Buffering of the request's body for the service.
     pub with_request_body: Buffering,
 }
 
+/// The part of a request's body that the authorization service gets.
 #[derive(Default, Wire)]
 pub struct Buffering {
+    /// Largest body that is buffered.
     pub max_request_bytes: Option<i64>,
+    /// A larger body is cut off, and not rejected.
     pub allow_partial_message: Option<bool>,
+    /// The body is sent as bytes, and not as UTF-8 text.
     pub pack_as_bytes: Option<bool>,
 }
 
+/// A gRPC service that the proxy calls.
 #[derive(Default, Wire)]
 pub struct GrpcService {
+    /// Its address.
     pub target: Option<Target>,
+    /// The `:authority` header of the calls.
     pub authority: GoStr,
+    /// Metadata of each call.
     pub initial_metadata: List<Header>,
 }
 
+/// An authorization service that speaks HTTP.
 #[derive(Default, Wire)]
 pub struct HttpService {
+    /// Its address.
     pub target: Option<Target>,
+    /// Text that is put before the path of each request.
     pub path_prefix: GoStr,
+    /// Headers that the service gets.
     pub authorization_request: RequestHeaders,
+    /// Headers that are copied from the service's response.
     pub authorization_response: Option<ResponseHeaders>,
 }
 
+/// Headers of a request to the authorization service.
 #[derive(Default, Wire)]
 pub struct RequestHeaders {
+    /// Headers that are copied from the client's request.
     pub allowed_headers: Matchers,
+    /// Headers that are added.
     pub headers_to_add: List<Header>,
 }
 
+/// Headers that are copied from a response of the authorization service.
 #[derive(Default, Wire)]
 pub struct ResponseHeaders {
+    /// Headers that replace the request's headers of the same name.
     pub allowed_upstream_headers: Matchers,
+    /// Headers that are appended to the request.
     pub allowed_upstream_headers_to_append: Matchers,
+    /// Headers for the client if the request is denied.
     pub allowed_client_headers: Matchers,
+    /// Headers for the client if the request is allowed.
     pub allowed_client_headers_on_success: Matchers,
+    /// Headers that become dynamic metadata for later filters.
     pub dynamic_metadata_from_headers: Matchers,
 }
 
+/// An HTTP header, or an entry of gRPC metadata.
 #[derive(Default, Wire)]
 pub struct Header {
+    /// Its name.
     pub key: GoStr,
+    /// Its value.
     pub value: GoStr,
 }
 
+/// A condition on the name of a header.
 #[derive(Default, Wire)]
 pub struct Matcher {
+    /// Text that the name contains.
     pub contains: GoStr,
+    /// The whole name.
     pub exact: GoStr,
+    /// Letter case does not count.
     pub ignore_case: bool,
+    /// Text that the name begins with.
     pub prefix: GoStr,
+    /// A regular expression for the whole name.
     pub safe_regex: GoStr,
+    /// Text that the name ends with.
     pub suffix: GoStr,
 }
 
+/// Arguments of `builtin/otel-access-logging`, which sends access logs to an OpenTelemetry collector.
 #[derive(Default, Wire)]
 pub struct AccessLogging {
+    /// Kind of proxy that the extension applies to.
     pub proxy_type: GoStr,
+    /// `inbound` or `outbound`: the listeners that the extension applies to.
     pub listener_type: GoStr,
+    /// Settings of the logger.
     pub config: LoggingConfig,
 }
 
+/// Settings of Envoy's OpenTelemetry access logger.
 #[derive(Default, Wire)]
 pub struct LoggingConfig {
+    /// Name by which the collector tells this log from others.
     pub log_name: GoStr,
+    /// The collector.
     pub grpc_service: Option<GrpcService>,
+    /// Longest time for which records are buffered.
     pub buffer_flush_interval: Option<GoDuration>,
+    /// Size of the buffer at which records are sent.
     pub buffer_size_bytes: u32,
+    /// Keys of the filter state that each record includes.
     pub filter_state_objects_to_log: List<GoStr>,
+    /// Retries of a failed connection to the collector.
     pub retry_policy: Option<Retries>,
+    /// Body of each record, with Envoy's command operators.
     pub body: Value,
+    /// Attributes of each record.
     pub attributes: Opaque,
+    /// Attributes of the OpenTelemetry resource.
     pub resource_attributes: Opaque,
 }
 
+/// Retries of a connection to the collector.
 #[derive(Default, Wire)]
 pub struct Retries {
+    /// Delays between attempts.
     pub retry_back_off: Option<BackOff>,
+    /// Number of retries.
     pub num_retries: u32,
 }
 
+/// Exponential backoff.
 #[derive(Default, Wire)]
 pub struct BackOff {
+    /// The first delay.
     pub base_interval: Option<GoDuration>,
+    /// The longest delay.
     pub max_interval: Option<GoDuration>,
 }

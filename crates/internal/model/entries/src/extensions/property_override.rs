@@ -154,24 +154,37 @@ fn fits(field: &Field, value: &Value) -> Verdict {
     Ok(())
 }
 
+/// Arguments of `builtin/property-override`, which sets or clears fields of Envoy's resources.
 #[derive(Default, Wire)]
 pub struct Overrides {
+    /// The changes, in order.
     pub patches: List<Patch>,
+    /// An error about a path lists all the fields that exist there.
     pub debug: bool,
+    /// Kind of proxy that the extension applies to.
     pub proxy_type: GoStr,
 }
 
+/// A change of one field, in the style of JSON Patch.
 #[derive(Default, Wire)]
 pub struct Patch {
+    /// The resources that are changed.
     pub resource_filter: Filter,
+    /// `add` or `remove`.
     pub op: GoStr,
+    /// Path of the field, such as `/outlier_detection/interval`.
     pub path: GoStr,
+    /// The value for `add`.
     pub value: Value,
 }
 
+/// Selects the resources of a patch.
 #[derive(Default, Wire)]
 pub struct Filter {
+    /// Type of the resources, such as `cluster`.
     pub resource_type: GoStr,
+    /// `inbound` or `outbound`.
     pub traffic_direction: GoStr,
+    /// The upstream services whose resources are selected; empty: all.
     pub services: List<Service>,
 }

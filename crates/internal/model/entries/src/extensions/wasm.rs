@@ -61,73 +61,110 @@ fn back_off(BackOff { base_interval, max_interval }: &BackOff, faults: &mut Faul
     );
 }
 
+/// Arguments of `builtin/wasm`, which runs a WebAssembly plugin as a filter.
 #[derive(Default, Wire)]
 pub struct Wasm {
+    /// `http` or `tcp`: the kind of filter.
     pub protocol: GoStr,
+    /// Kind of proxy that the extension applies to.
     pub proxy_type: GoStr,
+    /// `inbound` or `outbound`: the listeners that the extension applies to.
     pub listener_type: GoStr,
+    /// The plugin.
     pub plugin_config: Plugin,
 }
 
+/// A plugin, and the virtual machine that runs it.
 #[derive(Default, Wire)]
 pub struct Plugin {
+    /// Name of the plugin, in logs and statistics.
     pub name: GoStr,
+    /// Plugins with the same root ID in one virtual machine share their root context.
     #[wire("RootID")]
     pub root_id: GoStr,
+    /// The virtual machine.
     pub vm_config: Machine,
+    /// Text that the plugin gets at its start.
     pub configuration: GoStr,
+    /// Functions of the host that the plugin may call.
     pub capability_restriction_configuration: Capabilities,
 }
 
+/// Functions of the host that a plugin may call.
 #[derive(Default, Wire)]
 pub struct Capabilities {
+    /// The functions by name; empty: all.
     pub allowed_capabilities: Opaque,
 }
 
+/// A WebAssembly virtual machine.
 #[derive(Default, Wire)]
 pub struct Machine {
+    /// Plugins with the same ID and code share a virtual machine.
     #[wire("VmID")]
     pub vm_id: GoStr,
+    /// Name of the runtime, such as `v8`.
     pub runtime: GoStr,
+    /// Source of the module.
     pub code: Code,
+    /// Text that the virtual machine gets at its start.
     pub configuration: GoStr,
+    /// Its environment.
     pub environment_variables: Environment,
 }
 
+/// Environment variables of a virtual machine.
 #[derive(Default, Wire)]
 pub struct Environment {
+    /// Names of variables that are copied from Envoy's environment.
     pub host_env_keys: List<GoStr>,
+    /// Further variables.
     pub key_values: Map<GoStr>,
 }
 
+/// Source of a module: either a file or a download.
 #[derive(Default, Wire)]
 pub struct Code {
+    /// A file on the proxy's machine.
     pub local: Local,
+    /// A download.
     pub remote: Remote,
 }
 
+/// A module in a file on the proxy's machine.
 #[derive(Default, Wire)]
 pub struct Local {
+    /// Path of the file.
     pub filename: GoStr,
 }
 
+/// A module that the proxy downloads.
 #[derive(Default, Wire)]
 pub struct Remote {
+    /// The service that has the module, and the module's URI.
     #[wire("HttpURI")]
     pub http_uri: Target,
+    /// SHA-256 digest that the module must have.
     #[wire("SHA256")]
     pub sha256: GoStr,
+    /// Retries of a failed download.
     pub retry_policy: Retries,
 }
 
+/// Retries of a download.
 #[derive(Default, Wire)]
 pub struct Retries {
+    /// Delays between attempts.
     pub retry_back_off: BackOff,
+    /// Number of retries.
     pub num_retries: i64,
 }
 
+/// Exponential backoff.
 #[derive(Default, Wire)]
 pub struct BackOff {
+    /// The first delay, as a Go duration.
     pub base_interval: GoStr,
+    /// The longest delay, as a Go duration.
     pub max_interval: GoStr,
 }
