@@ -29,7 +29,8 @@ struct Options {
     systems: Vec<System>,
     /// For the shop: order, quiet, orders, upload, shared-upload, chain, compute or beside, and on net/rpc also upload-64k,
     /// upload-8m, upload-text, download-64k, download or download-8m. For the echo: sizes of a byte string,
-    /// `record` for a structure of 1 KiB, or `stream` for replies of 100 bytes.
+    /// `record` for a structure of 1 KiB, or `stream` for replies of 100 bytes. Kinds of values, on net/rpc: vectors,
+    /// blob, peers, log, hashes, events, names, login, numbers, scores, payments, tree, strings or labels.
     #[arg(
         long,
         alias = "bytes",
@@ -119,6 +120,7 @@ impl Options {
                     Message::Shop(job) => {
                         job.in_flight().iter().map(|&in_flight| Shape { connections: 1, in_flight }).collect()
                     }
+                    Message::Value(_) => vec![Shape { connections: 1, in_flight: 8 }],
                     _ => self.shapes.clone(),
                 };
                 cases.extend(shapes.into_iter().map(|shape| Case { message, shape, has_tls }));
@@ -141,6 +143,7 @@ impl fmt::Display for Case {
         match self.message {
             Message::Bytes(bytes) if bytes % 1024 == 0 => write!(f, "{} KiB", bytes / 1024)?,
             Message::Bytes(bytes) => write!(f, "{bytes} bytes")?,
+            Message::Value(kind) => return write!(f, "{}{}", kind.label(), if self.has_tls { ", mTLS" } else { "" }),
             other => write!(f, "{other}")?,
         }
         write!(f, ", {}x{}{}", self.shape.connections, self.shape.in_flight, if self.has_tls { ", mTLS" } else { "" })

@@ -66,6 +66,7 @@ impl System {
     pub fn runs(self, Case { message, shape, has_tls }: Case) -> bool {
         match (self, message) {
             (_, Message::Shop(job)) if job.is_for_netrpc() => NETRPC.contains(&self),
+            (_, Message::Value(_)) => NETRPC.contains(&self),
             (Self::ProconsulRpc | Self::ProconsulGrpc | Self::Tonic | Self::TonicDefault, _) => true,
             (Self::Tarpc | Self::TarpcDefault | Self::ProconsulBridge, Message::Shop(_)) => true,
             (Self::ProconsulBridge, _) | (_, Message::Shop(_)) => false,

@@ -5,6 +5,7 @@ pub mod net; // sockets and mTLS
 pub mod raw_tcp;
 pub mod shop; // a service as applications write it
 pub mod transfer; // many bytes in one direction
+pub mod values; // vectors, hashes, addresses and other kinds of values
 pub mod with_pajamax;
 pub mod with_tarpc;
 pub mod with_tonic;

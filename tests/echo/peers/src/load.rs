@@ -14,6 +14,7 @@ use crate::{
     message::{Message, Record, STREAM_ITEMS},
     shop::{Basket, Job},
     transfer,
+    values::Value,
 };
 
 /// Pause before each order of [`Job::Beside`]. Without it, thousands of quick orders would hide a stalled one from the percentiles.
@@ -39,6 +40,10 @@ pub trait EchoClient: Clone + Send + 'static {
 
     fn echo_record(&mut self, _: Self::Record) -> impl Future<Output = Result<Self::Record>> + Send {
         async { bail!("this system has no structured messages") }
+    }
+
+    fn echo_value(&mut self, _: Value) -> impl Future<Output = Result<Value>> + Send {
+        async { bail!("this system has no serde values") }
     }
 
     /// Reads a stream that repeats the payload, and returns the sum of the items' lengths.
@@ -72,7 +77,7 @@ pub fn follow_commands<C: EchoClient>(load: Load, batch: usize) -> Result<()> {
     let runtime = Runtime::new()?;
     let (bytes, batch) = match load.message {
         Message::Bytes(bytes) => (bytes * batch, batch),
-        Message::Record | Message::Shop(_) => (100, 1),
+        Message::Record | Message::Shop(_) | Message::Value(_) => (100, 1),
         Message::Stream => (100, STREAM_ITEMS),
     };
     // Static, so that all callers share it without a reference count, as they do in Go.
@@ -140,6 +145,9 @@ async fn connect<C: EchoClient>(clients: &mut Vec<C>, load: Load, count: usize, 
         let mut client = C::connect(load).await?;
         match load.message {
             Message::Shop(job) => job.check(&client.place(job.request()).await?)?,
+            Message::Value(kind) => {
+                ensure!(client.echo_value(kind.sample()).await? == kind.sample(), "the value differs")
+            }
             _ => ensure!(client.echo(payload.clone()).await? == payload, "the reply differs from the request"),
         }
         if load.message == Message::Record {
@@ -191,7 +199,7 @@ async fn call_until<C: EchoClient>(
 ) -> Result<Vec<Duration>> {
     let mut latencies = Vec::new();
     // A reply is the next request, so that no copy of a record is measured.
-    let mut record = None;
+    let (mut record, mut value) = (None, None);
     let mut began = Instant::now();
     loop {
         if message == Message::Shop(Job::Quiet) {
@@ -205,6 +213,7 @@ async fn call_until<C: EchoClient>(
             Message::Record => {
                 record = Some(client.echo_record(record.unwrap_or_else(|| Record::sample().into())).await?);
             }
+            Message::Value(kind) => value = Some(client.echo_value(value.unwrap_or_else(|| kind.sample())).await?),
             Message::Stream => {
                 ensure!(client.repeat(payload.clone()).await? == payload.len() * STREAM_ITEMS, "items are missing");
             }

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use crate::shop::Job;
+use crate::{shop::Job, values::Kind};
 
 /// Replies to one call of [`Message::Stream`].
 pub const STREAM_ITEMS: usize = 1000;
@@ -19,6 +19,8 @@ pub enum Message {
     Stream,
     /// A call of the shop.
     Shop(Job),
+    /// [`Kind::sample`], there and back.
+    Value(Kind),
 }
 
 impl FromStr for Message {
@@ -31,7 +33,8 @@ impl FromStr for Message {
             (_, Ok(bytes @ 1..)) => Ok(Self::Bytes(bytes)),
             _ => <Job as ValueEnum>::from_str(text, false)
                 .map(Self::Shop)
-                .or(Err("write a positive number of bytes, record, stream, or a job of the shop that --help lists")),
+                .or_else(|_| Kind::from_str(text, false).map(Self::Value))
+                .or(Err("write a positive number of bytes, record, stream, or a job or a value that --help lists")),
         }
     }
 }
@@ -43,6 +46,7 @@ impl fmt::Display for Message {
             Self::Record => f.write_str("record"),
             Self::Stream => f.write_str("stream"),
             Self::Shop(job) => f.write_str(job.to_possible_value().ok_or(fmt::Error)?.get_name()),
+            Self::Value(kind) => f.write_str(kind.to_possible_value().ok_or(fmt::Error)?.get_name()),
         }
     }
 }

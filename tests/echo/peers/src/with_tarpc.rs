@@ -21,6 +21,7 @@ use crate::{
     net::{self, Io},
     shop::{self, Basket},
     transfer,
+    values::Value,
 };
 
 /// The limit on a message. tarpc's default of 8 MiB is too low for a field of that size.
@@ -30,6 +31,7 @@ const FRAME_BYTES_MAX: usize = 16 << 20;
 pub trait Echo {
     async fn mirror(payload: Bytes) -> Bytes;
     async fn record(record: Record) -> Record;
+    async fn value(value: Value) -> Value;
     async fn sized(request: Bytes) -> Bytes;
     async fn order(token: String, request_id: String, basket: Basket) -> Result<Basket, String>;
 }
@@ -44,6 +46,10 @@ impl Echo for Mirror {
 
     async fn record(self, _: Context, record: Record) -> Record {
         record
+    }
+
+    async fn value(self, _: Context, value: Value) -> Value {
+        value
     }
 
     async fn sized(self, _: Context, request: Bytes) -> Bytes {
@@ -107,6 +113,10 @@ impl crate::load::EchoClient for EchoClient {
 
     async fn echo_record(&mut self, record: Record) -> Result<Record> {
         Ok(self.record(context::current(), record).await?)
+    }
+
+    async fn echo_value(&mut self, value: Value) -> Result<Value> {
+        Ok(self.value(context::current(), value).await?)
     }
 
     async fn fetch(&mut self, request: Bytes) -> Result<Bytes> {

@@ -9,6 +9,7 @@ use echo_peers::{
     net::{ANY_PORT, Pem, is_tuned},
     shop::{Basket, TOKEN},
     transfer,
+    values::Value,
 };
 use proconsul_rpc::{Certificates, ClientBuilder, Server, ServerBuilder, Streaming};
 
@@ -30,7 +31,17 @@ trait Typed {
     async fn upload(&self, chunks: Streaming<Bytes>) -> proconsul_rpc::Result<Bytes>;
 }
 
+/// It is not `inline`, so it has the defaults.
+#[proconsul_rpc::service]
+trait Values {
+    async fn mirror(&self, value: Value) -> Value {
+        value
+    }
+}
+
 struct Mirror;
+
+impl Values for Mirror {}
 
 impl Echo for Mirror {
     async fn echo(&self, payload: Bytes) -> proconsul_rpc::Result<Bytes> {
@@ -69,6 +80,7 @@ pub fn server() -> ServerBuilder {
         return shop::server();
     }
     let server = Server::builder().service(EchoServer::new(Mirror)).service(TypedServer::new(Mirror));
+    let server = server.service(ValuesServer::new(Mirror));
     if is_tuned() { server.inline("Echo").inline("Typed") } else { server }
 }
 
@@ -91,6 +103,7 @@ pub async fn connect(address: SocketAddr, token: Option<&str>) -> Result<procons
 pub struct Client {
     bytes: EchoClient,
     typed: TypedClient,
+    values: ValuesClient,
     shop: ShopClient,
 }
 
@@ -99,7 +112,12 @@ impl load::EchoClient for Client {
 
     async fn connect(load: Load) -> Result<Self> {
         let client = connect(load.address, matches!(load.message, Message::Shop(_)).then_some(&**TOKEN)).await?;
-        Ok(Self { bytes: EchoClient::new(&client), typed: TypedClient::new(&client), shop: ShopClient::new(&client) })
+        Ok(Self {
+            bytes: EchoClient::new(&client),
+            typed: TypedClient::new(&client),
+            values: ValuesClient::new(&client),
+            shop: ShopClient::new(&client),
+        })
     }
 
     async fn echo(&mut self, payload: Bytes) -> Result<Bytes> {
@@ -108,6 +126,10 @@ impl load::EchoClient for Client {
 
     async fn echo_record(&mut self, record: Record) -> Result<Record> {
         Ok(self.typed.record(record).await?)
+    }
+
+    async fn echo_value(&mut self, value: Value) -> Result<Value> {
+        Ok(self.values.mirror(value).await?)
     }
 
     async fn place(&mut self, basket: Basket) -> Result<Basket> {

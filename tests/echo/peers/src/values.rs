@@ -1,0 +1,150 @@
+//! Kinds of values that Rust services send, with the types that their authors would write: no field has an adapter.
+use std::{
+    collections::{BTreeMap, HashMap},
+    net::{IpAddr, SocketAddr},
+    time::{Duration, SystemTime},
+};
+
+use fastrand::Rng;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// Declares each kind with its row's label, its type and its sample.
+macro_rules! kinds {
+    ($($kind:ident $label:literal $type:ty = $sample:expr;)*) => {
+        #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+        pub enum Kind {
+            $($kind),*
+        }
+
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        pub enum Value {
+            $($kind($type)),*
+        }
+
+        impl Kind {
+            pub fn label(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $label),*
+                }
+            }
+
+            /// Returns the same value in every call.
+            pub fn sample(self) -> Value {
+                let random = &mut Rng::with_seed(1);
+                match self {
+                    $(Self::$kind => Value::$kind(($sample as fn(&mut Rng) -> $type)(random))),*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    Vectors "8 vectors of 1,536 `f32`" Vec<Vec<f32>> = |it| many(it, 8, |it| many(it, 1536, Rng::f32));
+    Blob "a `Vec<u8>` of 64 KiB" Vec<u8> = |it| bytes(it, 65_536);
+    Peers "100 records with a `SocketAddr`" Vec<Peer> = |it| many(it, 100, peer);
+    Log "100 log entries, each with two `Vec<u8>`" Vec<LogEntry> = |it| many(it, 100, log_entry);
+    Hashes "500 hashes as `[u8; 32]`" Vec<[u8; 32]> = |it| many(it, 500, |it| [(); 32].map(|()| it.u8(..)));
+    Events "1,000 values of an enum with four kinds of variant" Vec<Event> = |it| many(it, 1000, event);
+    Names "1,000 strings beside one `IpAddr`" (IpAddr, Vec<String>) = |it| (address(it), many(it, 1000, word));
+    Login "a small record with an `IpAddr` and a UUID" Login = |it| Login { session: id(it), user: word(it), from: address(it) };
+    Numbers "5,000 random `u64`" Vec<u64> = |it| many(it, 5000, |it| it.u64(..));
+    Scores "a map of 1,000 `u64` to `f64`" HashMap<u64, f64> = |it| many(it, 1000, |it| (it.u64(..), it.f64()));
+    Payments "100 records with UUIDs and a time" Vec<Payment> = |it| many(it, 100, payment);
+    Tree "a tree of 364 nodes" Node = |it| node(it, 5);
+    Strings "1,000 strings" Vec<String> = |it| many(it, 1000, word);
+    Labels "a map of 1,000 strings" BTreeMap<String, String> = |it| many(it, 1000, |it| (word(it), word(it)));
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct Peer {
+    name: String,
+    address: SocketAddr,
+    weight: u32,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct LogEntry {
+    index: u64,
+    term: u64,
+    key: Vec<u8>,
+    value: Vec<u8>,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub enum Event {
+    Tick,
+    Key(u32),
+    Move(i32, i32),
+    Rename { id: u64, name: String },
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct Login {
+    session: Uuid,
+    user: String,
+    from: IpAddr,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct Payment {
+    id: Uuid,
+    account: Uuid,
+    at: SystemTime,
+    cents: u64,
+    note: String,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct Node {
+    name: String,
+    children: Vec<Self>,
+}
+
+fn many<T, All: FromIterator<T>>(random: &mut Rng, count: usize, one: impl Fn(&mut Rng) -> T) -> All {
+    (0..count).map(|_| one(random)).collect()
+}
+
+fn bytes(random: &mut Rng, count: usize) -> Vec<u8> {
+    many(random, count, |it| it.u8(..))
+}
+
+fn word(random: &mut Rng) -> String {
+    let letters = random.usize(8..24);
+    many(random, letters, Rng::lowercase)
+}
+
+fn id(random: &mut Rng) -> Uuid {
+    Uuid::from_u128(random.u128(..))
+}
+
+fn address(random: &mut Rng) -> IpAddr {
+    [10, random.u8(..), random.u8(..), random.u8(..)].into()
+}
+
+fn peer(random: &mut Rng) -> Peer {
+    Peer { name: word(random), address: (address(random), random.u16(1024..)).into(), weight: random.u32(..100) }
+}
+
+fn log_entry(random: &mut Rng) -> LogEntry {
+    LogEntry { index: random.u64(..1 << 24), term: 7, key: bytes(random, 16), value: bytes(random, 100) }
+}
+
+fn event(random: &mut Rng) -> Event {
+    match random.u8(..4) {
+        0 => Event::Tick,
+        1 => Event::Key(random.u32(..1000)),
+        2 => Event::Move(random.i32(-1000..1000), random.i32(-1000..1000)),
+        _ => Event::Rename { id: random.u64(..1 << 24), name: word(random) },
+    }
+}
+
+fn payment(random: &mut Rng) -> Payment {
+    let at = SystemTime::UNIX_EPOCH + Duration::from_nanos(random.u64(1 << 60..1 << 61));
+    Payment { id: id(random), account: id(random), at, cents: random.u64(..100_000), note: word(random) }
+}
+
+fn node(random: &mut Rng, depth: u8) -> Node {
+    Node { name: word(random), children: many(random, if depth > 0 { 3 } else { 0 }, |it| node(it, depth - 1)) }
+}
