@@ -22,7 +22,7 @@ pub trait Encode {
 
     /// Appends the value in the compact form of `proconsul-rpc`, or returns false if it has none.
     #[doc(hidden)]
-    fn encode_compact(&self, _out: &mut Vec<u8>) -> Result<bool, EncodeError> {
+    fn encode_compact(&self, _out: &mut Vec<u8>, _version: proconsul_compact::Version) -> Result<bool, EncodeError> {
         Ok(false)
     }
 }
@@ -32,12 +32,12 @@ impl<T: serde::Serialize + ?Sized> Encode for T {
         proconsul_msgpack::encode_into(out, self)
     }
 
-    fn encode_compact(&self, out: &mut Vec<u8>) -> Result<bool, EncodeError> {
+    fn encode_compact(&self, out: &mut Vec<u8>, version: proconsul_compact::Version) -> Result<bool, EncodeError> {
         // Consul's structures keep their dialect. The test is a constant, so a server does not contain a second encoder for each reply.
         if std::any::type_name::<T>().starts_with("proconsul_structs::") {
             return Ok(false);
         }
-        Ok(proconsul_compact::encode_into(out, self)? == proconsul_compact::Outcome::Written)
+        Ok(proconsul_compact::encode_into(out, version, self)? == proconsul_compact::Outcome::Written)
     }
 }
 

@@ -2,6 +2,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use proconsul_compact::Version;
 
 /// An encoded argument: `start`, and then `tail`.
 #[derive(Clone, Debug, Default)]
@@ -24,20 +25,20 @@ impl Payload {
 
 /// An argument that each attempt gets in the form that its server understands.
 pub trait Payloads: Send + Sync {
-    /// Returns the argument for a server that has, or has not, agreed on the compact form of values.
+    /// Returns the argument for a server that has agreed on this version of the compact form of values, or on none.
     ///
     /// # Errors
     /// The reason why such a server cannot be sent this value.
-    fn payload(&self, is_compact: bool) -> Result<&Payload, String>;
+    fn payload(&self, compact: Option<Version>) -> Result<&Payload, String>;
 
     /// Returns the parts that follow the [`payload`](Self::payload), if the argument has large fields that are written without a copy.
-    fn continuation(&self, _is_compact: bool) -> &[Payload] {
+    fn continuation(&self, _compact: Option<Version>) -> &[Payload] {
         &[]
     }
 }
 
 impl Payloads for Payload {
-    fn payload(&self, _is_compact: bool) -> Result<&Payload, String> {
+    fn payload(&self, _compact: Option<Version>) -> Result<&Payload, String> {
         Ok(self)
     }
 }

@@ -6,8 +6,8 @@
 mod standard; // rmp-serde, within limits
 
 use proconsul_compact::{
-    Budget, ELEMENT_BYTES, Gaps, Offers, Outcome, byte_strings, encode_verified, encode_with_gaps, has_two_forms,
-    have_same_contents, is_compact,
+    Budget, ELEMENT_BYTES, Gaps, Offers, Outcome, Version, byte_strings, check_null_somes, encode_verified,
+    has_two_forms, have_same_contents, is_compact,
 };
 use proconsul_msgpack::{
     DecodeError, EncodeError, REQUEST_MEMORY_BYTES_MAX,
@@ -46,6 +46,11 @@ pub enum Codec {
     /// The same for a service that declares standard MessagePack.
     #[cfg(feature = "standard-msgpack")]
     CompactOrStandard,
+    /// As `Compact`, in the first version of that form.
+    CompactV1,
+    /// As `CompactOrStandard`, in the first version of that form.
+    #[cfg(feature = "standard-msgpack")]
+    CompactV1OrStandard,
 }
 
 /// Who has sent a message, with the receiver's `netrpc_message_bytes_max`. The memory that the message may take follows from both.
@@ -90,36 +95,44 @@ impl Limit {
 }
 
 impl Codec {
-    /// Returns the form for a peer that has, or has not, agreed on the compact one.
+    /// Returns the form for a peer that has agreed on this version of the compact one, or on none.
     ///
     /// ```
     /// use proconsul_rpc::internal::Codec;
     ///
-    /// assert_eq!(Codec::Consul.agreed(true), Codec::Compact);
+    /// assert_eq!(Codec::Consul.agreed(None), Codec::Consul);
     /// ```
     #[inline]
     #[must_use]
-    pub fn agreed(self, is_compact: bool) -> Self {
-        match (self, is_compact) {
-            (Self::Consul | Self::Compact, true) => Self::Compact,
-            (Self::Consul | Self::Compact, false) => Self::Consul,
+    pub fn agreed(self, compact: Option<Version>) -> Self {
+        let [declared, first, latest] = match self {
+            Self::Consul | Self::CompactV1 | Self::Compact => [Self::Consul, Self::CompactV1, Self::Compact],
             #[cfg(feature = "standard-msgpack")]
-            (_, true) => Self::CompactOrStandard,
-            #[cfg(feature = "standard-msgpack")]
-            (_, false) => Self::Standard,
+            _ => [Self::Standard, Self::CompactV1OrStandard, Self::CompactOrStandard],
+        };
+        match compact {
+            None => declared,
+            Some(Version::V1) => first,
+            Some(Version::V2) => latest,
         }
+    }
+
+    /// Returns the version of the compact form, unless this is the declared one.
+    #[inline]
+    fn version(self) -> Option<Version> {
+        [Version::V2, Version::V1].into_iter().find(|version| self == self.agreed(Some(*version)))
     }
 
     /// Returns the form that the service declares.
     #[inline]
     pub(crate) fn declared(self) -> Self {
-        self.agreed(false)
+        self.agreed(None)
     }
 
     /// Returns the form of all that is sent back for this request.
     #[inline]
     pub(crate) fn replying_to(self, request: &[u8]) -> Self {
-        self.agreed(is_compact(request))
+        self.agreed(Version::of(request))
     }
 
     /// Encodes one value.
@@ -130,7 +143,9 @@ impl Codec {
     }
 
     fn encode_into(self, out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), EncodeError> {
-        if self != self.declared() && proconsul_compact::encode_into(out, value)? == Outcome::Written {
+        if let Some(version) = self.version()
+            && proconsul_compact::encode_into(out, version, value)? == Outcome::Written
+        {
             return Ok(());
         }
         self.encode_declared(out, value)
@@ -143,10 +158,25 @@ impl Codec {
         out: &mut Vec<u8>,
         value: &impl Serialize,
     ) -> Result<(), EncodeError> {
-        if self != self.declared() && encode_verified::<T>(out, value)? == Outcome::Written {
+        if let Some(version) = self.version()
+            && encode_verified::<T>(out, version, None, value)? == Outcome::Written
+        {
             return Ok(());
         }
-        self.encode_declared(out, value)
+        self.encode_declared_as::<T>(out, value)
+    }
+
+    /// Appends a value in the declared form, unless a `T` would lose a `Some` there.
+    #[inline(never)]
+    fn encode_declared_as<T: Serialize + DeserializeOwned>(
+        self,
+        out: &mut Vec<u8>,
+        value: &impl Serialize,
+    ) -> Result<(), EncodeError> {
+        let start = out.len();
+        self.encode_declared(out, value)?;
+        let read_back = || self.decode_declared::<T>(&out[start..], Limit::Reply(MESSAGE_BYTES_CEILING)).ok();
+        check_null_somes(value, false, read_back).inspect_err(|_| out.truncate(start))
     }
 
     #[inline(never)]
@@ -182,8 +212,9 @@ impl Codec {
     ) -> Result<(), EncodeError> {
         let start = out.len();
         self.check(value)?;
-        if self == self.declared() || encode_with_gaps::<T>(out, gaps.as_deref_mut(), value)? != Outcome::Written {
-            return self.encode_declared(out, value);
+        let outcome = self.version().map(|version| encode_verified::<T>(out, version, gaps.as_deref_mut(), value));
+        if outcome.transpose()? != Some(Outcome::Written) {
+            return self.encode_declared_as::<T>(out, value);
         }
         if out.len() - start + gaps.as_deref().map_or(0, Gaps::bytes) > bytes_max
             && let Some(declared) = self.declared().encode_if_exact(value)
@@ -218,7 +249,8 @@ impl Codec {
         };
         // The type itself may drop a byte string, in any form.
         if sent.has_text
-            && arriving(self).is_some_and(|count| count < sent.all && Some(count) < arriving(self.agreed(true)))
+            && arriving(self)
+                .is_some_and(|count| count < sent.all && Some(count) < arriving(self.agreed(Some(Version::V1))))
         {
             let text = "the peer would take a byte string or a UUID for a text, and so read another variant";
             return Err(EncodeError::Custom(format!("{text}: give the enum a tag, or {USE_COMPACT_PEER}").into()));
@@ -232,7 +264,7 @@ impl Codec {
     pub(crate) fn check_argument<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), EncodeError> {
         let arrives = |codec: Self| codec.encode(value).is_ok_and(|encoded| codec.decode::<T>(&encoded).is_ok());
         let is_suspect = self == self.declared() && has_two_forms(value) && !byte_strings(value, false).has_text;
-        if is_suspect && self.encode(value).is_ok() && !arrives(self) && arrives(self.agreed(true)) {
+        if is_suspect && self.encode(value).is_ok() && !arrives(self) && arrives(self.agreed(Some(Version::V1))) {
             let text = "MessagePack cannot carry a type such as an address under `tag`, `untagged` or `flatten`";
             return Err(EncodeError::Custom(format!("{text}: {USE_COMPACT_PEER}").into()));
         }

@@ -153,7 +153,7 @@ pub mod __private {
 /// What only this workspace's crates need: the command `proconsul rpc`, the mesh, and tests. It may change in any release.
 #[doc(hidden)]
 pub mod internal {
-    pub use proconsul_compact::is_compact;
+    pub use proconsul_compact::{Version, is_compact};
 
     #[cfg(feature = "tls")]
     pub use crate::certificates::CertificatesExt;

@@ -72,8 +72,8 @@ impl Schema {
     }
 
     pub(crate) fn of_methods(signatures: &[Signature]) -> Self {
-        let mut definitions = tracer::describe(signatures);
-        let notes = Notes::take_from(&mut definitions);
+        let (mut definitions, has_dialect) = tracer::describe(signatures);
+        let notes = Notes::take_from(&mut definitions, has_dialect);
         Self { definitions, is_format_2: true, unchecked: Vec::new(), notes }
     }
 
@@ -98,8 +98,8 @@ impl Schema {
         compare::breaking_changes(earlier, self)
     }
 
-    /// Lists each `Option` whose `Some` can arrive as `None`, such as `Some(None)` in an `Option<Option<u32>>`. Use an enum
-    /// for such a value, or [exempt](Self::allow_unchecked) its place.
+    /// Lists each `Option` whose `Some` of null, such as `Some(None)`, can fail a call between peers of this version. That happens only
+    /// beside a type of `proconsul-msgpack`, such as `GoStr`. Use an enum for such a value, or [exempt](Self::allow_unchecked) its place.
     ///
     /// ```
     /// #[proconsul_rpc::service]
@@ -107,7 +107,7 @@ impl Schema {
     ///     async fn set_year(&self, year: Option<Option<u32>>);
     /// }
     ///
-    /// assert!(proconsul_rpc::Schema::of::<SongsClient>().warnings()[0].starts_with("Songs.SetYear.year: "));
+    /// assert!(proconsul_rpc::Schema::of::<SongsClient>().warnings().is_empty());
     /// ```
     pub fn warnings(&self) -> Vec<String> {
         lossy::warnings(self)

@@ -43,8 +43,8 @@ impl Flags {
 
     // The following flags are proconsul's. HashiCorp's implementation ignores them.
 
-    /// On a ping, offers the embedder's extension. On its pong, accepts it.
-    pub(crate) const EXTENSION: Self = Self(0x0100);
+    /// On a ping, each offers a version of the embedder's extension. On its pong, it accepts that version.
+    pub(crate) const EXTENSIONS: [Self; 2] = [Self(0x0100), Self(0x0800)];
     /// As a frame's only flag, resets a stream whose RST cannot be sent yet, because it would end the session of a Consul server.
     pub(crate) const CANCEL: Self = Self(0x0200);
     /// On a go-away: the sender has responded to every request that it has begun, and begins no other.

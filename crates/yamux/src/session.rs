@@ -146,7 +146,7 @@ impl<T> Session<T> {
             local_gone: false,
             remote_gone: false,
             remote_drained: false,
-            extension: additions::Extension::Off,
+            extension: additions::Extension::default(),
         }
     }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use proconsul_compact::{Budget, Parts, decode, decode_verified};
+use proconsul_compact::{Budget, Parts, Version, decode, decode_verified};
 use proconsul_netrpc::internal::Arity;
 use proconsul_rpc::{
     Schema,
@@ -21,6 +21,8 @@ const ITEM_BYTES_MAX: usize = 1000;
 enum Tree {
     Leaf,
     Numbers(u8, i128, f32),
+    Lists(Vec<u8>, Vec<i32>, [f64; 8]),
+    Change(Option<Option<u8>>, Option<u8>),
     Keyed(BTreeMap<i8, Bytes>),
     Node { name: String, children: Vec<Tree>, extra: Option<Buffered> },
 }
@@ -31,6 +33,8 @@ enum Buffered {
     Text(String),
     Data(Bytes),
     Fields { flag: bool },
+    Change { value: Option<Option<u8>> },
+    Numbers(Vec<i64>),
 }
 
 /// Decodes a message in the compact form, with and without a type. The first byte is the length of the table of shapes, which comes last.
@@ -41,7 +45,8 @@ pub fn rpc_compact(data: &[u8]) {
     let Some((&table_bytes, content)) = data.split_first() else { return };
     let length = |bytes: usize| u32::try_from(bytes).unwrap_or(0).to_be_bytes();
     let value_bytes = content.len().saturating_sub(table_bytes.into());
-    let message = [&[0xc9][..], &length(content.len() + 4), &[0x50], &length(value_bytes), content].concat();
+    let message =
+        [&[0xc9][..], &length(content.len() + 4), &[Version::LATEST as u8], &length(value_bytes), content].concat();
     let budget = Budget::of_request(1 << 20);
     drop(decode::<IgnoredAny>(data, budget));
 

@@ -141,7 +141,7 @@ impl<S> Server<S> {
         let mut session = Session::new(Side::Server, Arc::clone(&self.limits.yamux), super::now());
         session.defer_large_writes();
         if turn.has_own_services() {
-            session.support_extension();
+            session.support_extension(proconsul_compact::Version::LATEST.number());
         }
         SessionServer {
             io,

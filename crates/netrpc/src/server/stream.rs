@@ -310,7 +310,8 @@ mod tests {
     /// Returns the capacity of a stream that has received the first bytes of a compact message.
     fn capacity_after(arrived: usize, declared: usize) -> usize {
         let mut message = Vec::new();
-        proconsul_compact::encode_into(&mut message, &"x".repeat(declared)).unwrap();
+        proconsul_compact::encode_into(&mut message, proconsul_compact::Version::LATEST, &"x".repeat(declared))
+            .unwrap();
         let mut stream = Stream::default();
         message[..arrived].chunks(16 * 1024).for_each(|chunk| stream.hold(chunk));
         assert_eq!(stream.held, message[..arrived]);

@@ -101,16 +101,21 @@ impl<'a> CallExtras<'a> {
         self.payloads.is_none()
     }
 
-    /// Returns the request for a server that has, or has not, agreed on the compact form of values.
+    /// Returns the request for a server that has agreed on this version of the compact form of values, or on none.
     ///
     /// # Errors
     /// [`Cause::Refused`]: this server cannot be sent the argument.
     #[inline]
-    pub fn request(&self, method: &'a str, body: &'a [u8], is_compact: bool) -> Result<RequestParts<'a>, Cause> {
+    pub fn request(
+        &self,
+        method: &'a str,
+        body: &'a [u8],
+        compact: Option<proconsul_compact::Version>,
+    ) -> Result<RequestParts<'a>, Cause> {
         let Some(payloads) = self.payloads else { return Ok(RequestParts::new(method, RequestBody::Plain(body))) };
-        let payload = payloads.payload(is_compact).map_err(|why| Cause::Refused(WireText::other(why)))?;
+        let payload = payloads.payload(compact).map_err(|why| Cause::Refused(WireText::other(why)))?;
         let mut request = RequestParts::new(method, RequestBody::Payload(payload));
-        request.continuation = payloads.continuation(is_compact);
+        request.continuation = payloads.continuation(compact);
         request.token = self.token;
         request.metadata = self.metadata;
         request.passes_baggage = true;

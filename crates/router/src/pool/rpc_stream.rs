@@ -17,7 +17,7 @@ use crate::{Cause, liveness::InFlight};
 /// Dropping it cancels the call.
 pub struct RpcStream {
     stream: CallStream,
-    is_compact: bool,
+    compact: Option<proconsul_compact::Version>,
     _in_flight: InFlight,
     _session: Arc<Pooled>,
 }
@@ -29,15 +29,15 @@ impl RpcStream {
         let in_flight = session.liveness().begin();
         Ok(Self {
             stream: session.new_stream(),
-            is_compact: session.is_compact(),
+            compact: session.compact_version(),
             _in_flight: in_flight,
             _session: pooled,
         })
     }
 
-    /// Returns true if the server has agreed on the compact form of values.
-    pub fn is_compact(&self) -> bool {
-        self.is_compact
+    /// Returns the version of the compact form of values on which the server has agreed.
+    pub fn compact_version(&self) -> Option<proconsul_compact::Version> {
+        self.compact
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU8, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -70,7 +70,7 @@ pub struct RpcSession {
     calls: Calls,
     /// A caller outside a router has given the server up.
     is_given_up: AtomicBool,
-    is_compact: AtomicBool,
+    compact_version: AtomicU8,
     /// The server is a user's service, and not Consul.
     pub(super) passes_baggage: AtomicBool,
     idle_streams_max: usize,
@@ -113,7 +113,7 @@ impl RpcSession {
             control,
             calls,
             is_given_up: AtomicBool::new(false),
-            is_compact: AtomicBool::new(false),
+            compact_version: AtomicU8::new(0),
             passes_baggage: AtomicBool::new(false),
             idle_streams_max: options.idle_streams_max,
             token: None,
@@ -196,16 +196,16 @@ impl RpcSession {
         CallStream::new(self.control.clone())
     }
 
-    /// Returns true if the server has agreed on the compact form of values, in the pong of its greeting.
-    pub(crate) fn is_compact(&self) -> bool {
-        self.is_compact.load(Relaxed)
+    /// Returns the version of the compact form of values on which the server has agreed, in the pong of its greeting.
+    pub(crate) fn compact_version(&self) -> Option<proconsul_compact::Version> {
+        proconsul_compact::Version::from_number(self.compact_version.load(Relaxed))
     }
 
     /// Waits for a pong, which shows that a server reads the connection and speaks yamux.
     pub(super) async fn greet(&self) -> Result<(), Cause> {
         // As a call in flight, the greeting also makes the watch measure a slow link.
         let in_flight = self.liveness().begin();
-        self.control.offer_extension();
+        self.control.offer_extension(proconsul_compact::Version::LATEST.number());
         loop {
             match self.control.ping().await {
                 Ok(_) => break,
@@ -215,14 +215,14 @@ impl RpcSession {
                 }
             }
         }
-        self.is_compact.store(self.control.has_extension(), Relaxed);
+        self.compact_version.store(self.control.accepted_extension(), Relaxed);
         in_flight.finish();
         Ok(())
     }
 
     async fn send(&self, call: Call<'_>, extras: Option<&CallExtras<'_>>) -> Result<Bytes, Cause> {
         let mut request = match extras {
-            Some(extras) => extras.request(call.method, call.body, self.is_compact())?,
+            Some(extras) => extras.request(call.method, call.body, self.compact_version())?,
             None => RequestParts::new(call.method, RequestBody::Plain(call.body)),
         };
         (request.timeout, request.caller) = (call.timeout, call.caller);

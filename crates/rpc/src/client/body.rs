@@ -4,10 +4,13 @@
 //! the adapter [`shared_bytes`](crate::shared_bytes).
 use std::{
     cell::Cell,
-    sync::{Arc, LazyLock},
+    sync::{Arc, OnceLock},
 };
 
-use proconsul_compact::{ENVELOPE_BYTES, Gaps, SHARED_BYTES_MIN, counted_bytes, recycled};
+use parking_lot::Mutex;
+use proconsul_compact::{
+    ENVELOPE_BYTES, Gaps, SHARED_BYTES_MIN, Version, as_first_version, counted_bytes, fits_first_version, recycled,
+};
 use proconsul_msgpack::EncodeError;
 use proconsul_netrpc::{
     Encode,
@@ -32,6 +35,7 @@ thread_local! {
 pub(super) type Body = Arc<dyn Payloads>;
 
 /// An encoded argument. Each shared field is the tail of a part, so only the compact form has more than one part.
+#[derive(Clone)]
 struct SplitPayload {
     first: Payload,
     rest: Vec<Payload>,
@@ -61,31 +65,51 @@ impl SplitPayload {
 }
 
 struct Forms<F> {
-    compact: SplitPayload,
-    /// Encoded when an attempt needs it.
-    declared: LazyLock<Result<Payload, String>, F>,
+    /// In the latest version of the compact form.
+    latest: SplitPayload,
+    /// In its first version and in the declared form. Each is encoded when an attempt needs it.
+    first: OnceLock<Box<Result<SplitPayload, String>>>,
+    declared: OnceLock<Box<Result<SplitPayload, String>>>,
+    /// Encodes these two, given the start of `latest`.
+    encode: Mutex<F>,
+    max: usize,
 }
 
-impl<F: FnOnce() -> Result<Payload, String> + Send> Payloads for Forms<F> {
-    fn payload(&self, is_compact: bool) -> Result<&Payload, String> {
-        if is_compact {
-            return Ok(&self.compact.first);
+impl<F: FnMut(Option<Version>, &[u8]) -> Encoded> Forms<F> {
+    #[inline]
+    fn parts(&self, compact: Option<Version>) -> Result<&SplitPayload, &String> {
+        let form = match compact {
+            Some(Version::V2) => return Ok(&self.latest),
+            Some(Version::V1) => &self.first,
+            None => &self.declared,
+        };
+        let encode = || Box::new(checked(self.encode.lock()(compact, first_part(&self.latest.first)), self.max));
+        (**form.get_or_init(encode)).as_ref()
+    }
+}
+
+impl<F: FnMut(Option<Version>, &[u8]) -> Encoded + Send> Payloads for Forms<F> {
+    fn payload(&self, compact: Option<Version>) -> Result<&Payload, String> {
+        if compact.is_none() {
+            tracing::trace!("the server has not agreed on the compact form, so the argument is MessagePack");
         }
-        tracing::trace!("the server has not agreed on the compact form, so the argument is MessagePack");
-        self.declared.as_ref().map_err(String::clone)
+        self.parts(compact).map(|parts| &parts.first).map_err(String::clone)
     }
 
-    fn continuation(&self, is_compact: bool) -> &[Payload] {
-        if is_compact { &self.compact.rest } else { &[] }
+    fn continuation(&self, compact: Option<Version>) -> &[Payload] {
+        self.parts(compact).map_or(&[], |parts| &parts.rest)
     }
 }
 
 type Encoded = Result<SplitPayload, EncodeError>;
 
-fn forms(compact: Encoded, declared: impl FnOnce() -> Encoded + Send + 'static, max: usize) -> Result<Body, CallError> {
-    let compact = checked(compact, max).map_err(|why| CallError::NotRun(why.into()))?;
-    let declared = LazyLock::new(move || checked(declared(), max).map(|whole| whole.first));
-    Ok(Arc::new(Forms { compact, declared }))
+fn forms(
+    latest: Encoded,
+    encode: impl FnMut(Option<Version>, &[u8]) -> Encoded + Send + 'static,
+    max: usize,
+) -> Result<Body, CallError> {
+    let latest = checked(latest, max).map_err(|why| CallError::NotRun(why.into()))?;
+    Ok(Arc::new(Forms { latest, first: OnceLock::new(), declared: OnceLock::new(), encode: Mutex::new(encode), max }))
 }
 
 #[inline]
@@ -102,31 +126,40 @@ fn checked(encoded: Encoded, max: usize) -> Result<SplitPayload, String> {
 
 /// Returns the body of a generated client's call. It keeps the argument, in case an attempt goes to a server without the compact form.
 pub(super) fn of_method(signature: &'static Signature, argument: impl Message, max: usize) -> Result<Body, CallError> {
-    let compact = encode(signature, true, &argument, max);
-    forms(compact, move || encode(signature, false, &argument, max), max)
+    let latest = encode(signature, Some(Version::LATEST), &argument, max);
+    forms(latest, move |compact, _| encode(signature, compact, &argument, max), max)
 }
 
 /// Returns the body of a watch's query, which is only borrowed.
 pub(super) fn of_query(codec: Codec, form: Form, query: &impl Message, max: usize) -> Result<Body, CallError> {
-    let [compact, declared] = [true, false].map(|is_compact| encode_message(codec.agreed(is_compact), query, max));
-    let with_form = move |parts: SplitPayload| parts.with_form(form);
-    forms(compact.map(with_form), move || declared.map(with_form), max)
+    let [latest, first, declared] = [Some(Version::LATEST), Some(Version::V1), None]
+        .map(|compact| encode_message(codec.agreed(compact), query, max).map(|parts| parts.with_form(form)));
+    forms(latest, move |compact, _| if compact.is_some() { first.clone() } else { declared.clone() }, max)
 }
 
 /// Returns the body of a call by name, whose argument is only borrowed.
 pub(super) fn of_borrowed(argument: &dyn Encode, max: usize) -> Result<Body, CallError> {
     let declared = crate::method::encode(argument).map(payload_of).map_err(with_remedy);
-    let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
-    let compact = argument.encode_compact(&mut encoded).and_then(|is_written| match &declared {
-        Ok(declared) if !is_written || encoded.len() > max.max(declared.bytes()) => Ok(declared.clone()),
-        Err(error) if !is_written => Err(error.clone()),
-        _ => Ok(payload_of(encoded)),
-    });
-    forms(compact.map(SplitPayload::from), move || declared.map(SplitPayload::from), max)
+    let encode = |version| {
+        let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
+        argument.encode_compact(&mut encoded, version).and_then(|is_written| match &declared {
+            Ok(declared) if !is_written || encoded.len() > max.max(declared.bytes()) => Ok(declared.clone()),
+            Err(error) if !is_written => Err(error.clone()),
+            _ => Ok(payload_of(encoded)),
+        })
+    };
+    let latest = encode(Version::LATEST);
+    // Most arguments differ between the versions only in their envelopes, and need no third encoding.
+    let first = latest.as_ref().is_ok_and(|it| !fits_first_version(first_part(it))).then(|| encode(Version::V1));
+    let older = move |compact: Option<Version>, latest: &[u8]| match compact {
+        Some(_) => first.clone().unwrap_or_else(|| Ok(payload_of(as_first_version(latest)))),
+        None => declared.clone(),
+    };
+    forms(latest.map(SplitPayload::from), move |compact, latest| older(compact, latest).map(SplitPayload::from), max)
 }
 
-fn encode(signature: &Signature, is_compact: bool, argument: &impl Message, max: usize) -> Encoded {
-    let parts = encode_message(signature.codec.agreed(is_compact), argument, max)?;
+fn encode(signature: &Signature, compact: Option<Version>, argument: &impl Message, max: usize) -> Encoded {
+    let parts = encode_message(signature.codec.agreed(compact), argument, max)?;
     // A message with gaps cannot be opened, but its value begins behind the envelope all the same.
     let value = parts.first.start.get(ENVELOPE_BYTES..).filter(|_| parts.first.tail.is_some());
     let form = form_of(signature, value.unwrap_or_else(|| first_part(&parts.first)));

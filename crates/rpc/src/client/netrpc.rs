@@ -159,7 +159,7 @@ impl Servers {
         let token = self.token(options);
         let extras = CallExtras::new(&*body, token.as_ref(), &options.metadata);
         // These methods have no session, which would take the payloads.
-        let plain = INSECURE_METHODS.contains(&method).then(|| body.payload(false).ok().map(body::joined));
+        let plain = INSECURE_METHODS.contains(&method).then(|| body.payload(None).ok().map(body::joined));
         let plain = plain.flatten().unwrap_or_default();
         let call = proconsul_router::Outgoing { method, body: &plain, repeatable, waits, timeout, caller: None };
         let mut sending = options_with_extras(&extras, head.seen_index);

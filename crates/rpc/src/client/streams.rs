@@ -56,7 +56,7 @@ impl Opened {
         extras: &CallExtras<'_>,
         deadline: Option<Instant>,
     ) -> Result<Box<Self>, Cause> {
-        let mut request = extras.request(method, &[], stream.is_compact())?;
+        let mut request = extras.request(method, &[], stream.compact_version())?;
         // On the wire, zero is no limit.
         request.timeout =
             deadline.map(|end| end.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
@@ -183,7 +183,7 @@ impl Replies {
             Returned::Stream(opened) if opened.reply == OPENED => *opened,
             _ => return Err(Failure::unknown(format!("the server's version of {} has no stream", head.method))),
         };
-        let codec = head.codec.agreed(io.is_compact());
+        let codec = head.codec.agreed(io.compact_version());
         let (reader, writer) = tokio::io::split(io);
         let _runtime = client.0.servers.runtime.enter();
         let uploading = upload.0.map(|encode| {

@@ -18,9 +18,13 @@ pub(super) const UNKNOWN_DEFAULT: &str = "hidden-default";
 /// Types that stand for their first parameter.
 const WRAPPERS: [&str; 5] = ["Option", "Box", "Arc", "Rc", "NamedContext"];
 
-/// The notes of each place, such as `Order.price`.
 #[derive(Clone, Debug, Default, Eq)]
-pub(super) struct Notes(BTreeMap<String, Vec<String>>);
+pub(super) struct Notes {
+    /// The notes of each place, such as `Order.price`.
+    places: BTreeMap<String, Vec<String>>,
+    /// Some part has a type of `proconsul-msgpack`.
+    pub(super) has_dialect: bool,
+}
 
 /// A schema equals the one that is read from its text.
 impl PartialEq for Notes {
@@ -30,7 +34,7 @@ impl PartialEq for Notes {
 }
 
 impl Notes {
-    pub(super) fn take_from(definitions: &mut [Definition]) -> Self {
+    pub(super) fn take_from(definitions: &mut [Definition], has_dialect: bool) -> Self {
         let mut notes = BTreeMap::new();
         for Definition { name, members, .. } in definitions {
             for member in members {
@@ -38,23 +42,33 @@ impl Notes {
                 notes.extend((!taken.is_empty()).then(|| (member.place_in(name), taken)));
             }
         }
-        Self(notes)
+        Self { places: notes, has_dialect }
     }
 
     /// Returns, for each hidden part at this place, the names of its Rust type and of the types around it, from the inside.
     pub(super) fn types_at(&self, place: &str) -> Vec<Vec<&str>> {
-        let notes = self.0.get(place).into_iter().flat_map(|notes| values(notes, NOTE));
+        let notes = self.places.get(place).into_iter().flat_map(|notes| values(notes, NOTE));
         notes.map(|names| names.split_whitespace().collect()).collect()
     }
 
     pub(super) fn has_unknown_default(&self, place: &str) -> bool {
-        self.0.get(place).is_some_and(|notes| notes.iter().any(|note| note == UNKNOWN_DEFAULT))
+        self.places.get(place).is_some_and(|notes| notes.iter().any(|note| note == UNKNOWN_DEFAULT))
     }
+}
+
+/// Returns true if the Rust type of the member at `place` names a type of `proconsul-msgpack`.
+pub(super) fn is_of_dialect(place: &Place) -> bool {
+    let names = [Step::TypeName, Step::VisitedTypeName].into_iter().filter_map(|step| probed_name(place, step));
+    names.chain([place.root_name()]).any(proconsul_compact::is_of_dialect)
+}
+
+fn probed_name(place: &Place, step: Step) -> Option<&'static str> {
+    if let Finding::TypeName(name) = place.then(step).probe() { Some(name) } else { None }
 }
 
 /// Returns the note for the part at `place`. `outer` has the Rust types of the containers around it.
 pub(super) fn note(place: &Place, outer: &[&'static str]) -> String {
-    let probed = |step| if let Finding::TypeName(name) = place.then(step).probe() { Some(name) } else { None };
+    let probed = |step| probed_name(place, step);
     let declared = match place.parent() {
         None => Some(place.root_name()),
         Some((_, Step::Inner)) => outer.last().copied(),

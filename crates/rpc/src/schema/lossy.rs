@@ -1,16 +1,17 @@
-//! Finds each `Option` whose `Some` can arrive as `None`. As in JSON, `Some` is written as its content, which may be null.
+//! Finds each `Option` whose `Some` can fail a call between peers of this version. Only the compact form carries `Some` of null, and a
+//! message with a type of `proconsul-msgpack` is not in that form.
 use super::{Schema, text::Type};
 
 pub(super) fn warnings(schema: &Schema) -> Vec<String> {
     let mut warnings = Vec::new();
-    for definition in &schema.definitions {
+    for definition in schema.definitions.iter().filter(|_| schema.notes.has_dialect) {
         for member in &definition.members {
             let place = member.place_in(&definition.name);
             let has_json_value = schema.notes.types_at(&place).iter().any(|names| names.first() == Some(&"Value"));
             if loses_some(&member.json_type(), has_json_value) && !schema.unchecked.contains(&place) {
                 warnings.push(format!(
-                    "{place}: a `Some` whose content is null, such as `Some(None)` or `Some(())`, arrives as `None`; \
-                     use an enum, or add `.allow_unchecked({place:?})`"
+                    "{place}: a `Some` whose content is null, such as `Some(None)` or `Some(())`, fails a call that \
+                     also has a type of proconsul-msgpack; use an enum, or add `.allow_unchecked({place:?})`"
                 ));
             }
         }

@@ -24,11 +24,13 @@ use crate::{
 /// A name that no field or variant has.
 const UNKNOWN: &str = "\0";
 
-/// Returns the methods in their order, and then their structs and enums by name.
-pub(super) fn describe(signatures: &[Signature]) -> Vec<Definition> {
+/// Returns the methods in their order, and then their structs and enums by name. Also returns whether a type of `proconsul-msgpack` is among them.
+pub(super) fn describe(signatures: &[Signature]) -> (Vec<Definition>, bool) {
+    let mut has_dialect = false;
     let [mut definitions, readable] = [false, true].map(|is_readable| {
         let mut tracer = Tracer { is_readable, ..Tracer::default() };
         let methods: Vec<_> = signatures.iter().map(|signature| tracer.method(signature)).collect();
+        has_dialect |= tracer.has_dialect;
         methods.into_iter().chain(tracer.types.into_values()).collect::<Vec<_>>()
     });
     for second in readable {
@@ -37,7 +39,7 @@ pub(super) fn describe(signatures: &[Signature]) -> Vec<Definition> {
             None => definitions.push(second),
         }
     }
-    definitions
+    (definitions, has_dialect)
 }
 
 /// Adds what the second trace has found to a definition of the first. A field is optional only if it is so in both.
@@ -58,6 +60,7 @@ fn merge(first: &mut Definition, second: Definition) {
 #[derive(Default)]
 struct Tracer {
     is_readable: bool,
+    has_dialect: bool,
     sampler: Sampler,
     /// Names in the schema, by the names that Rust and serde give a type.
     names: BTreeMap<(&'static str, String), String>,
@@ -100,6 +103,7 @@ impl Tracer {
 
     /// Describes the type at `place`. It gets an example if its line does not show which values it accepts.
     fn member(&mut self, role: Role, name: &str, place: &Place, variant: &str, is_optional: bool) -> Member {
+        self.has_dialect = self.has_dialect || hidden::is_of_dialect(place);
         let mut found = Vec::new();
         let ty = self.trace(place, variant, &[], &mut found);
         if self.is_readable && (ty.has_any() || !found.is_empty()) {

@@ -74,7 +74,7 @@ async fn replay_responses(form: &str) {
             assert_eq!(socket.read_u8().await.unwrap(), 4);
             let (control, mut streams, driver) = Connection::new(socket, Side::Server, Config::default());
             if form == "compact" {
-                control.offer_extension();
+                control.offer_extension(1);
             }
             tokio::spawn(driver);
             let mut stream = streams.accept().await.unwrap();

@@ -171,14 +171,21 @@ fn a_field_that_is_renamed_and_widened_is_reported_and_an_unrelated_one_can_be_a
 }
 
 #[test]
-fn an_option_whose_some_can_arrive_as_none_has_a_warning_and_its_file_still_passes() {
+fn an_option_whose_some_can_fail_a_call_has_a_warning_and_its_file_still_passes() {
+    version!(compact {
+        #[derive(Serialize, Deserialize)]
+        pub(super) struct Record {
+            year: Option<Option<u32>>,
+        }
+    });
+    assert_eq!(Schema::of::<compact::StoreClient>().warnings(), [""; 0]);
     version!(updates {
         #[derive(Serialize, Deserialize)]
         pub(super) struct Record {
             year: Option<Option<u32>>,
             marks: Vec<Option<()>>,
             extra: Option<Value>,
-            names: Option<Vec<Option<String>>>,
+            names: Option<Vec<Option<proconsul_msgpack::GoStr>>>,
         }
     });
     let schema = Schema::of::<updates::StoreClient>();
@@ -186,5 +193,5 @@ fn an_option_whose_some_can_arrive_as_none_has_a_warning_and_its_file_still_pass
         |schema: &Schema| Vec::from_iter(schema.warnings().iter().map(|it| it[..it.find(':').unwrap()].to_owned()));
     assert_eq!(places(&schema), ["Record.year", "Record.marks", "Record.extra"]);
     assert_eq!(places(&schema.allow_unchecked("Record.marks")), ["Record.year", "Record.extra"]);
-    assert_eq!(report!(updates to updates allowing "Value"), "");
+    assert_eq!(report!(updates to updates allowing "Value", "GoStr"), "");
 }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use proconsul_msgpack::GoStr;
 use proconsul_rpc::{CallError, Client, Method, Result, Server, Watched};
 use proconsul_testkit::ReservedPort;
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,8 @@ use crate::fixture::*;
 struct Link {
     /// The client's offer of the compact form is removed from its pings, as a proxy that terminates yamux removes it.
     drops_offer: AtomicBool,
+    /// Only the first version of that form is offered.
+    has_first_version: AtomicBool,
     sent_bytes: AtomicUsize,
 }
 
@@ -41,7 +44,8 @@ impl Link {
                 tokio::spawn(async move {
                     let mut header = [0; 12];
                     while from_client.read_exact(&mut header).await.is_ok() {
-                        header[2] &= u8::from(!link.drops_offer.load(SeqCst));
+                        let offers = if link.has_first_version.load(SeqCst) { 0x01 } else { 0x09 };
+                        header[2] &= if link.drops_offer.load(SeqCst) { 0 } else { offers };
                         let data = if header[1] == 0 { u32::from_be_bytes(*header.last_chunk().unwrap()) } else { 0 };
                         link.sent_bytes.fetch_add(data as usize, SeqCst);
                         let mut frame = AsyncReadExt::chain(&header[..], (&mut from_client).take(data.into()));
@@ -78,6 +82,17 @@ struct Line {
     quantity: u8,
 }
 
+/// JSON's idiom for `Some(None)`.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Patch {
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    phone: Option<Option<u8>>,
+}
+
+fn present<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Option<u8>>, D::Error> {
+    Option::deserialize(from).map(Some)
+}
+
 #[proconsul_rpc::service]
 trait Edges {
     async fn shift(&self, number: u128) -> u128 {
@@ -93,6 +108,19 @@ trait Edges {
     }
     async fn addresses(&self, addresses: Vec<IpAddr>) -> usize {
         addresses.len()
+    }
+    async fn erase(&self, phone: Option<Option<u8>>) -> String {
+        format!("{phone:?}")
+    }
+    async fn erased(&self) -> Option<()> {
+        Some(())
+    }
+    async fn patch(&self, patch: Patch) -> Patch {
+        patch
+    }
+    async fn beside_go_string(&self, _name: GoStr, _phone: Option<Option<u8>>) {}
+    async fn mirror(&self, bytes: Vec<u8>) -> Vec<u8> {
+        bytes
     }
     #[rpc(watch)]
     async fn levels(&self) -> Result<Watched<BTreeMap<u8, IpAddr>>>;
@@ -192,5 +220,39 @@ async fn both_forms_have_the_stated_limits_and_an_error_names_the_setting() {
         assert_eq!(client.call::<usize>("Rows.Insert", &objects).await.unwrap(), 100_000);
         let huge = client.call::<usize>("Rows.Huge", &vec![(); 9000]).await;
         assert_not_run(huge, "64 MiB of memory: send it in parts, or raise the server's netrpc_message_bytes_max");
+    }
+}
+
+#[tokio::test]
+async fn some_of_none_arrives_or_fails_its_call() {
+    const LOST: &str = "would arrive as `None`";
+    let server = edges().await;
+    let first_version = Arc::new(Link { has_first_version: true.into(), ..Link::default() });
+    for client in [msgpack_client(&server).await, first_version.client(&server).await] {
+        let older = EdgesClient::new(&client);
+        assert_not_run(older.erase(Some(None)).await, LOST);
+        assert!(older.erased().await.unwrap_err().to_string().contains(LOST));
+        assert_eq!(older.erase(Some(Some(1))).await.unwrap(), "Some(Some(1))");
+        let patch = || Patch { phone: Some(None) };
+        assert_eq!(older.patch(patch()).await.unwrap(), patch());
+        assert_eq!(client.call::<Patch>("Edges.Patch", &patch()).await.unwrap(), patch());
+    }
+    let client = Client::connect(server.address()).await.unwrap();
+    let newer = EdgesClient::new(&client);
+    assert_eq!(newer.erase(Some(None)).await.unwrap(), "Some(None)");
+    assert_eq!(client.call::<String>("Edges.Erase", &Some(None::<u8>)).await.unwrap(), "Some(None)");
+    assert_eq!(newer.erased().await.unwrap(), Some(()));
+    assert_not_run(newer.beside_go_string("ann".into(), Some(None)).await, LOST);
+}
+
+#[tokio::test]
+async fn only_a_server_that_has_agreed_gets_packed_lists() {
+    let (server, bytes) = (edges().await, vec![200; 10_000]);
+    for (has_first_version, bytes_per_element) in [(false, 1), (true, 2)] {
+        let link = Arc::new(Link { has_first_version: has_first_version.into(), ..Link::default() });
+        let client = link.client(&server).await;
+        assert_eq!(EdgesClient::new(&client).mirror(bytes.clone()).await.unwrap(), bytes);
+        assert_eq!(client.call::<Vec<u8>>("Edges.Mirror", &bytes).await.unwrap(), bytes);
+        assert_eq!(link.sent_bytes.load(SeqCst) / (2 * bytes.len()), bytes_per_element);
     }
 }

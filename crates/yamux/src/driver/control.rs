@@ -123,10 +123,10 @@ pub trait ControlExt {
     ) -> Poll<io::Result<(Stream, usize)>>;
 
     /// See the session's [`offer_extension`](crate::session::additions::AdditionsExt::offer_extension).
-    fn offer_extension(&self);
+    fn offer_extension(&self, version: u8);
 
-    /// See the session's [`has_extension`](crate::session::additions::AdditionsExt::has_extension).
-    fn has_extension(&self) -> bool;
+    /// See the session's [`accepted_extension`](crate::session::additions::AdditionsExt::accepted_extension).
+    fn accepted_extension(&self) -> u8;
 
     /// See the session's [`provoke_http_server`](crate::session::additions::AdditionsExt::provoke_http_server).
     fn provoke_http_server(&self);
@@ -147,12 +147,12 @@ impl ControlExt for Control {
         opened.map_ok(|(id, written)| (Stream::new(self.shared.clone(), id), written))
     }
 
-    fn offer_extension(&self) {
-        self.shared.lock().session.offer_extension();
+    fn offer_extension(&self, version: u8) {
+        self.shared.lock().session.offer_extension(version);
     }
 
-    fn has_extension(&self) -> bool {
-        self.shared.lock().session.has_extension()
+    fn accepted_extension(&self) -> u8 {
+        self.shared.lock().session.accepted_extension()
     }
 
     fn provoke_http_server(&self) {

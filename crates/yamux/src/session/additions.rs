@@ -4,33 +4,37 @@ use super::Session;
 use crate::config::Code;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
 
-/// Whether both sides know an extension of the protocol on the streams.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Extension {
-    Off,
-    /// This side accepts the peer's offer.
-    Supported,
-    /// This side's pings make the offer.
-    Offered,
-    /// A pong has accepted this side's offer.
-    Accepted,
+/// The version of an extension of the protocol on the streams that both sides know. Each version includes the earlier ones, and 0 is none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Extension {
+    /// This side accepts the peer's offers up to this version.
+    supported: u8,
+    /// This side's pings offer the supported versions.
+    is_offered: bool,
+    /// What a pong has accepted of this side's offer.
+    accepted: u8,
 }
 
 impl Extension {
     pub(super) fn of_ping(self) -> Flags {
-        if self == Self::Offered { Flags::EXTENSION } else { Flags::NONE }
+        if self.is_offered { self.of_pong(Flags(u16::MAX)) } else { Flags::NONE }
     }
 
-    /// Returns the flag for the pong of a ping with these flags.
+    /// Returns the flags for the pong of a ping with these flags.
     pub(super) fn of_pong(self, ping: Flags) -> Flags {
-        if self != Self::Off && ping.contains(Flags::EXTENSION) { Flags::EXTENSION } else { Flags::NONE }
+        self.shared(ping).fold(Flags::NONE, |all, flag| all | flag)
     }
 
     pub(super) fn on_pong(&mut self, pong: Flags) {
-        match self {
-            Self::Offered if pong.contains(Flags::EXTENSION) => *self = Self::Accepted,
-            _ => {}
+        if self.is_offered {
+            self.accepted = self.shared(pong).count() as u8;
+            self.is_offered = self.accepted == 0;
         }
+    }
+
+    /// Returns the flag of each version that this side supports and that `flags` have.
+    fn shared(self, flags: Flags) -> impl Iterator<Item = Flags> {
+        Flags::EXTENSIONS.into_iter().take(self.supported.into()).take_while(move |flag| flags.contains(*flag))
     }
 }
 
@@ -51,14 +55,14 @@ pub trait AdditionsExt {
     /// Returns true if the peer has responded to any ping.
     fn has_pong(&self) -> bool;
 
-    /// Accepts the extension if a ping of the peer offers it.
-    fn support_extension(&mut self);
+    /// Accepts the extension up to `version` if a ping of the peer offers it.
+    fn support_extension(&mut self, version: u8);
 
-    /// Offers the extension in the following pings.
-    fn offer_extension(&mut self);
+    /// Offers the extension up to `version` in the following pings.
+    fn offer_extension(&mut self, version: u8);
 
-    /// Returns true once the peer has accepted the [offer](Self::offer_extension).
-    fn has_extension(&self) -> bool;
+    /// Returns the version of the [offer](Self::offer_extension) that the peer has accepted, or 0.
+    fn accepted_extension(&self) -> u8;
 
     /// Sends the last frame of a graceful stop. It promises that every request without a response was not begun, and never will be.
     fn announce_drained(&mut self);
@@ -76,18 +80,16 @@ impl<T> AdditionsExt for Session<T> {
         self.has_pong
     }
 
-    fn support_extension(&mut self) {
-        self.extension = Extension::Supported;
+    fn support_extension(&mut self, version: u8) {
+        self.extension.supported = version;
     }
 
-    fn offer_extension(&mut self) {
-        if self.extension != Extension::Accepted {
-            self.extension = Extension::Offered;
-        }
+    fn offer_extension(&mut self, version: u8) {
+        self.extension = Extension { supported: version, is_offered: self.extension.accepted == 0, ..self.extension };
     }
 
-    fn has_extension(&self) -> bool {
-        self.extension == Extension::Accepted
+    fn accepted_extension(&self) -> u8 {
+        self.extension.accepted
     }
 
     fn announce_drained(&mut self) {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use bytesize::ByteSize;
 use fastrand::Rng;
 use indexmap::IndexMap;
-use proconsul_compact::{Budget, decode, decode_verified, digest, encode_into, encode_verified};
+use proconsul_compact::{Budget, Version, decode, decode_verified, digest, encode_into, encode_verified};
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 use time::{Date, Duration, OffsetDateTime, Time, UtcOffset};
@@ -36,6 +36,8 @@ enum Node {
     Addresses(IpAddr, SocketAddrV6),
     Data(Uuid, Bytes),
     Wide(u128, f32),
+    Numbers(Vec<u8>, Vec<i64>, Vec<f32>, [u16; 20]),
+    Nulls(Option<Option<u8>>, Option<()>),
     Ordered(IndexMap<String, Node>),
     ByDate(IndexMap<Date, Node>),
     List(Vec<Node>),
@@ -89,7 +91,7 @@ fn moment(random: &mut Rng) -> OffsetDateTime {
 fn node(random: &mut Rng, depth: u8) -> Node {
     let inner = |random: &mut Rng| node(random, depth - 1);
     let any = random.u64(..) >> random.u8(..64);
-    match if depth == 0 { random.u8(..10) } else { random.u8(7..17) } {
+    match if depth == 0 { random.u8(..12) } else { random.u8(7..19) } {
         0 | 9 => Node::Size(Size(ByteSize(one_of(random, [0, 1024, 1025, 5_400_000_000, u64::MAX, any])))),
         1 => Node::Access(Access::from_bits_retain(random.u32(..16))),
         2 => Node::Price(Decimal::new(any.cast_signed(), random.u32(..29))),
@@ -103,8 +105,15 @@ fn node(random: &mut Rng, depth: u8) -> Node {
         6 => Node::Addresses([10, 0, 0, 1].into(), SocketAddrV6::new(Ipv6Addr::LOCALHOST, 80, 0, random.u32(..2))),
         7 => Node::Data(Uuid::from_u128(any.into()), Bytes::from(vec![random.u8(..); 16])),
         8 => Node::Wide(u128::from(any) << 32, one_of(random, [0.1, f32::INFINITY])),
-        10 => Node::Ordered((0..random.u8(..4)).map(|_| (random.u8(..).to_string(), inner(random))).collect()),
-        11 => Node::ByDate((0..random.u8(..3)).map(|_| (moment(random).date(), inner(random))).collect()),
+        10 => {
+            let (count, shift) = (random.usize(..100), random.u8(..64));
+            let bytes = (0..count).map(|_| random.u8(..)).collect();
+            let integers = (0..count).map(|_| random.i64(..) >> shift).collect();
+            Node::Numbers(bytes, integers, (0..count).map(|_| random.f32()).collect(), [any as u16; 20])
+        }
+        11 => Node::Nulls(one_of(random, [None, Some(None), Some(Some(1))]), random.bool().then_some(())),
+        17 => Node::Ordered((0..random.u8(..4)).map(|_| (random.u8(..).to_string(), inner(random))).collect()),
+        16 => Node::ByDate((0..random.u8(..3)).map(|_| (moment(random).date(), inner(random))).collect()),
         12 => Node::List((0..random.u8(..4)).map(|_| inner(random)).collect()),
         13 => Node::Optional(random.bool().then(|| inner(random).into())),
         14 => Node::Tagged(Tagged::Has { node: inner(random) }.into()),
@@ -133,14 +142,19 @@ fn whatever_round_trips_through_bincode_or_serde_json_round_trips_here() {
             [true, true] => judged[2] += 1,
         }
         let (mut verified, mut unchecked) = (Vec::new(), Vec::new());
-        encode_verified::<Node>(&mut verified, &node).unwrap();
-        encode_into(&mut unchecked, &node).unwrap();
+        encode_verified::<Node>(&mut verified, Version::LATEST, None, &node).unwrap();
+        encode_into(&mut unchecked, Version::LATEST, &node).unwrap();
+        // The first version refuses a value only if it would lose a `Some`.
+        let mut first = Vec::new();
+        let loses_some = ["Some(None)", "Some(())"].iter().any(|some| text(&node).contains(some));
+        assert_eq!(encode_verified::<Node>(&mut first, Version::V1, None, &node).is_err(), loses_some, "seed {seed}");
         let ways = [
             ("between typed peers", decode_verified(&verified, BUDGET)),
             ("as the argument of a call by name", decode_verified(&unchecked, BUDGET)),
             ("as the reply of a call by name", decode(&verified, BUDGET)),
         ];
-        for (way, arrived) in ways {
+        let older = (!loses_some).then(|| ("in the first version", decode_verified(&first, BUDGET)));
+        for (way, arrived) in ways.into_iter().chain(older) {
             assert_eq!(
                 arrived.as_ref().map(text).ok(),
                 Some(text(&node)),

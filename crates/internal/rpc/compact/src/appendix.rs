@@ -1,6 +1,6 @@
 //! The binary representations that a message carries beside the readable ones.
 //!
-//! The appendix is the last entry of the table of shapes, and no record refers to it. So a peer of 0.1.5 reads the message without it.
+//! The appendix is the last entry of the table of shapes, and no record refers to it.
 //!
 //! ```text
 //! 91 db | length of the rest (u32) | alternatives | that length again (u32) | status | ff
@@ -9,13 +9,13 @@
 //! Each alternative is two integers and a byte string: the offset and the length of a part of the value, and the encoded value that
 //! takes its place. No name ends with `ff`, which is not UTF-8, so the last byte of a table shows whether it has an appendix.
 //!
-//! Neither integer ever needs 64 bits. That width is a flag of the alternative, which a peer of 0.1.6 does not notice.
+//! Neither integer ever needs 64 bits. That width is a flag of the alternative.
 use std::{cell::Cell, ops::Range};
 
 use proconsul_msgpack::EncodeError;
 
 use crate::{
-    DecodeError, ENVELOPE_BYTES,
+    DecodeError, ENVELOPE_BYTES, Version,
     error::Cause,
     marker as m,
     message::{self, be_length, write_envelope},
@@ -67,6 +67,7 @@ pub(crate) enum Status {
 /// A message in its three parts.
 #[derive(Debug)]
 pub(crate) struct Opened<'m> {
+    pub(crate) version: Version,
     pub(crate) value: &'m [u8],
     /// The shapes, without the appendix.
     pub(crate) table: &'m [u8],
@@ -78,14 +79,14 @@ pub(crate) struct Opened<'m> {
 impl<'m> Opened<'m> {
     #[inline]
     pub(crate) fn of(message: &'m [u8]) -> Result<Self, DecodeError> {
-        let (value, table) = message::open(message)?;
+        let (version, value, table) = message::open(message)?;
         match table.last() {
-            Some(&LAST_BYTE) => Self::with_appendix(value, table).ok_or_else(|| Cause::Appendix.into()),
-            _ => Ok(Self { value, table, alternatives: Vec::new(), status: Status::Needed }),
+            Some(&LAST_BYTE) => Self::with_appendix(version, value, table).ok_or_else(|| Cause::Appendix.into()),
+            _ => Ok(Self { version, value, table, alternatives: Vec::new(), status: Status::Needed }),
         }
     }
 
-    fn with_appendix(value: &'m [u8], table: &'m [u8]) -> Option<Self> {
+    fn with_appendix(version: Version, value: &'m [u8], table: &'m [u8]) -> Option<Self> {
         let (_, &[length @ .., status, _]) = table.split_last_chunk::<6>()?;
         let status =
             *[Status::Unchecked, Status::Needed, Status::NeededInBuffer, Status::Settled].get(usize::from(status))?;
@@ -106,7 +107,7 @@ impl<'m> Opened<'m> {
             end = start.checked_add(usize::try_from(length).ok()?).filter(|end| start < *end && *end <= value.len())?;
             alternatives.push(Alternative { place: start..end, binary, is_direct, lacks_readable });
         }
-        Some(Self { value, table, alternatives, status })
+        Some(Self { version, value, table, alternatives, status })
     }
 
     /// Returns the value with these alternatives in their places, and where they are in the result.
@@ -154,7 +155,7 @@ pub(crate) fn write<'a>(
 
 /// Writes the envelope of the message that `out` has from `start` on.
 #[inline]
-pub(crate) fn seal(out: &mut [u8], start: usize, value_bytes: usize) -> Result<(), EncodeError> {
+pub(crate) fn seal(out: &mut [u8], start: usize, version: Version, value_bytes: usize) -> Result<(), EncodeError> {
     let table_bytes = out.len() - start - ENVELOPE_BYTES - value_bytes;
-    write_envelope(&mut out[start..], value_bytes, table_bytes)
+    write_envelope(&mut out[start..], version, value_bytes, table_bytes)
 }

@@ -16,7 +16,8 @@ use crate::{
     Budget,
     appendix::Opened,
     marker as m,
-    reader::{Head, Reader, name},
+    packed::Packed,
+    reader::{Head, Reader, marks, name},
     ser::{Reencode, Tuples},
 };
 
@@ -39,7 +40,7 @@ pub(crate) struct Comparison {
     pub(crate) is_consistent: bool,
     /// One for each alternative of the message.
     pub(crate) alternatives: Vec<Arrival>,
-    /// The offered byte strings and keys that the result has at the same path, by ascending offset in the message.
+    /// The offered byte strings, keys and marks that the result has at the same path, by ascending offset in the message.
     pub(crate) confirmed: Vec<usize>,
 }
 
@@ -52,18 +53,18 @@ impl Comparison {
 /// Compares `result` with the message `sent`. Returns `None` if a value cannot be encoded, or the message is malformed.
 ///
 /// The `baseline` is what the same type reads from the message in JSON's way. It shows which differences the type itself
-/// causes. `offered` has the ascending offsets of the byte strings and keys to look for.
+/// causes. `offered` has the ascending offsets of the byte strings, keys and marks to look for. Otherwise a mark does not count.
 pub(crate) fn compare(
     sent: &Opened<'_>,
     result: &dyn Reencode,
     baseline: Option<&dyn Reencode>,
     offered: &[usize],
 ) -> Option<Comparison> {
-    if has_same_bytes(sent, &Opened::of(&result.reencode(Tuples::Plain)?).ok()?) {
+    if has_same_bytes(sent, &Opened::of(&result.reencode(sent.version, Tuples::Plain)?).ok()?) {
         let alternatives = vec![Arrival::Exact; sent.alternatives.len()];
         return Some(Comparison { is_equal: true, is_consistent: true, alternatives, confirmed: offered.to_vec() });
     }
-    let result = result.reencode(Tuples::Marked)?;
+    let result = result.reencode(sent.version, Tuples::Marked)?;
     let result = Opened::of(&result).ok()?;
     let mut index = Index::default();
     index.add(Side::Result, &result, &[])?;
@@ -72,7 +73,7 @@ pub(crate) fn compare(
         index.add(Side::Result, &result, &[])?;
     }
     if let Some(baseline) = baseline {
-        index.add(Side::Baseline, &Opened::of(&baseline.reencode(Tuples::Marked)?).ok()?, &[])?;
+        index.add(Side::Baseline, &Opened::of(&baseline.reencode(sent.version, Tuples::Marked)?).ok()?, &[])?;
     }
     index.add(Side::Sent, sent, offered)?;
     Some(index.comparison(baseline.is_some()))
@@ -114,7 +115,7 @@ struct Index {
     is_tuple: HashMap<(u64, usize), bool>,
     /// The variants of an enum have a tuple and another list at one path, and the tuple has come first.
     has_mixed_lists: bool,
-    /// How much more often the result has a *part* than the message. A part is a byte string, a key or a binary
+    /// How much more often the result has a *part* than the message. A part is a byte string, a key, a marked nil or a binary
     /// representation, hashed with its path.
     surplus: HashMap<u64, isize>,
     /// The path and the part of each alternative of the message.
@@ -165,16 +166,19 @@ impl Walk<'_> {
     fn value(&mut self, path: u64, depth: u16, is_key: bool) -> Option<u64> {
         let (offset, marker) = (self.offset(), *self.reader.rest.first().filter(|_| depth <= DEPTH_MAX)?);
         self.note_alternative(path);
+        let marks = marks(self.reader.rest);
         let head = self.reader.head().ok()?;
         let mut sum = hash((path, content_hash(head)));
         self.note_field(path, sum);
-        if is_key || matches!(head, Head::Bytes(_)) {
-            self.note_part(sum);
-            self.index.offered.extend(self.offered.binary_search(&offset).ok().map(|_| (offset, sum)));
+        if is_key || marks > 0 || matches!(head, Head::Bytes(_)) {
+            let part = hash((sum, marks));
+            self.note_part(part);
+            self.index.offered.extend(self.offered.binary_search(&offset).ok().map(|_| (offset, part)));
         }
         let (count, mut names) = match head {
             Head::Record(number) => self.reader.shape(number).ok().map(|shape| (shape.count, shape.names))?,
             Head::List(count) | Head::Map(count) => (count, &[][..]),
+            Head::Packed(list) => return Some(sum.wrapping_add(self.elements(path, list))),
             _ => return Some(sum),
         };
         let is_tuple = matches!(head, Head::List(2..)) && self.is_tuple(path, count, marker);
@@ -191,6 +195,17 @@ impl Walk<'_> {
             sum = sum.wrapping_add(self.value(hash((path, step)), depth + 1, false)?);
         }
         Some(sum)
+    }
+
+    /// Adds the elements of a packed list, and returns the sum of their hashes.
+    fn elements(&mut self, path: u64, list: Packed<'_>) -> u64 {
+        let is_tuple = list.len() >= 2 && self.is_tuple(path, list.len(), m::PACKED);
+        list.tails().enumerate().fold(0, |sum, (position, tail)| {
+            let path = hash((path, Step::Element(is_tuple.then_some(position))));
+            let element = hash((path, content_hash(tail.first())));
+            self.note_field(path, element);
+            sum.wrapping_add(element)
+        })
     }
 
     fn offset(&self) -> usize {
@@ -268,5 +283,6 @@ fn content_hash(head: Head<'_>) -> u64 {
         Head::F64(number) => hash((kind, number.to_bits())),
         Head::Str(bytes) | Head::Bytes(bytes) => hash((kind, bytes)),
         Head::List(count) => hash((kind, count)),
+        Head::Packed(list) => content_hash(Head::List(list.len())),
     }
 }

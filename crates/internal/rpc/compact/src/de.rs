@@ -4,7 +4,9 @@
 //! no empty string, as it is in Consul's dialect.
 mod access; // the parts of lists, maps, records and enums
 mod budget; // the limit on the memory of a decoded value
+mod element; // the elements of a packed list
 mod key; // a key that is no string
+mod marks; // `Some` of nil
 mod name; // a key that is a string
 mod number; // numbers whose type differs between the sender and the receiver
 mod passes; // decodes again where a type wants something else than it was offered
@@ -17,11 +19,12 @@ use serde::{
     de::{Error, Visitor, value::BorrowedStrDeserializer},
 };
 
-pub(crate) use self::passes::{Check, Decoded, read, read_plain};
+pub(crate) use self::passes::{Check, Decoded, read, read_plain, redundant_marks};
 use self::{
-    access::{ByteList, Elements, Entries, KnownFields},
+    access::{Elements, Entries, KnownFields, KnownVariant},
+    element::Counting,
     key::Key,
-    number::widened,
+    number::{Integer, float, integer, visit_f32, visit_untyped},
     passes::{Hints, Input, KeyForm, Seen},
 };
 pub use self::{
@@ -33,7 +36,8 @@ use crate::{
     appendix::Substitution,
     error::{Cause, UNFIT},
     marker as m,
-    reader::{Head, PRECISE_NUMBER, RAW_JSON, Reader},
+    packed::Packed,
+    reader::{self, Head, PRECISE_NUMBER, RAW_JSON, Reader},
     table::Table,
 };
 
@@ -58,11 +62,6 @@ struct Decoder<'de> {
     has_asked: Cell<bool>,
 }
 
-/// One of the ten integer types.
-trait Integer: TryFrom<u64> + TryFrom<i64> + TryFrom<u128> + TryFrom<i128> {}
-
-impl<T: TryFrom<u64> + TryFrom<i64> + TryFrom<u128> + TryFrom<i128>> Integer for T {}
-
 impl<'de> Decoder<'de> {
     /// Returns a decoder that has not read the table yet.
     #[inline]
@@ -70,7 +69,7 @@ impl<'de> Decoder<'de> {
         Self {
             input,
             reader: Reader { rest: input.value, shapes: Table::default() },
-            budget: input.budget,
+            budget: input.budget.for_value(input.value.len()),
             depth: 0,
             key_at: usize::MAX,
             map_at: 0,
@@ -98,11 +97,15 @@ impl<'de> Decoder<'de> {
         binary.get(binary.partition_point(|it| it.place.end <= position)).filter(|it| it.place.contains(&position))
     }
 
-    /// Returns the offset in the message of the readable value at `position`, if it is among these offers.
-    fn offered(&self, position: usize, offers: Option<&[usize]>) -> Option<usize> {
+    /// Returns the offset in the message of the readable value at `position`.
+    fn offset_of(&self, position: usize) -> usize {
         let earlier = &self.input.binary[..self.input.binary.partition_point(|it| it.place.end <= position)];
-        let offset = earlier.last().map_or(position, |it| position - it.place.end + it.original_end);
-        offers.is_none_or(|offers| offers.binary_search(&offset).is_ok()).then_some(offset)
+        earlier.last().map_or(position, |it| position - it.place.end + it.original_end)
+    }
+
+    /// Returns that offset if it is among these offers.
+    fn offered(&self, position: usize, offers: Option<&[usize]>) -> Option<usize> {
+        Some(self.offset_of(position)).filter(|offset| offers.is_none_or(|offers| offers.binary_search(offset).is_ok()))
     }
 
     #[inline]
@@ -111,6 +114,9 @@ impl<'de> Decoder<'de> {
             [small @ ..=m::FIXINT_MAX, ref rest @ ..] => (u64::from(small), rest),
             [m::U16, a, b, ref rest @ ..] => (u16::from_be_bytes([a, b]).into(), rest),
             [m::U32, a, b, c, d, ref rest @ ..] => (u32::from_be_bytes([a, b, c, d]).into(), rest),
+            [m::U64, a, b, c, d, e, f, g, h, ref rest @ ..] if size_of::<T>() >= 8 => {
+                (u64::from_be_bytes([a, b, c, d, e, f, g, h]), rest)
+            }
             _ => return self.other_integer(),
         };
         let Ok(number) = T::try_from(number) else { return self.other_integer() };
@@ -120,27 +126,48 @@ impl<'de> Decoder<'de> {
 
     #[inline(never)]
     fn other_integer<T: Integer>(&mut self) -> Result<T> {
-        let head = Head::read(&mut self.reader.rest)?;
-        match if let Head::Record(_) = head { self.plain_number(head)? } else { head } {
-            Head::Uint(number) => narrowed(number),
-            Head::Int(number) => narrowed(number),
-            Head::WideUint(bytes) => narrowed(u128::from_be_bytes(*bytes)),
-            Head::WideInt(bytes) => narrowed(i128::from_be_bytes(*bytes)),
-            float @ (Head::F32(_) | Head::F64(_)) => Err(float.unexpected("an integer")),
-            other => Err(other.unexpected("a number")),
-        }
+        let mut rest = self.reader.rest;
+        let number = match rest {
+            [m::U8..=m::I64 | m::NEGATIVE_FIXINT.., ..] => match Head::read(&mut rest)? {
+                Head::Uint(number) => T::try_from(number).ok(),
+                Head::Int(number) => T::try_from(number).ok(),
+                _ => None,
+            },
+            _ => None,
+        };
+        let Some(number) = number else { return self.rare_integer() };
+        self.reader.rest = rest;
+        Ok(number)
     }
 
-    fn float(&mut self, head: Head<'de>) -> Result<f64> {
-        Ok(match self.plain_number(head)? {
-            Head::F64(number) => number,
-            Head::F32(number) => widened(number),
-            Head::Uint(number) => number as f64,
-            Head::Int(number) => number as f64,
-            Head::WideUint(bytes) => u128::from_be_bytes(*bytes) as f64,
-            Head::WideInt(bytes) => i128::from_be_bytes(*bytes) as f64,
-            other => return Err(other.unexpected("a number")),
-        })
+    #[cold]
+    #[inline(never)]
+    fn rare_integer<T: Integer>(&mut self) -> Result<T> {
+        integer(self.plain_number()?)
+    }
+
+    /// Reads the content of a value with this marker, if it is next.
+    #[inline]
+    fn fixed<const WIDTH: usize>(&mut self, marker: u8) -> Option<[u8; WIDTH]> {
+        let (bytes, rest) = self.reader.rest.strip_prefix(&[marker])?.split_first_chunk()?;
+        self.reader.rest = rest;
+        Some(*bytes)
+    }
+
+    /// Reads a head for a type that wants a list.
+    #[inline]
+    fn list_head(&mut self) -> Result<Head<'de>> {
+        match self.reader.rest {
+            [short @ m::FIXLIST..m::FIXSTR, rest @ ..] => {
+                self.reader.rest = rest;
+                Ok(Head::List(usize::from(short - m::FIXLIST)))
+            }
+            [m::PACKED, rest @ ..] => {
+                self.reader.rest = rest;
+                reader::packed(&mut self.reader.rest).map(Head::Packed)
+            }
+            _ => self.reader.head(),
+        }
     }
 
     #[inline]
@@ -202,18 +229,26 @@ impl<'de> Decoder<'de> {
         })
     }
 
-    fn byte_list<V: Visitor<'de>>(&mut self, bytes: &[u8], visitor: V) -> Result<V::Value> {
-        let mut list = ByteList { bytes, budget: &mut self.budget };
-        let value = visitor.visit_seq(&mut list)?;
-        all_read(list.bytes.len()).map(|()| value)
-    }
-
     /// Visits a map or a record for a type that has asked for a map or a struct.
     fn typed_map<V: Visitor<'de>>(&mut self, head: Head<'de>, is_open: bool, visitor: V) -> Result<V::Value> {
         if [PRECISE_NUMBER, RAW_JSON].iter().any(|field| self.reader.is_record_of(head, field)) {
             return Err(Error::custom("expected a map or a structure, found a `Number` or a `RawValue` of serde_json"));
         }
         self.map(head, is_open, visitor)
+    }
+
+    #[inline(never)]
+    fn other_variant<V: Visitor<'de>>(&mut self, variants: &'static [&'static str], visitor: V) -> Result<V::Value> {
+        if self.is_at_scalar_key() {
+            return visitor.visit_enum(BorrowedStrDeserializer::new(self.key_as_variant(variants)?));
+        }
+        match self.reader.head()? {
+            Head::Str(name) => visitor.visit_enum(BorrowedStrDeserializer::new(text(name)?)),
+            head @ (Head::Map(_) | Head::Record(_)) => {
+                self.within(|decoder| visitor.visit_enum(Entries::new(decoder, head, false)?.into_variant()?))
+            }
+            other => Err(other.unexpected("an enum")),
+        }
     }
 
     /// Visits a record that has exactly these fields.
@@ -242,39 +277,25 @@ fn all_read(left: usize) -> Result<()> {
     if left == 0 { Ok(()) } else { Err(Cause::Unread(left).into()) }
 }
 
+#[cold]
+fn no_tuple(head: Head<'_>, length: usize) -> DecodeError {
+    match head {
+        Head::List(count) => Error::custom(format_args!("{count} elements for an array of {length}")),
+        Head::Packed(list) => no_tuple(Head::List(list.len()), length),
+        other => other.unexpected("a list"),
+    }
+}
+
 #[inline]
 fn text(bytes: &[u8]) -> Result<&str> {
     str::from_utf8(bytes).map_err(|_| Cause::NotUtf8.into())
 }
 
-#[inline]
-fn narrowed<T: TryFrom<N>, N: Copy + Default + PartialOrd + std::fmt::Display>(number: N) -> Result<T> {
-    T::try_from(number).map_err(|_| match type_name::<T>() {
-        name if name.starts_with('u') && number < N::default() => {
-            Error::custom(format_args!("a negative integer ({number}) for an unsigned one"))
-        }
-        name => Error::custom(format_args!("{number} does not fit {name}")),
-    })
-}
-
 macro_rules! integers {
-    ($($method:ident $visit:ident,)*) => {$(
+    ($($method:ident $type:ty,)*) => {$(
         #[inline]
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-            visitor.$visit(self.integer()?)
-        }
-    )*};
-}
-
-macro_rules! signed_integers {
-    ($($method:ident $visit:ident $type:ty,)*) => {$(
-        #[inline]
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-            let number: $type = self.integer()?;
-            match u64::try_from(number) {
-                Ok(number) if self.hints.prefers_unsigned => visitor.visit_u64(number),
-                _ => visitor.$visit(number),
-            }
+            self.integer::<$type>()?.visit(self.hints, visitor)
         }
     )*};
 }
@@ -287,20 +308,17 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         self.binary_part().inspect(|part| part.is_asked.set(true)).is_none()
     }
 
-    signed_integers! {
-        deserialize_i8 visit_i8 i8,
-        deserialize_i16 visit_i16 i16,
-        deserialize_i32 visit_i32 i32,
-        deserialize_i64 visit_i64 i64,
-    }
-
     integers! {
-        deserialize_i128 visit_i128,
-        deserialize_u8 visit_u8,
-        deserialize_u16 visit_u16,
-        deserialize_u32 visit_u32,
-        deserialize_u64 visit_u64,
-        deserialize_u128 visit_u128,
+        deserialize_i8 i8,
+        deserialize_i16 i16,
+        deserialize_i32 i32,
+        deserialize_i64 i64,
+        deserialize_i128 i128,
+        deserialize_u8 u8,
+        deserialize_u16 u16,
+        deserialize_u32 u32,
+        deserialize_u64 u64,
+        deserialize_u128 u128,
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -314,21 +332,24 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
                 Key::Unread => {}
             }
         }
+        if let [m::SOME, ..] = self.reader.rest {
+            return self.marked(true, visitor);
+        }
         match self.reader.head()? {
             Head::Nil | Head::UnitStruct => visitor.visit_unit(),
             Head::Bool(value) => visitor.visit_bool(value),
-            Head::Uint(number) => visitor.visit_u64(number),
-            Head::Int(number) => visitor.visit_i64(number),
-            Head::WideUint(bytes) => visitor.visit_u128(u128::from_be_bytes(*bytes)),
-            Head::WideInt(bytes) => visitor.visit_i128(i128::from_be_bytes(*bytes)),
-            Head::F32(number) if is_binary || !number.is_finite() => visitor.visit_f32(number),
-            Head::F32(number) => visitor.visit_f64(widened(number)),
-            Head::F64(number) => visitor.visit_f64(number),
+            Head::F32(number) if is_binary => visitor.visit_f32(number),
+            number @ (Head::Uint(_)
+            | Head::Int(_)
+            | Head::WideUint(_)
+            | Head::WideInt(_)
+            | Head::F32(_)
+            | Head::F64(_)) => visit_untyped(number, visitor),
             Head::Str(bytes) => visitor.visit_borrowed_str(text(bytes)?),
             Head::Bytes(bytes) if is_binary => visitor.visit_borrowed_bytes(bytes),
             Head::Bytes(bytes) => {
                 let Some(offset) = self.offered(position, self.hints.offers.bytes.as_deref()) else {
-                    return self.byte_list(bytes, visitor);
+                    return self.packed(Packed::of_bytes(bytes), Counting::AsByteString, visitor);
                 };
                 self.seen().note_bytes(offset, bytes);
                 if self.hints.unfit.binary_search(&offset).is_ok() {
@@ -340,6 +361,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
                 }
             }
             Head::List(count) => self.list::<V, true>(count, visitor),
+            Head::Packed(list) => self.packed(list, Counting::AsList, visitor),
             head if self.reader.is_record_of(head, PRECISE_NUMBER) => self.precise_number(visitor),
             head @ (Head::Map(_) | Head::Record(_)) => self.map(head, true, visitor),
         }
@@ -350,16 +372,20 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         visitor.visit_bool(self.bool()?)
     }
 
+    #[inline]
     fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        match self.reader.head()? {
-            Head::F32(number) => visitor.visit_f32(number),
-            other => visitor.visit_f64(self.float(other)?),
+        match self.fixed(m::F32) {
+            Some(bytes) => visitor.visit_f32(f32::from_be_bytes(bytes)),
+            None => visit_f32(self.plain_number()?, visitor),
         }
     }
 
+    #[inline]
     fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let head = self.reader.head()?;
-        visitor.visit_f64(self.float(head)?)
+        match self.fixed(m::F64) {
+            Some(bytes) => visitor.visit_f64(f64::from_be_bytes(bytes)),
+            None => visitor.visit_f64(float(self.plain_number()?)?),
+        }
     }
 
     fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
@@ -393,6 +419,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         match self.reader.head()? {
             Head::Bytes(bytes) | Head::Str(bytes) => visitor.visit_borrowed_bytes(bytes),
             Head::List(count) => self.list::<V, true>(count, visitor),
+            Head::Packed(list) => self.packed(list, Counting::AsList, visitor),
             other => Err(other.unexpected("a byte string")),
         }
     }
@@ -403,18 +430,23 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     #[inline]
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        if let [m::NIL, rest @ ..] = self.reader.rest {
-            self.reader.rest = rest;
-            return visitor.visit_none();
+        match self.reader.rest {
+            [m::NIL, rest @ ..] => {
+                self.reader.rest = rest;
+                visitor.visit_none()
+            }
+            [m::SOME, ..] => self.marked(false, visitor),
+            _ => visitor.visit_some(self),
         }
-        visitor.visit_some(self)
     }
 
     /// Also takes the empty map, which stands for no argument. A whole message may be any structure, so that a caller can ignore a reply.
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match Head::read(&mut { self.reader.rest })? {
             Head::Nil | Head::UnitStruct | Head::Map(0) => self.reader.skip(1)?,
-            Head::List(_) | Head::Map(_) | Head::Record(_) if self.depth == 0 => self.reader.skip(1)?,
+            Head::List(_) | Head::Packed(_) | Head::Map(_) | Head::Record(_) if self.depth == 0 => {
+                self.reader.skip(1)?
+            }
             other if self.depth > 0 => return Err(other.unexpected("nil")),
             other => return Err(other.unexpected("a structure")),
         }
@@ -437,29 +469,27 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let head = if let [short @ m::FIXLIST..m::FIXSTR, rest @ ..] = self.reader.rest {
-            self.reader.rest = rest;
-            Head::List(usize::from(short - m::FIXLIST))
-        } else {
-            self.reader.head()?
-        };
-        let count = match head {
-            Head::List(count) => count,
-            Head::Bytes(bytes) => return self.byte_list(bytes, visitor),
-            other => return Err(other.unexpected("a list")),
-        };
-        self.list::<V, true>(count, visitor)
-    }
-
-    fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
-        match self.reader.head()? {
-            Head::List(count) if count <= length => self.list::<V, false>(count, visitor),
-            Head::List(count) => Err(Error::custom(format_args!("{count} elements for an array of {length}"))),
-            Head::Bytes(bytes) if bytes.len() == length => self.byte_list(bytes, visitor),
+        match self.list_head()? {
+            Head::List(count) => self.list::<V, true>(count, visitor),
+            Head::Packed(list) => self.typed_packed(list, Counting::AsList, visitor),
+            Head::Bytes(bytes) => self.typed_packed(Packed::of_bytes(bytes), Counting::AsByteString, visitor),
             other => Err(other.unexpected("a list")),
         }
     }
 
+    #[inline]
+    fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
+        match self.list_head()? {
+            Head::List(count) if count <= length => self.list::<V, false>(count, visitor),
+            Head::Packed(list) if list.len() <= length => self.typed_packed(list, Counting::Free, visitor),
+            Head::Bytes(bytes) if bytes.len() == length => {
+                self.typed_packed(Packed::of_bytes(bytes), Counting::Free, visitor)
+            }
+            other => Err(no_tuple(other, length)),
+        }
+    }
+
+    #[inline]
     fn deserialize_tuple_struct<V: Visitor<'de>>(self, _: &'static str, length: usize, visitor: V) -> Result<V::Value> {
         self.deserialize_tuple(length, visitor)
     }
@@ -487,27 +517,32 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
             Head::List(count) => {
                 self.budget.charge_elements(count).and_then(|()| self.list::<V, false>(count, visitor))
             }
-            Head::Bytes(bytes) => self.byte_list(bytes, visitor),
+            Head::Packed(list) => {
+                self.budget.charge_elements(list.len()).and_then(|()| self.packed(list, Counting::Free, visitor))
+            }
+            Head::Bytes(bytes) => self.packed(Packed::of_bytes(bytes), Counting::AsByteString, visitor),
             _ => self.typed_map(head, false, visitor),
         }
     }
 
     /// Reads a variant's name, or a record or a map of that name and its content.
+    #[inline]
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &'static str,
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        if self.is_at_scalar_key() {
-            return visitor.visit_enum(BorrowedStrDeserializer::new(self.key_as_variant(variants)?));
-        }
-        match self.reader.head()? {
-            Head::Str(name) => visitor.visit_enum(BorrowedStrDeserializer::new(text(name)?)),
-            head @ (Head::Map(_) | Head::Record(_)) => {
-                self.within(|decoder| visitor.visit_enum(Entries::new(decoder, head, false)?.into_variant()?))
-            }
-            other => Err(other.unexpected("an enum")),
+        match self.reader.rest {
+            [m::FIXSTR..=m::FIXSTR_LAST, ..] => visitor.visit_enum(BorrowedStrDeserializer::new(self.string()?)),
+            [m::RECORD8, number, rest @ ..] => match self.reader.shapes.variant(usize::from(*number), variants) {
+                Some(name) => {
+                    self.reader.rest = rest;
+                    self.within(|decoder| visitor.visit_enum(KnownVariant { decoder, name }))
+                }
+                None => self.other_variant(variants, visitor),
+            },
+            _ => self.other_variant(variants, visitor),
         }
     }
 

@@ -6,7 +6,7 @@
 //!
 //! A set of binary representations is taken only if the whole message round-trips with it. Otherwise the readable form
 //! applies, which gives `serde_json`'s result. The sender chooses if it can read its own type, and otherwise the receiver
-//! does. A receiver checks the sender's choice, because its type may differ, and a sender of 0.1.6 may choose wrongly.
+//! does. A receiver checks the sender's choice, because its type may differ.
 use std::{
     any::type_name,
     cell::LazyCell,
@@ -18,14 +18,16 @@ use proconsul_msgpack::EncodeError;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Budget, DecodeError, ENVELOPE_BYTES, Gaps, Offers, Outcome,
+    Budget, DecodeError, ENVELOPE_BYTES, Gaps, Offers, Outcome, Parts, Version,
     appendix::{self, Alternative, Opened, Status},
     compare::{Arrival, compare, content_hashes, hash},
-    de::{Check, Decoded, read, read_plain},
+    de::{Check, Decoded, read, read_plain, redundant_marks},
     error::Cause,
     marker as m,
-    reader::Head,
-    ser::{Reencode, Tuples},
+    outline::{Omitted, Outline},
+    reader::{Head, marks},
+    ser::{Doubts, Reencode, Tuples},
+    survey::null_somes,
 };
 
 /// A value that a `serde_json::Value` takes, and hardly any other type: `[[true]]`.
@@ -34,53 +36,134 @@ const UNFIT_PART: &[u8] = &[m::FIXLIST | 1, m::FIXLIST | 1, m::TRUE];
 /// How many times longer than MessagePack the compact form is assumed to be at most. Shorter requests need no check.
 const GROWTH_MAX: usize = 16;
 
-/// Appends the message of `value`, with only the binary representations that a `T` needs to arrive unchanged. `T` is the type of the
-/// value, or its owned form. After an error `out` is as long as before.
+/// The budget for a message of this process.
+const UNLIMITED: Budget = Budget::of_reply(usize::MAX);
+
+const LOST_SOME: &str = "a `Some` whose content is null, such as `Some(None)` or `Some(())`, would arrive as `None`: use an enum, or \
+                         build the peer with proconsul-rpc 0.2 or later and send no type of proconsul-msgpack in the same message";
+
+/// Appends the message of `value`, with only the binary representations and the marks that a `T` needs to arrive unchanged. `T` is the
+/// type of the value, or its owned form. After an error `out` is as long as before.
+///
+/// If there are `gaps`, which must be empty, they get the byte strings that the value [lends](crate::lending).
 ///
 /// # Errors
-/// As [`encode_into`].
+/// As [`encode_into`](crate::encode_into), or a `T` needs a mark and `version` has none.
 #[inline]
 pub fn encode_verified<T: Serialize + DeserializeOwned>(
     out: &mut Vec<u8>,
-    value: &(impl Serialize + ?Sized),
-) -> Result<Outcome, EncodeError> {
-    encode_with_gaps::<T>(out, None, value)
-}
-
-/// As [`encode_verified`]. If there are `gaps`, which must be empty, they get the byte strings that the value [lends](crate::lending).
-///
-/// # Errors
-/// As [`encode_into`].
-#[inline]
-pub fn encode_with_gaps<T: Serialize + DeserializeOwned>(
-    out: &mut Vec<u8>,
+    version: Version,
     gaps: Option<&mut Gaps>,
     value: &(impl Serialize + ?Sized),
 ) -> Result<Outcome, EncodeError> {
     let start = out.len();
-    let (outcome, has_alternatives) = crate::ser::encode(out, gaps, value)?;
-    if has_alternatives {
-        keep_needed::<T>(out, start).inspect_err(|_| out.truncate(start))?;
+    let (outcome, doubts) = crate::ser::encode(out, version, gaps, value)?;
+    if doubts.has_any() && outcome == Outcome::Written {
+        resolve::<T>(out, start, version, doubts, value).inspect_err(|_| out.truncate(start))?;
     }
     Ok(outcome)
 }
 
-/// Removes the alternatives that `T` does not need. A type that cannot read its own message leaves the choice to the receiver.
 #[inline(never)]
-fn keep_needed<T: Serialize + DeserializeOwned>(out: &mut Vec<u8>, start: usize) -> Result<(), EncodeError> {
+fn resolve<T: Serialize + DeserializeOwned>(
+    out: &mut Vec<u8>,
+    start: usize,
+    version: Version,
+    doubts: Doubts,
+    value: &(impl Serialize + ?Sized),
+) -> Result<(), EncodeError> {
+    if doubts.has_null_some && version >= Version::V2 {
+        keep_needed_marks::<T>(out, start)?;
+    }
+    if doubts.has_alternatives {
+        keep_needed_alternatives::<T>(out, start)?;
+    }
+    if doubts.has_null_some && version == Version::V1 {
+        check_null_somes(value, true, || decode_verified::<T>(&out[start..], UNLIMITED).ok())?;
+    }
+    Ok(())
+}
+
+/// Fails if a `Some` of nil would become `None` in a form without marks. `read_back` decodes the value's encoding in that form, and is
+/// called only if the value has such a `Some`.
+///
+/// # Errors
+/// The value that is read back has fewer of them.
+#[inline]
+pub fn check_null_somes<T: Serialize>(
+    value: &(impl Serialize + ?Sized),
+    is_human_readable: bool,
+    read_back: impl FnOnce() -> Option<T>,
+) -> Result<(), EncodeError> {
+    let sent = null_somes(value, is_human_readable);
+    if sent > 0 && by_sender(read_back).flatten().is_some_and(|back| null_somes(&back, is_human_readable) < sent) {
+        return Err(EncodeError::Custom(LOST_SOME.into()));
+    }
+    Ok(())
+}
+
+/// Runs a trial at the sender. A type that is only ever sent may have a `Deserialize` that panics.
+fn by_sender<R>(trial: impl FnOnce() -> R) -> Option<R> {
+    catch_unwind(AssertUnwindSafe(trial)).ok()
+}
+
+/// Removes the marks that `T` does not need. One within an alternative's place stays, so that the place keeps its length.
+fn keep_needed_marks<T: Serialize + DeserializeOwned>(out: &mut Vec<u8>, start: usize) -> Result<(), EncodeError> {
     let Ok(message) = Opened::of(&out[start..]) else { return Ok(()) };
-    // A type that is only ever sent may have a `Deserialize` that panics.
-    let trial = catch_unwind(AssertUnwindSafe(|| choose::<T>(&message, Budget::of_reply(usize::MAX))));
-    let Ok(Trial { decoded: Decoded { result: Ok(_), has_asked, asked_at, .. }, chosen }) = trial else {
+    let mut redundant = by_sender(|| redundant_marks::<T>(&message, &by_result())).unwrap_or_default();
+    redundant.retain(|offset| {
+        let next = message.alternatives.partition_point(|part| part.place.end <= *offset);
+        message.alternatives.get(next).is_none_or(|part| *offset < part.place.start)
+    });
+    let Some(parts) = (!redundant.is_empty()).then(|| Parts::of(&out[start..], UNLIMITED).ok()).flatten() else {
         return Ok(());
     };
-    let chosen = chosen.into_iter().zip(asked_at).map(|(part, is_direct)| Alternative { is_direct, ..part });
+    let (mut pieces, mut copied) = (Vec::new(), 0);
+    for offset in redundant {
+        pieces.push(&message.value[copied..offset]);
+        copied = offset + marks(&message.value[offset..]);
+    }
+    pieces.push(&message.value[copied..]);
+    let shorter = parts.with_value(&pieces)?;
+    out.truncate(start);
+    out.extend(shorter);
+    Ok(())
+}
+
+/// Removes the alternatives that `T` does not need. A type that cannot read its own message leaves the choice to the receiver.
+fn keep_needed_alternatives<T: Serialize + DeserializeOwned>(
+    out: &mut Vec<u8>,
+    start: usize,
+) -> Result<(), EncodeError> {
+    let Ok(message) = Opened::of(&out[start..]) else { return Ok(()) };
+    let by_outline = |omitted| choose_by_outline::<T>(&message, omitted);
+    let outlined = [Omitted::AllLargeValues, Omitted::NothingElse].into_iter().find_map(by_outline);
+    let Some((chosen, status)) = outlined.map(|chosen| (chosen, Status::Needed)).or_else(|| {
+        let Trial { decoded: Decoded { result, has_asked, asked_at, .. }, chosen, .. } =
+            by_sender(|| choose::<T>(&message, UNLIMITED))?;
+        let chosen = chosen.into_iter().zip(asked_at).map(|(part, is_direct)| Alternative { is_direct, ..part });
+        result.is_ok().then(|| (chosen.collect(), if has_asked { Status::Needed } else { Status::NeededInBuffer }))
+    }) else {
+        return Ok(());
+    };
     let mut needed = Vec::new();
-    appendix::write(&mut needed, chosen, if has_asked { Status::Needed } else { Status::NeededInBuffer })?;
-    let value_bytes = message.value.len();
+    appendix::write(&mut needed, chosen.into_iter(), status)?;
+    let (version, value_bytes) = (message.version, message.value.len());
     out.truncate(start + ENVELOPE_BYTES + value_bytes + message.table.len());
     out.extend(needed);
-    appendix::seal(out, start, value_bytes)
+    appendix::seal(out, start, version, value_bytes)
+}
+
+/// Returns the alternatives that `T` needs, if the outline shows them. It does not for an alternative in serde's buffer, where what is
+/// omitted may select another variant.
+fn choose_by_outline<'m, T: Serialize + DeserializeOwned>(
+    message: &Opened<'m>,
+    omitted: Omitted,
+) -> Option<Vec<Alternative<'m>>> {
+    let outline = Outline::of(message, omitted)?;
+    let Trial { decoded, chosen, is_last_resort } = by_sender(|| choose::<T>(&outline.opened(), UNLIMITED))?;
+    let is_conclusive = decoded.result.is_ok() && !is_last_resort && decoded.asked_at.iter().all(|is_asked| *is_asked);
+    is_conclusive.then(|| chosen.iter().map(|part| Alternative { is_direct: true, ..outline.original(part) }).collect())
 }
 
 /// Decodes a message so that each field is exact, or is what `serde_json` would give. It may serialize the result.
@@ -180,9 +263,10 @@ pub fn check_fallback<T: Serialize + DeserializeOwned>(
     bytes_max: usize,
 ) -> Result<(), DecodeError> {
     let mut encoded = Vec::new();
+    let is_too_long = |version| value.reencode(version, Tuples::Plain).is_some_and(|compact| compact.len() > bytes_max);
     let is_changed = bytes > bytes_max / GROWTH_MAX
         && crate::has_two_forms(value)
-        && value.reencode(Tuples::Plain).is_some_and(|compact| compact.len() > bytes_max)
+        && [Version::V1, Version::V2].into_iter().any(is_too_long)
         && proconsul_msgpack::encode_into(&mut encoded, value).is_ok()
         && proconsul_msgpack::from_slice::<T>(&encoded).is_ok_and(|again| !have_same_contents(value, &again));
     if is_changed { Err(Cause::ChangedByMessagePack.into()) } else { Ok(()) }
@@ -210,7 +294,7 @@ pub fn settle<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -
     let Some(opened) = crate::is_compact(message).then(|| Opened::of(message).ok()).flatten().filter(has_choice) else {
         return Ok(None);
     };
-    let Trial { decoded, chosen } = choose::<T>(&opened, budget);
+    let Trial { decoded, chosen, .. } = choose::<T>(&opened, budget);
     if let Err(error) = decoded.result
         && lacks_readable(&opened.alternatives)
     {
@@ -218,15 +302,16 @@ pub fn settle<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -
     }
     let mut settled = message[..ENVELOPE_BYTES + opened.value.len() + opened.table.len()].to_vec();
     appendix::write(&mut settled, chosen.into_iter(), Status::Settled)?;
-    appendix::seal(&mut settled, 0, opened.value.len())?;
+    appendix::seal(&mut settled, 0, opened.version, opened.value.len())?;
     Ok(Some(settled))
 }
 
 /// Returns true if two values have the same contents in both representations, in any order. Two equal `HashMap`s do.
 pub fn have_same_contents<T: Serialize>(one: &T, other: &T) -> bool {
     // The digest also covers the types of Consul's dialect, which have no compact form.
-    let compared = || compare(&Opened::of(&other.reencode(Tuples::Plain)?).ok()?, one, None, &[]);
-    crate::digest(one) == crate::digest(other) || compared().is_some_and(|it| it.round_trips())
+    let compared = || compare(&Opened::of(&other.reencode(Version::LATEST, Tuples::Plain)?).ok()?, one, None, &[]);
+    crate::digest(one) == crate::digest(other)
+        || null_somes(one, true) == null_somes(other, true) && compared().is_some_and(|it| it.round_trips())
 }
 
 fn by_result<'a, T: Serialize>() -> Check<'a, T> {
@@ -242,11 +327,13 @@ struct Trial<'m, T> {
     decoded: Decoded<T>,
     /// The alternatives that have taken the place of readable representations.
     chosen: Vec<Alternative<'m>>,
+    /// Some part is changed in this reading, and no other reading has round-tripped.
+    is_last_resort: bool,
 }
 
 impl<'m, T: Serialize + DeserializeOwned> Trial<'m, T> {
     fn run(message: &Opened<'m>, chosen: Vec<Alternative<'m>>, budget: Budget) -> Self {
-        Self { decoded: read(message, &chosen, budget, &by_result()), chosen }
+        Self { decoded: read(message, &chosen, budget, &by_result()), chosen, is_last_resort: false }
     }
 
     fn value(&self) -> Option<&dyn Reencode> {
@@ -310,7 +397,7 @@ fn choose<'m, T: Serialize + DeserializeOwned>(message: &Opened<'m>, budget: Bud
     if lacks_readable(all) {
         readable.decoded.result = readable.decoded.result.and(Err(Cause::NoReadableForm.into()));
     }
-    readable
+    Trial { is_last_resort: true, ..readable }
 }
 
 /// Returns the parts of `sent` that occur nowhere in `result`. Paths do not count here, because a rounded key changes
@@ -322,9 +409,11 @@ fn changed_parts<'m>(sent: &Opened<'m>, result: Option<&dyn Reencode>) -> Vec<Al
     fn fingerprint(part: [&[u8]; 2]) -> u64 {
         part.into_iter().flat_map(content_hashes).fold(0, |earlier, next| hash((earlier, next)))
     }
-    let again = result.and_then(|result| result.reencode(Tuples::Plain));
+    let again = result.and_then(|result| result.reencode(sent.version, Tuples::Plain));
     let again = again.as_ref().and_then(|again| Opened::of(again).ok());
-    if again.as_ref().is_some_and(|again| parts(again).eq(parts(sent))) {
+    // The sender may have left alternatives out.
+    let mut in_order = again.iter().flat_map(parts);
+    if parts(sent).all(|part| in_order.any(|it| it == part)) {
         return Vec::new();
     }
     let found: HashSet<_> = again.iter().flat_map(parts).map(fingerprint).collect();

@@ -13,6 +13,10 @@ pub(crate) const TRUE: u8 = 0xc3;
 pub(crate) const BYTES8: u8 = 0xc4;
 pub(crate) const BYTES16: u8 = 0xc5;
 pub(crate) const BYTES32: u8 = 0xc6;
+/// A [packed list](crate::packed) follows.
+pub(crate) const PACKED: u8 = 0xc7;
+/// A *mark*: `Some` of the nil, or of the marked nil, that follows.
+pub(crate) const SOME: u8 = 0xc8;
 pub(crate) const F32: u8 = 0xca;
 pub(crate) const F64: u8 = 0xcb;
 pub(crate) const U8: u8 = 0xcc;

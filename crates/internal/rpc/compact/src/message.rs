@@ -1,7 +1,7 @@
 //! The envelope of a message, and the parts of a message that is not decoded.
 //!
 //! ```text
-//! c9 | length of the rest, without the next byte (u32) | 50 | length of the value (u32) | value | table of shapes
+//! c9 | length of the rest, without the next byte (u32) | version | length of the value (u32) | value | table of shapes
 //! ```
 //!
 //! To MessagePack this is one extension value. So a message says which form it has, and net/rpc finds its end without reading it.
@@ -11,13 +11,63 @@ use crate::{
     Budget, DecodeError,
     appendix::{self, Alternative, Opened},
     error::Cause,
+    marker as m,
     reader::{Head, Reader},
 };
 
 const EXTENSION32: u8 = 0xc9;
 
-/// The type of the extension. A later form takes another number.
-const TYPE: u8 = 0x50;
+/// The position of the extension's type, which is the version.
+const VERSION_AT: usize = 5;
+
+/// A version of the form. Each is a superset of the one before it, so only an encoder needs to know it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Version {
+    /// It has neither packed lists nor marks.
+    V1 = 0x50,
+    /// It packs lists of numbers, and marks `Some` of nil.
+    V2 = 0x51,
+}
+
+impl Version {
+    /// The version that a client offers.
+    pub const LATEST: Self = Self::V2;
+
+    /// Returns the version of the message with which `bytes` begin, if it is in the compact form.
+    #[inline]
+    pub fn of(bytes: &[u8]) -> Option<Self> {
+        let [EXTENSION32, _, _, _, _, version, ..] = *bytes else { return None };
+        Self::from_number(version.wrapping_sub(Self::V1 as u8 - 1))
+    }
+
+    /// Returns the version with this number. The first is 1.
+    #[inline]
+    pub fn from_number(number: u8) -> Option<Self> {
+        [Self::V1, Self::V2].into_iter().find(|version| version.number() == number)
+    }
+
+    /// Returns the number on which peers agree.
+    #[inline]
+    pub const fn number(self) -> u8 {
+        self as u8 - Self::V1 as u8 + 1
+    }
+}
+
+/// Returns true if a message of [`encode_into`](crate::encode_into) differs from its first version at most in its envelope. That is certain
+/// if no byte could be the marker of a later version.
+pub fn fits_first_version(message: &[u8]) -> bool {
+    let content = message.get(ENVELOPE_BYTES..).filter(|_| is_compact(message)).unwrap_or_default();
+    !content.contains(&m::PACKED) && !content.contains(&m::SOME)
+}
+
+/// Returns the first version of a message that [fits](fits_first_version) it. A message in another form stays as it is.
+pub fn as_first_version(message: &[u8]) -> Vec<u8> {
+    let mut first = message.to_vec();
+    if is_compact(message) {
+        first[VERSION_AT] = Version::V1 as u8;
+    }
+    first
+}
 
 /// Length of what precedes the value.
 pub const ENVELOPE_BYTES: usize = 10;
@@ -28,7 +78,7 @@ const EXTENSION_HEAD_BYTES: usize = 6;
 /// Returns true if `bytes` begin as a message in the compact form.
 #[inline]
 pub fn is_compact(bytes: &[u8]) -> bool {
-    matches!(bytes, [EXTENSION32, _, _, _, _, TYPE, ..])
+    Version::of(bytes).is_some()
 }
 
 /// Returns the length of the message in the compact form with which `bytes` begin, if all of it is there.
@@ -40,8 +90,8 @@ pub fn whole_length(bytes: &[u8]) -> Option<usize> {
 /// Returns the length that the envelope at the start of `bytes` declares. The rest of the message may not have arrived.
 #[inline]
 pub fn declared_length(bytes: &[u8]) -> Option<usize> {
-    let [EXTENSION32, a, b, c, d, TYPE, ..] = *bytes else { return None };
-    EXTENSION_HEAD_BYTES.checked_add(u32::from_be_bytes([a, b, c, d]) as usize)
+    let [_, a, b, c, d, ..] = *bytes else { return None };
+    EXTENSION_HEAD_BYTES.checked_add(u32::from_be_bytes([a, b, c, d]) as usize).filter(|_| is_compact(bytes))
 }
 
 /// Returns what a message of `length` bytes that begins with `start` counts towards a limit on its size. The envelope is free, so that a
@@ -59,9 +109,14 @@ pub fn number_field(message: &[u8], name: &str) -> Option<u64> {
 
 /// Overwrites the first [`ENVELOPE_BYTES`] of `message` with its envelope.
 #[inline]
-pub(crate) fn write_envelope(message: &mut [u8], value_bytes: usize, table_bytes: usize) -> Result<(), EncodeError> {
+pub(crate) fn write_envelope(
+    message: &mut [u8],
+    version: Version,
+    value_bytes: usize,
+    table_bytes: usize,
+) -> Result<(), EncodeError> {
     let envelope = &mut message[..ENVELOPE_BYTES];
-    (envelope[0], envelope[5]) = (EXTENSION32, TYPE);
+    (envelope[0], envelope[VERSION_AT]) = (EXTENSION32, version as u8);
     envelope[1..5].copy_from_slice(&be_length(ENVELOPE_BYTES - EXTENSION_HEAD_BYTES + value_bytes + table_bytes)?);
     envelope[6..].copy_from_slice(&be_length(value_bytes)?);
     Ok(())
@@ -72,13 +127,14 @@ pub(crate) fn be_length(length: usize) -> Result<[u8; 4], EncodeError> {
     u32::try_from(length).map(u32::to_be_bytes).map_err(|_| EncodeError::TooLong(length))
 }
 
-/// Returns the value and the table of a message.
+/// Returns the version, the value and the table of a message.
 #[inline]
-pub(crate) fn open(message: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
+pub(crate) fn open(message: &[u8]) -> Result<(Version, &[u8], &[u8]), DecodeError> {
     let opened = message.split_first_chunk::<ENVELOPE_BYTES>().and_then(|(envelope, rest)| {
         let number = |at: usize| envelope[at..].first_chunk().map(|bytes| u32::from_be_bytes(*bytes) as usize);
-        let is_whole = is_compact(envelope) && number(1)? == message.len() - EXTENSION_HEAD_BYTES;
-        rest.split_at_checked(number(EXTENSION_HEAD_BYTES)?).filter(|_| is_whole)
+        let is_whole = number(1)? == message.len() - EXTENSION_HEAD_BYTES;
+        let (value, table) = rest.split_at_checked(number(EXTENSION_HEAD_BYTES)?).filter(|_| is_whole)?;
+        Some((Version::of(envelope)?, value, table))
     });
     opened.ok_or_else(|| Cause::Envelope.into())
 }
@@ -94,7 +150,7 @@ impl<'m> Parts<'m> {
     /// Returns the encoded value of a message, without reading its table.
     #[inline]
     pub fn value_of(message: &[u8]) -> Option<&[u8]> {
-        is_compact(message).then(|| open(message).ok()).flatten().map(|(value, _)| value)
+        is_compact(message).then(|| open(message).ok()).flatten().map(|(_, value, _)| value)
     }
 
     /// Reads the envelope and the table.
@@ -142,7 +198,7 @@ impl<'m> Parts<'m> {
     /// # Errors
     /// [`EncodeError::TooLong`].
     pub fn with_value(&self, pieces: &[&[u8]]) -> Result<Vec<u8>, EncodeError> {
-        let Opened { value, table, alternatives, status } = &self.message;
+        let Opened { version, value, table, alternatives, status } = &self.message;
         let mut out = vec![0; ENVELOPE_BYTES];
         let mut moved = Vec::new();
         for piece in pieces {
@@ -159,7 +215,7 @@ impl<'m> Parts<'m> {
         let value_bytes = out.len() - ENVELOPE_BYTES;
         out.extend_from_slice(table);
         appendix::write(&mut out, moved.into_iter(), *status)?;
-        appendix::seal(&mut out, 0, value_bytes)?;
+        appendix::seal(&mut out, 0, *version, value_bytes)?;
         Ok(out)
     }
 }

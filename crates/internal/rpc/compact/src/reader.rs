@@ -1,8 +1,11 @@
 //! Reads the heads of values.
+use proconsul_msgpack::DEPTH_MAX;
+
 use crate::{
     Budget, DecodeError,
     error::Cause,
     marker as m,
+    packed::{Kind, Packed},
     table::{Shape, Table},
 };
 
@@ -17,6 +20,7 @@ pub(crate) const RAW_JSON: &str = "$serde_json::private::RawValue";
 /// A whole scalar, or the beginning of a container.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Head<'de> {
+    /// With any marks before it.
     Nil,
     UnitStruct,
     Bool(bool),
@@ -29,6 +33,8 @@ pub(crate) enum Head<'de> {
     Str(&'de [u8]),
     Bytes(&'de [u8]),
     List(usize),
+    /// A whole list.
+    Packed(Packed<'de>),
     Map(usize),
     /// The number of its shape.
     Record(usize),
@@ -51,6 +57,8 @@ impl<'de> Head<'de> {
             m::BYTES8 => Self::Bytes(content(length::<1>(rest)?, rest)?),
             m::BYTES16 => Self::Bytes(content(length::<2>(rest)?, rest)?),
             m::BYTES32 => Self::Bytes(content(length::<4>(rest)?, rest)?),
+            m::PACKED => Self::Packed(packed(rest)?),
+            m::SOME => marked_nil(rest).map(|()| Self::Nil)?,
             m::F32 => Self::F32(f32::from_be_bytes(*take(rest)?)),
             m::F64 => Self::F64(f64::from_be_bytes(*take(rest)?)),
             m::U8 => Self::Uint(u8::from_be_bytes(*take(rest)?).into()),
@@ -88,7 +96,7 @@ impl<'de> Head<'de> {
             Self::F32(_) | Self::F64(_) => "a float",
             Self::Str(_) => "a string",
             Self::Bytes(_) => "a byte string",
-            Self::List(_) => "a list",
+            Self::List(_) | Self::Packed(_) => "a list",
             Self::Map(_) => "a map",
             Self::UnitStruct | Self::Record(_) => "a structure",
         };
@@ -113,6 +121,38 @@ fn content<'de>(length: usize, rest: &mut &'de [u8]) -> Result<&'de [u8]> {
     let Some((content, after)) = rest.split_at_checked(length) else { return Err(Cause::Incomplete.into()) };
     *rest = after;
     Ok(content)
+}
+
+/// Reads what follows the marker of a packed list.
+#[inline(never)]
+pub(crate) fn packed<'de>(rest: &mut &'de [u8]) -> Result<Packed<'de>> {
+    let &[kind, head] = take(rest)?;
+    let Some(kind) = Kind::from_byte(kind) else { return Err(Cause::NoValue(kind).into()) };
+    let count = match head {
+        m::FIXLIST..m::FIXSTR => usize::from(head - m::FIXLIST),
+        m::LIST16 => length::<2>(rest)?,
+        m::LIST32 => length::<4>(rest)?,
+        _ => return Err(Cause::NoValue(head).into()),
+    };
+    Ok(Packed { kind, bytes: content(count.saturating_mul(kind.width()), rest)? })
+}
+
+/// Reads what follows a mark: further marks, and nil.
+#[inline]
+fn marked_nil(rest: &mut &[u8]) -> Result<()> {
+    for _ in 0..DEPTH_MAX {
+        match take(rest)? {
+            [m::NIL] => return Ok(()),
+            [m::SOME] => {}
+            _ => return Err(Cause::NoValue(m::SOME).into()),
+        }
+    }
+    Err(Cause::TooDeep.into())
+}
+
+/// Returns the number of marks with which `value` begins.
+pub(crate) fn marks(value: &[u8]) -> usize {
+    value.iter().take_while(|byte| **byte == m::SOME).count()
 }
 
 /// Reads one name of a shape.

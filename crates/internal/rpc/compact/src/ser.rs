@@ -1,4 +1,6 @@
 //! Encodes a message.
+mod containers; // lists, maps and records
+mod pack; // lists of one kind of number
 pub(crate) mod put; // scalars and the heads of containers
 mod shapes; // numbers the lists of field names
 mod two_forms; // values with a readable and a binary representation
@@ -6,22 +8,16 @@ mod two_forms; // values with a readable and a binary representation
 use std::{any::type_name, cell::Cell, fmt::Display, io::Write, ops::Range};
 
 use proconsul_msgpack::{DEPTH_MAX, EncodeError};
-use serde::{
-    Serialize, Serializer,
-    ser::{self, Error},
-};
+use serde::{Serialize, Serializer, ser::Error};
 
 use self::{
+    containers::{Fields, Items},
     put::Counted,
     shapes::{Node, Shapes},
     two_forms::TwoForms,
 };
 use crate::{
-    ENVELOPE_BYTES, Gaps,
-    error::BoxedError,
-    marker as m,
-    message::{be_length, write_envelope},
-    shared,
+    ENVELOPE_BYTES, Gaps, Version, error::BoxedError, marker as m, message::write_envelope, shared, survey::null_somes,
 };
 
 type Result<T = (), E = BoxedError> = std::result::Result<T, E>;
@@ -38,25 +34,48 @@ pub enum Outcome {
 
 /// Appends the message of `value` to `out`. After an error `out` is as long as before.
 ///
-/// A part with two representations is written in both. Prefer [`encode_verified`](crate::encode_verified) for a type that has `Deserialize`.
+/// A part with two representations is written in both, and each `Some` of nil is marked if `version` can.
+/// Prefer [`encode_verified`](crate::encode_verified) for a type that has `Deserialize`.
 ///
 /// # Errors
 /// The value is nested deeper than a decoder allows, is longer than 4 GiB, or its `Serialize` fails.
-pub fn encode_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<Outcome, EncodeError> {
-    encode(out, None, value).map(|(outcome, _)| outcome)
+pub fn encode_into<T: Serialize + ?Sized>(
+    out: &mut Vec<u8>,
+    version: Version,
+    value: &T,
+) -> Result<Outcome, EncodeError> {
+    let mut encoder = Encoder::begin(out, version, None);
+    let result = encoder.value(value);
+    Ok(encoder.finish(result)?)
 }
 
-/// As [`encode_into`]. With `gaps`, which must be empty, lent byte strings are left out unless the message has alternatives.
-/// Also returns whether the value has alternatives.
+/// What only a trial of the sender's type can decide.
+#[derive(Clone, Copy)]
+pub(crate) struct Doubts {
+    pub(crate) has_alternatives: bool,
+    pub(crate) has_null_some: bool,
+}
+
+impl Doubts {
+    #[inline]
+    pub(crate) fn has_any(self) -> bool {
+        self.has_alternatives || self.has_null_some
+    }
+}
+
+/// As [`encode_into`], for a sender that resolves the doubts. With `gaps`, which must be empty, lent byte strings are left out of a
+/// message without doubts.
 #[inline]
 pub(crate) fn encode<T: Serialize + ?Sized>(
     out: &mut Vec<u8>,
+    version: Version,
     gaps: Option<&mut Gaps>,
     value: &T,
-) -> Result<(Outcome, bool), EncodeError> {
-    let mut encoder = Encoder::begin(out, gaps);
+) -> Result<(Outcome, Doubts), EncodeError> {
+    let mut encoder = Encoder::begin(out, version, gaps);
+    encoder.two_forms.trusts_known_texts = version >= Version::V2;
     let result = encoder.value(value);
-    Ok((encoder.finish(result)?, encoder.two_forms.has_alternatives()))
+    Ok((encoder.finish(result)?, encoder.doubts()))
 }
 
 /// How an encoder writes the head of a tuple.
@@ -70,13 +89,20 @@ pub(crate) enum Tuples {
 /// A decoded value that can be compared with its message.
 pub(crate) trait Reencode {
     /// Returns the value's message, if it has one.
-    fn reencode(&self, tuples: Tuples) -> Option<Vec<u8>>;
+    fn reencode(&self, version: Version, tuples: Tuples) -> Option<Vec<u8>>;
+
+    /// Returns true if the value has a `Some` whose content is nil.
+    fn has_null_some(&self) -> bool;
 }
 
 impl<T: Serialize> Reencode for T {
-    fn reencode(&self, tuples: Tuples) -> Option<Vec<u8>> {
+    fn has_null_some(&self) -> bool {
+        null_somes(self, true) > 0
+    }
+
+    fn reencode(&self, version: Version, tuples: Tuples) -> Option<Vec<u8>> {
         let mut message = Vec::new();
-        let mut encoder = Encoder { tuples, ..Encoder::begin(&mut message, None) };
+        let mut encoder = Encoder { tuples, ..Encoder::begin(&mut message, version, None) };
         let result = encoder.value(self);
         matches!(encoder.finish(result), Ok(Outcome::Written)).then_some(message)
     }
@@ -84,12 +110,15 @@ impl<T: Serialize> Reencode for T {
 
 /// Returns true for a type of `proconsul-msgpack`, also behind a pointer. These write their JSON form to a human-readable format, and
 /// that form replaces invalid UTF-8 and drops unknown fields.
-pub(crate) fn is_of_dialect(type_name: &str) -> bool {
+pub fn is_of_dialect(type_name: &str) -> bool {
     type_name.contains("proconsul_msgpack::")
 }
 
 struct Encoder<'o> {
-    out: &'o mut Vec<u8>,
+    /// The caller's buffer. While it is here, the compiler knows that no written byte changes its length.
+    out: Vec<u8>,
+    /// The place to which it returns.
+    target: &'o mut Vec<u8>,
     /// The position of the envelope.
     start: usize,
     shapes: Shapes,
@@ -98,24 +127,30 @@ struct Encoder<'o> {
     current: &'static str,
     needs_dialect: Cell<bool>,
     two_forms: TwoForms,
+    /// A `Some` has had nil as its content.
+    has_null_some: bool,
+    version: Version,
     gaps: Option<&'o mut Gaps>,
     tuples: Tuples,
 }
 
 impl<'o> Encoder<'o> {
     #[inline]
-    fn begin(out: &'o mut Vec<u8>, gaps: Option<&'o mut Gaps>) -> Self {
+    fn begin(out: &'o mut Vec<u8>, version: Version, gaps: Option<&'o mut Gaps>) -> Self {
         let start = out.len();
         out.extend_from_slice(&[0; ENVELOPE_BYTES]);
         let (needs_dialect, two_forms) = Default::default();
         Self {
-            out,
+            out: std::mem::take(out),
+            target: out,
             start,
             shapes: Shapes::default(),
             depth: 0,
             current: "",
             needs_dialect,
             two_forms,
+            has_null_some: false,
+            version,
             gaps,
             tuples: Tuples::Plain,
         }
@@ -123,11 +158,12 @@ impl<'o> Encoder<'o> {
 
     #[inline]
     fn finish(&mut self, result: Result) -> Result<Outcome> {
-        if self.gaps.is_some() && (self.two_forms.has_alternatives() || self.needs_dialect.get() || result.is_err()) {
+        if self.gaps.is_some() && (self.doubts().has_any() || self.needs_dialect.get() || result.is_err()) {
             self.fill_gaps();
         }
-        let Self { out, shapes, needs_dialect, two_forms, gaps, .. } = self;
-        let (out, start) = (&mut **out, self.start);
+        std::mem::swap(self.target, &mut self.out);
+        let Self { target, shapes, needs_dialect, two_forms, version, gaps, .. } = self;
+        let (out, start) = (&mut **target, self.start);
         let value_bytes = out.len() - start - ENVELOPE_BYTES;
         shapes.finish(out);
         if needs_dialect.get() {
@@ -136,16 +172,27 @@ impl<'o> Encoder<'o> {
         }
         let result = result.and_then(|()| two_forms.append_to(out, start)).and_then(|()| {
             let table_bytes = out.len() - start - ENVELOPE_BYTES - value_bytes;
-            Ok(write_envelope(&mut out[start..], value_bytes + gaps.as_deref().map_or(0, Gaps::bytes), table_bytes)?)
+            Ok(write_envelope(
+                &mut out[start..],
+                *version,
+                value_bytes + gaps.as_deref().map_or(0, Gaps::bytes),
+                table_bytes,
+            )?)
         });
         result.map(|()| Outcome::Written).inspect_err(|_| out.truncate(start))
     }
 
-    /// Makes the message whole, because alternatives are chosen by decoding it.
+    #[inline]
+    fn doubts(&self) -> Doubts {
+        Doubts { has_alternatives: self.two_forms.has_alternatives(), has_null_some: self.has_null_some }
+    }
+
+    /// Makes the message whole, because doubts are resolved by decoding it.
     #[cold]
     fn fill_gaps(&mut self) {
         if let Some(gaps) = self.gaps.take() {
-            std::mem::take(gaps).fill(self.out, |position, bytes| self.two_forms.shift(position, bytes.cast_signed()));
+            std::mem::take(gaps)
+                .fill(&mut self.out, |position, bytes| self.two_forms.shift(position, bytes.cast_signed()));
         }
     }
 
@@ -185,7 +232,7 @@ impl<'o> Encoder<'o> {
     /// Replaces the head of a container whose content is written.
     fn replace_head(&mut self, place: Range<usize>, kind: Counted, number: usize) -> Result {
         let before = self.out.len();
-        put::replace_head(self.out, place.clone(), kind, number)?;
+        put::replace_head(&mut self.out, place.clone(), kind, number)?;
         let distance = self.out.len().wrapping_sub(before).cast_signed();
         self.two_forms.shift(place.end, distance);
         if let Some(gaps) = &mut self.gaps {
@@ -201,42 +248,32 @@ impl<'o> Encoder<'o> {
     }
 
     /// Begins a variant with content, which is a record with one field.
+    #[inline(never)]
     fn enter_variant(&mut self, variant: &'static str) -> Result {
         if self.two_forms.is_binary {
-            put::head(self.out, Counted::Map, 1)?;
-            put::text(self.out, variant)?;
+            put::head(&mut self.out, Counted::Map, 1)?;
+            put::text(&mut self.out, variant)?;
         } else {
-            let node = self.shapes.then(Node::ROOT, variant);
+            let node = self.shapes.first(variant);
             let number = self.shapes.number(node)?;
-            put::head(self.out, Counted::Record, number)?;
+            put::head(&mut self.out, Counted::Record, number)?;
         }
         self.enter()
     }
 
-    #[inline]
-    fn items(&mut self, kind: Counted, length: Option<usize>, levels: u16) -> Result<Items<'_, 'o>> {
-        self.enter()?;
-        let declared = length.unwrap_or(0);
-        let start = self.out.len();
-        put::head(self.out, kind, declared)?;
-        Ok(Items { head: start..self.out.len(), encoder: self, kind, declared, count: 0, levels })
-    }
-
-    #[inline]
-    fn tuple(&mut self, length: usize, levels: u16) -> Result<Items<'_, 'o>> {
-        let mut items = self.items(Counted::List, Some(length), levels)?;
-        if items.encoder.tuples == Tuples::Marked {
-            items.mark_as_tuple()?;
+    /// Marks the nil at `start` as the content of a `Some`.
+    #[cold]
+    fn mark(&mut self, start: usize) -> Result {
+        self.has_null_some = true;
+        if self.version == Version::V1 {
+            return Ok(());
         }
-        Ok(items)
-    }
-
-    #[inline]
-    fn fields(&mut self, levels: u16) -> Result<Fields<'_, 'o>> {
-        self.enter()?;
-        let start = self.out.len();
-        self.out.extend_from_slice(&[m::RECORD8, 0]);
-        Ok(Fields { encoder: self, start, node: Node::ROOT, entries: 0, levels })
+        if usize::from(self.depth) + self.out.len() - start > usize::from(DEPTH_MAX) {
+            return Err(too_deep());
+        }
+        self.out.insert(start, m::SOME);
+        self.two_forms.include_mark(start);
+        Ok(())
     }
 }
 
@@ -249,7 +286,7 @@ macro_rules! integers {
     ($($method:ident($type:ty) => $put:ident,)*) => {$(
         #[inline]
         fn $method(self, number: $type) -> Result {
-            put::$put(self.out, number.into());
+            put::$put(&mut self.out, number.into());
             Ok(())
         }
     )*};
@@ -267,13 +304,19 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     type SerializeStructVariant = Fields<'a, 'o>;
 
     fn is_human_readable(&self) -> bool {
-        let TwoForms { is_asked, asked_at, is_binary, .. } = &self.two_forms;
-        if !is_binary && is_of_dialect(self.current) {
+        let TwoForms { is_asked, asked_at, is_binary, trusts_known_texts, .. } = &self.two_forms;
+        if *is_binary {
+            return false;
+        }
+        if *trusts_known_texts && two_forms::has_exact_text(self.current) {
+            return true;
+        }
+        if is_of_dialect(self.current) {
             self.needs_dialect.set(true);
         } else if !is_asked.replace(true) {
             asked_at.set((self.out.len(), self.depth));
         }
-        !is_binary
+        true
     }
 
     integers! {
@@ -297,13 +340,13 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
 
     #[inline]
     fn serialize_f32(self, number: f32) -> Result {
-        put::marked(self.out, m::F32, number.to_be_bytes());
+        put::f32(&mut self.out, number);
         Ok(())
     }
 
     #[inline]
     fn serialize_f64(self, number: f64) -> Result {
-        put::marked(self.out, m::F64, number.to_be_bytes());
+        put::f64(&mut self.out, number);
         Ok(())
     }
 
@@ -313,7 +356,7 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
 
     #[inline]
     fn serialize_str(self, text: &str) -> Result {
-        put::text(self.out, text)
+        put::text(&mut self.out, text)
     }
 
     /// Formats in place, where serde's default would allocate a string.
@@ -324,7 +367,7 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
         let length = self.out.len() - start - 2;
         match u8::try_from(length) {
             Ok(length) => self.out[start + 1] = length,
-            Err(_) => put::replace_head(self.out, start..start + 2, Counted::Str, length)?,
+            Err(_) => put::replace_head(&mut self.out, start..start + 2, Counted::Str, length)?,
         }
         Ok(())
     }
@@ -335,12 +378,12 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
             && !self.two_forms.is_asked.get()
             && let Some(content) = shared(bytes)
         {
-            put::head(self.out, Counted::Bytes, bytes.len())?;
+            put::head(&mut self.out, Counted::Bytes, bytes.len())?;
             gaps.places.push(self.out.len());
             gaps.contents.push(content);
             return Ok(());
         }
-        put::string(self.out, Counted::Bytes, bytes)
+        put::string(&mut self.out, Counted::Bytes, bytes)
     }
 
     #[inline]
@@ -349,10 +392,12 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
         Ok(())
     }
 
-    /// `Some(None)` is nil, as in JSON. Types that tell a missing field from a null rely on that.
+    /// `Some` is written as its content, as in JSON. So a field can become optional without breaking a peer.
     #[inline]
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
-        self.value(value)
+        let start = self.out.len();
+        self.value(value)?;
+        if let Some(&(m::NIL | m::SOME)) = self.out.get(start) { self.mark(start) } else { Ok(()) }
     }
 
     #[inline]
@@ -394,14 +439,23 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     }
 
     #[inline]
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Result {
+        let elements = elements.into_iter();
+        let (least, most) = elements.size_hint();
+        self.serialize_seq(most.filter(|most| *most == least))?.collect(elements)
+    }
+
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn serialize_tuple(self, length: usize) -> Result<Items<'a, 'o>> {
         self.tuple(length, 1)
     }
 
+    #[inline]
     fn serialize_tuple_struct(self, _: &'static str, length: usize) -> Result<Items<'a, 'o>> {
         self.tuple(length, 1)
     }
 
+    #[inline]
     fn serialize_tuple_variant(
         self,
         _: &'static str,
@@ -423,6 +477,7 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
         self.fields(1)
     }
 
+    #[inline]
     fn serialize_struct_variant(
         self,
         _: &'static str,
@@ -433,140 +488,4 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
         self.enter_variant(variant)?;
         self.fields(2)
     }
-}
-
-/// Writes a list or a map. It corrects the head at the end if the length was unknown or wrong.
-struct Items<'a, 'o> {
-    encoder: &'a mut Encoder<'o>,
-    kind: Counted,
-    head: Range<usize>,
-    declared: usize,
-    count: usize,
-    /// The levels of depth that end with it.
-    levels: u16,
-}
-
-impl Items<'_, '_> {
-    #[cold]
-    fn mark_as_tuple(&mut self) -> Result {
-        self.encoder.out.truncate(self.head.start);
-        put::marked(self.encoder.out, m::LIST32, be_length(self.declared)?);
-        self.head.end = self.encoder.out.len();
-        Ok(())
-    }
-
-    #[inline]
-    fn item<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
-        self.count += 1;
-        self.encoder.value(value)
-    }
-
-    #[inline]
-    fn finish(self) -> Result {
-        self.encoder.depth -= self.levels;
-        if self.count == self.declared {
-            return Ok(());
-        }
-        self.encoder.replace_head(self.head, self.kind, self.count)
-    }
-}
-
-macro_rules! lists {
-    ($($trait:ident $method:ident,)*) => {$(
-        impl ser::$trait for Items<'_, '_> {
-            type Ok = ();
-            type Error = BoxedError;
-
-            #[inline]
-            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
-                self.item(value)
-            }
-
-            #[inline]
-            fn end(self) -> Result {
-                self.finish()
-            }
-        }
-    )*};
-}
-
-lists! {
-    SerializeSeq serialize_element,
-    SerializeTuple serialize_element,
-    SerializeTupleStruct serialize_field,
-    SerializeTupleVariant serialize_field,
-}
-
-impl ser::SerializeMap for Items<'_, '_> {
-    type Ok = ();
-    type Error = BoxedError;
-
-    #[inline]
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result {
-        self.item(key)
-    }
-
-    #[inline]
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
-        self.encoder.value(value)
-    }
-
-    #[inline]
-    fn end(self) -> Result {
-        self.finish()
-    }
-}
-
-/// Writes a record. Its shape is known only at its end, because fields may be skipped.
-struct Fields<'a, 'o> {
-    encoder: &'a mut Encoder<'o>,
-    start: usize,
-    /// The names so far.
-    node: Node,
-    /// The number of fields within a binary representation, where a struct is a map.
-    entries: usize,
-    levels: u16,
-}
-
-impl Fields<'_, '_> {
-    #[inline]
-    fn finish(self) -> Result {
-        let Self { encoder, start, node, entries, levels } = self;
-        encoder.depth -= levels;
-        let Some(number) = encoder.shapes.short_number(node) else {
-            return encoder.end_other_record(start, node, entries);
-        };
-        encoder.out[start + 1] = number;
-        Ok(())
-    }
-}
-
-macro_rules! records {
-    ($($trait:ident,)*) => {$(
-        impl ser::$trait for Fields<'_, '_> {
-            type Ok = ();
-            type Error = BoxedError;
-
-            #[cfg_attr(not(debug_assertions), inline(always))]
-            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result {
-                if self.encoder.two_forms.is_binary {
-                    self.entries += 1;
-                    put::text(self.encoder.out, name)?;
-                } else {
-                    self.node = self.encoder.shapes.then(self.node, name);
-                }
-                self.encoder.value(value)
-            }
-
-            #[inline]
-            fn end(self) -> Result {
-                self.finish()
-            }
-        }
-    )*};
-}
-
-records! {
-    SerializeStruct,
-    SerializeStructVariant,
 }

@@ -1,4 +1,4 @@
-//! Walks a value without encoding it: for its digest, and for its byte strings.
+//! Walks a value without encoding it: for its digest, for its byte strings, and for each `Some` of nil.
 use std::{
     any::type_name,
     cell::Cell,
@@ -8,7 +8,7 @@ use std::{
 use proconsul_msgpack::EncodeError;
 use serde::{Serialize, Serializer, ser};
 
-use crate::ser::is_of_dialect;
+use crate::{probe::is_null, ser::is_of_dialect};
 
 type Result<T = ()> = std::result::Result<T, EncodeError>;
 
@@ -51,6 +51,13 @@ pub fn byte_strings<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -
     survey.byte_strings
 }
 
+/// Counts each `Some` whose content is written as nil, as [`byte_strings`] counts.
+pub(crate) fn null_somes<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -> usize {
+    let mut survey = Survey::<NoHash>::new(is_human_readable);
+    let _an_encoder_reports_it = survey.value(value);
+    survey.null_somes
+}
+
 /// With this hasher, the compiler removes the walk over all parts without byte strings.
 #[derive(Default)]
 struct NoHash;
@@ -86,6 +93,7 @@ enum Kind {
 struct Survey<H> {
     hasher: H,
     byte_strings: ByteStrings,
+    null_somes: usize,
     is_human_readable: bool,
     has_two_forms: Cell<bool>,
     /// The type whose `Serialize` was called last.
@@ -95,7 +103,7 @@ struct Survey<H> {
 impl<H: Hasher + Default> Survey<H> {
     fn new(is_human_readable: bool) -> Self {
         let (hasher, byte_strings, has_two_forms) = Default::default();
-        Self { hasher, byte_strings, is_human_readable, has_two_forms, current: "" }
+        Self { hasher, byte_strings, null_somes: 0, is_human_readable, has_two_forms, current: "" }
     }
 
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
@@ -182,6 +190,7 @@ impl<'s, H: Hasher + Default> Serializer for &'s mut Survey<H> {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
+        self.null_somes += usize::from(is_null(value));
         self.note(Kind::Some, ())?;
         self.value(value)
     }

@@ -41,6 +41,8 @@ struct Row {
     compared_with: (usize, usize),
     /// The shape has exactly these names, in their order.
     is_equal: bool,
+    /// The shape's only name, once an enum has had a variant of that name.
+    variant: Option<&'static str>,
 }
 
 #[derive(Debug, Default)]
@@ -76,7 +78,8 @@ impl<'de> Table<'de> {
                 name(&mut rest)?;
             }
             budget.charge(size_of::<Row>())?;
-            list.push(Row { names: start..encoded.len() - rest.len(), count, compared_with: (0, 0), is_equal: false });
+            let names = start..encoded.len() - rest.len();
+            list.push(Row { names, count, compared_with: (0, 0), is_equal: false, variant: None });
         }
         let is_small = encoded.len() <= KEPT_BYTES_MAX && list.len() <= KEPT_SHAPES_MAX;
         Ok(Self { encoded, rows: Rows { list, key: if is_small { encoded.into() } else { Box::default() } } })
@@ -98,6 +101,13 @@ impl<'de> Table<'de> {
         row.is_equal
     }
 
+    /// Returns a shape's only name if it is known to be a variant's. Such a name needs no validation.
+    #[inline]
+    pub(crate) fn variant(&mut self, number: usize, variants: &'static [&'static str]) -> Option<&'static str> {
+        let row = self.rows.list.get_mut(number)?;
+        row.variant.or_else(|| row.find_variant(self.encoded, variants))
+    }
+
     /// Ends the use of the table, which the thread then remembers.
     #[inline]
     pub(crate) fn give_back(&mut self) {
@@ -108,6 +118,13 @@ impl<'de> Table<'de> {
 }
 
 impl Row {
+    #[cold]
+    fn find_variant(&mut self, table: &[u8], variants: &'static [&'static str]) -> Option<&'static str> {
+        let name = name(&mut &table[self.names.clone()]).ok().filter(|_| self.count == 1)?;
+        self.variant = variants.iter().copied().find(|variant| variant.as_bytes() == name);
+        self.variant
+    }
+
     #[cold]
     fn compare(&mut self, table: &[u8], fields: &'static [&'static str]) {
         let mut names = &table[self.names.clone()];

@@ -10,6 +10,7 @@ use proconsul_netrpc::{
 use proconsul_rpc::internal::{
     Codec, Definition, ErrorBody, Frame, Frames, OPENED, Role, STANDARD_MSGPACK, is_compact,
 };
+use proconsul_rpc::wire::Version;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 use tokio::{
@@ -73,7 +74,9 @@ pub(in crate::rpc) async fn run(arguments: &CallArguments, json: bool, unknown: 
     // `--raw` promises MessagePack.
     let types = Types::of(schema, arguments.wire_json || arguments.raw);
     let is_one_line = json || arguments.watch || has(Role::Replies);
-    let call = Call { arguments, target, types, method, codec: codec.agreed(types.is_compact), is_one_line };
+    // The command makes no offer, so it takes the version that every such server reads.
+    let codec = codec.agreed(types.is_compact.then_some(Version::V1));
+    let call = Call { arguments, target, types, method, codec, is_one_line };
 
     let mut input = read_input(&arguments.data)?;
     let given =

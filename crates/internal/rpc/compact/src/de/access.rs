@@ -7,7 +7,7 @@ use serde::{
     de::{DeserializeSeed, EnumAccess, Error, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor},
 };
 
-use super::{Budget, Decoder, Result, name::Name, passes::KeyForm, text};
+use super::{Decoder, Result, name::Name, passes::KeyForm, text};
 use crate::{
     DecodeError, marker as m,
     reader::{self, Head},
@@ -79,23 +79,19 @@ impl<'de> MapAccess<'de> for KnownFields<'_, 'de> {
     }
 }
 
-/// A byte string as a list of numbers.
-pub(super) struct ByteList<'a> {
-    pub(super) bytes: &'a [u8],
-    pub(super) budget: &'a mut Budget,
+/// A variant with content, whose name is neither read nor validated.
+pub(super) struct KnownVariant<'a, 'de> {
+    pub(super) decoder: &'a mut Decoder<'de>,
+    pub(super) name: &'static str,
 }
 
-impl<'de> SeqAccess<'de> for ByteList<'_> {
+impl<'a, 'de> EnumAccess<'de> for KnownVariant<'a, 'de> {
     type Error = DecodeError;
+    type Variant = &'a mut Decoder<'de>;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
-        let Some(&byte) = self.bytes.split_off_first() else { return Ok(None) };
-        self.budget.charge_element(size_of::<T::Value>(), 1, false)?;
-        seed.deserialize(byte.into_deserializer()).map(Some)
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        Some(self.bytes.len())
+    #[inline]
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self::Variant)> {
+        Ok((seed.deserialize(Name::readable(self.name))?, self.decoder))
     }
 }
 
@@ -140,31 +136,32 @@ impl<'a, 'de> Entries<'a, 'de> {
         }
     }
 
-    /// Reads the next key if it is a string.
-    fn name(&mut self) -> Result<Option<Name<'_, 'de>>> {
-        let binary =
-            self.decoder.binary_part().filter(|_| self.names.is_none()).inspect(|part| part.is_untyped.set(true));
-        let Decoder { reader, budget, key_at, map_at, has_asked, .. } = &mut *self.decoder;
-        let name = match (&mut self.names, reader.rest.first()) {
-            (Some(names), _) => {
-                let name = reader::name(names)?;
-                budget.charge(name.len().saturating_sub(FREE_NAME_BYTES))?;
-                name
-            }
-            (None, Some(m::FIXSTR..=m::FIXSTR_LAST | m::STR8..=m::STR32)) => reader::name(&mut reader.rest)?,
-            (None, _) => {
-                (*key_at, *map_at) = (reader.rest.len(), self.start);
-                return Ok(None);
-            }
-        };
-        text(name).map(|text| Some(Name { text, binary, has_asked: Some(has_asked) }))
+    /// Reads the next key, which is a string.
+    #[inline]
+    fn name(&mut self) -> Result<&'de str> {
+        if self.names.is_some() { self.field_name() } else { self.decoder.string() }
+    }
+
+    #[inline(never)]
+    fn field_name(&mut self) -> Result<&'de str> {
+        let name = reader::name(self.names.get_or_insert_default())?;
+        self.decoder.budget.charge(name.len().saturating_sub(FREE_NAME_BYTES))?;
+        text(name)
     }
 
     #[inline]
     fn key<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<K::Value> {
-        if let Some(name) = self.name()? {
-            return seed.deserialize(name);
+        let binary = if self.names.is_some() || self.decoder.input.binary.is_empty() {
+            None
+        } else {
+            self.decoder.binary_part().inspect(|part| part.is_untyped.set(true))
+        };
+        let rest = self.decoder.reader.rest;
+        if self.names.is_some() || matches!(rest, [m::FIXSTR..=m::FIXSTR_LAST | m::STR8..=m::STR32, ..]) {
+            let text = self.name()?;
+            return seed.deserialize(Name { text, binary, has_asked: Some(&self.decoder.has_asked) });
         }
+        (self.decoder.key_at, self.decoder.map_at) = (rest.len(), self.start);
         if self.is_open {
             return seed.deserialize(&mut *self.decoder);
         }
@@ -223,14 +220,17 @@ impl<'de> VariantAccess<'de> for &mut Decoder<'de> {
         }
     }
 
+    #[inline]
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value> {
         seed.deserialize(self)
     }
 
+    #[inline]
     fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
         self.deserialize_tuple(length, visitor)
     }
 
+    #[inline]
     fn struct_variant<V: Visitor<'de>>(self, fields: &'static [&'static str], visitor: V) -> Result<V::Value> {
         self.deserialize_struct("", fields, visitor)
     }

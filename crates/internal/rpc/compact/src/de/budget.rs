@@ -4,7 +4,7 @@
 //! one byte that become large values, as `None` does in a list of large options.
 use proconsul_msgpack::EXPANSION_FREE;
 
-use crate::{DecodeError, error::Cause, marker as m};
+use crate::{DecodeError, error::Cause, marker as m, packed::Packed};
 
 /// Least that an element of a request counts, unless it owns no allocation: its slot, its container's spare room, and its allocation.
 pub const ELEMENT_BYTES: usize = 128;
@@ -12,34 +12,50 @@ pub const ELEMENT_BYTES: usize = 128;
 /// Least that a number takes in a type that may own an allocation, such as serde's buffer or a `Box`.
 const BOXED_NUMBER_BYTES: usize = 32;
 
+/// A budget is this many times the limit on the size of a message.
+const BUDGET_PER_MESSAGE: usize = 4;
+
 /// The memory that a value may take beyond 16 times its encoded size.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    /// `None` once it is exceeded.
-    bytes_left: Option<usize>,
+    bytes_left: usize,
+    is_exceeded: bool,
     element_bytes: usize,
+    /// How much longer the message could be within its size limit. So far, a packed list counts with the length of a plain one: packing
+    /// makes no value too large, and the largest message takes no more memory for it.
+    growth_left: usize,
 }
 
 impl Budget {
     /// Returns a budget of `bytes` in which each entry of a map, and each element of a list that may own an allocation, counts at least
     /// [`ELEMENT_BYTES`].
     pub const fn of_request(bytes: usize) -> Self {
-        Self { bytes_left: Some(bytes), element_bytes: ELEMENT_BYTES }
+        Self { element_bytes: ELEMENT_BYTES, ..Self::of_reply(bytes) }
     }
 
     /// Returns a budget of `bytes` without a limit on the number of elements.
     pub const fn of_reply(bytes: usize) -> Self {
-        Self { bytes_left: Some(bytes), element_bytes: 0 }
+        Self { bytes_left: bytes, is_exceeded: false, element_bytes: 0, growth_left: bytes / BUDGET_PER_MESSAGE }
+    }
+
+    /// Returns the budget for a value of this encoded size.
+    #[inline]
+    pub(crate) fn for_value(self, bytes: usize) -> Self {
+        Self { growth_left: self.growth_left.saturating_sub(bytes), ..self }
     }
 
     pub(crate) fn is_exceeded(&self) -> bool {
-        self.bytes_left.is_none()
+        self.is_exceeded
     }
 
     #[inline]
     pub(crate) fn charge(&mut self, bytes: usize) -> Result<(), DecodeError> {
-        self.bytes_left = self.bytes_left.and_then(|left| left.checked_sub(bytes));
-        if self.is_exceeded() { Err(Cause::TooLarge.into()) } else { Ok(()) }
+        let Some(left) = self.bytes_left.checked_sub(bytes) else {
+            (self.bytes_left, self.is_exceeded) = (0, true);
+            return Err(Cause::TooLarge.into());
+        };
+        self.bytes_left = left;
+        Ok(())
     }
 
     /// Charges the elements of a list that stands for a struct.
@@ -52,11 +68,32 @@ impl Budget {
     #[inline]
     pub(crate) fn charge_owning(&mut self, memory_bytes: usize, encoded: &[u8]) -> Result<(), DecodeError> {
         match encoded {
+            // No number is this long.
+            _ if encoded.len() > 1 + size_of::<u64>() => self.charge_element(memory_bytes, encoded.len(), true),
             [..=m::FIXINT_MAX | m::FALSE | m::TRUE | m::F32..=m::I64 | m::NEGATIVE_FIXINT.., ..] => {
                 self.charge_element(memory_bytes.max(BOXED_NUMBER_BYTES), encoded.len(), false)
             }
             _ => self.charge_element(memory_bytes, encoded.len(), true),
         }
+    }
+
+    /// Charges the first element of a packed list, as [`charge_owning`](Self::charge_owning) charges a number.
+    #[inline]
+    pub(crate) fn charge_packed(
+        &mut self,
+        memory_bytes: usize,
+        is_owning: bool,
+        list: Packed<'_>,
+    ) -> Result<(), DecodeError> {
+        let width = list.kind.width();
+        let growth = list.first_plain_bytes().saturating_sub(width).min(self.growth_left);
+        self.growth_left -= growth;
+        self.charge_element(memory_bytes.max(if is_owning { BOXED_NUMBER_BYTES } else { 0 }), width + growth, false)
+    }
+
+    /// Charges a mark, for which serde's buffer allocates.
+    pub(crate) fn charge_mark(&mut self) -> Result<(), DecodeError> {
+        self.charge_element(BOXED_NUMBER_BYTES, 1, false)
     }
 
     /// Charges an element that takes `memory_bytes`, and was read from `encoded_bytes`.
@@ -67,7 +104,8 @@ impl Budget {
         encoded_bytes: usize,
         may_allocate: bool,
     ) -> Result<(), DecodeError> {
-        let excess = memory_bytes.saturating_sub(encoded_bytes.saturating_mul(EXPANSION_FREE));
+        let is_free = encoded_bytes > memory_bytes / EXPANSION_FREE;
+        let excess = if is_free { 0 } else { memory_bytes - encoded_bytes * EXPANSION_FREE };
         self.charge(if may_allocate { excess.max(self.element_bytes) } else { excess })
     }
 }

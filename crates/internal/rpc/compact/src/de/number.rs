@@ -2,7 +2,7 @@
 //!
 //! With its feature `arbitrary_precision`, `serde_json` writes a `Number` as a private struct with the digits as its only field. Any
 //! dependency can turn that feature on, so the receiver's build may not know the struct.
-use std::cell::Cell;
+use std::{any::type_name, cell::Cell, fmt::Display};
 
 use serde::{
     Deserializer,
@@ -10,11 +10,97 @@ use serde::{
     forward_to_deserialize_any,
 };
 
-use super::{Decoder, Result, name::Name};
+use super::{Decoder, Result, name::Name, passes::Hints};
 use crate::{DecodeError, reader::Head, reader::PRECISE_NUMBER};
 
+/// One of the ten integer types.
+pub(super) trait Integer: TryFrom<u64> + TryFrom<i64> + TryFrom<u128> + TryFrom<i128> {
+    /// Gives the number to a visitor that has asked for its type.
+    fn visit<'de, V: Visitor<'de>>(self, hints: &Hints, visitor: V) -> Result<V::Value>;
+}
+
+macro_rules! integers {
+    ($($type:ident $visit:ident $is_signed:literal,)*) => {$(
+        impl Integer for $type {
+            #[inline]
+            fn visit<'de, V: Visitor<'de>>(self, hints: &Hints, visitor: V) -> Result<V::Value> {
+                if $is_signed && hints.prefers_unsigned && self >= Self::default() {
+                    return visitor.visit_u64(self as u64);
+                }
+                visitor.$visit(self)
+            }
+        }
+    )*};
+}
+
+integers! {
+    i8 visit_i8 true,
+    i16 visit_i16 true,
+    i32 visit_i32 true,
+    i64 visit_i64 true,
+    i128 visit_i128 false,
+    u8 visit_u8 false,
+    u16 visit_u16 false,
+    u32 visit_u32 false,
+    u64 visit_u64 false,
+    u128 visit_u128 false,
+}
+
+#[inline]
+pub(super) fn integer<T: Integer>(head: Head<'_>) -> Result<T> {
+    match head {
+        Head::Uint(number) => narrowed(number),
+        Head::Int(number) => narrowed(number),
+        Head::WideUint(bytes) => narrowed(u128::from_be_bytes(*bytes)),
+        Head::WideInt(bytes) => narrowed(i128::from_be_bytes(*bytes)),
+        Head::F32(_) | Head::F64(_) => Err(head.unexpected("an integer")),
+        other => Err(other.unexpected("a number")),
+    }
+}
+
+#[inline]
+fn narrowed<T: TryFrom<N>, N: Copy + Default + PartialOrd + Display>(number: N) -> Result<T> {
+    T::try_from(number).map_err(|_| match type_name::<T>() {
+        name if name.starts_with('u') && number < N::default() => {
+            Error::custom(format_args!("a negative integer ({number}) for an unsigned one"))
+        }
+        name => Error::custom(format_args!("{number} does not fit {name}")),
+    })
+}
+
+pub(super) fn float(head: Head<'_>) -> Result<f64> {
+    Ok(match head {
+        Head::F64(number) => number,
+        Head::F32(number) => widened(number),
+        Head::Uint(number) => number as f64,
+        Head::Int(number) => number as f64,
+        Head::WideUint(bytes) => u128::from_be_bytes(*bytes) as f64,
+        Head::WideInt(bytes) => i128::from_be_bytes(*bytes) as f64,
+        other => return Err(other.unexpected("a number")),
+    })
+}
+
+/// Gives a number to a visitor that has asked for an `f32`.
+#[inline(never)]
+pub(super) fn visit_f32<'de, V: Visitor<'de>>(head: Head<'_>, visitor: V) -> Result<V::Value> {
+    if let Head::F32(number) = head { visitor.visit_f32(number) } else { visitor.visit_f64(float(head)?) }
+}
+
+/// Gives a number to a visitor that has not asked for a type.
+#[inline]
+pub(super) fn visit_untyped<'de, V: Visitor<'de>>(head: Head<'_>, visitor: V) -> Result<V::Value> {
+    match head {
+        Head::Uint(number) => visitor.visit_u64(number),
+        Head::Int(number) => visitor.visit_i64(number),
+        Head::WideUint(bytes) => visitor.visit_u128(u128::from_be_bytes(*bytes)),
+        Head::WideInt(bytes) => visitor.visit_i128(i128::from_be_bytes(*bytes)),
+        Head::F32(number) if !number.is_finite() => visitor.visit_f32(number),
+        other => visitor.visit_f64(float(other)?),
+    }
+}
+
 /// Returns the `f64` with the same decimal digits: 0.1, and not 0.10000000149. It converts back to the same `f32`.
-pub(super) fn widened(number: f32) -> f64 {
+fn widened(number: f32) -> f64 {
     number.to_string().parse().ok().filter(|wide| *wide as f32 == number).unwrap_or(number.into())
 }
 
@@ -31,8 +117,10 @@ fn parsed(digits: &str) -> Result<(Head<'static>, bool)> {
 }
 
 impl<'de> Decoder<'de> {
-    /// Reads the rest of a precise number for a type that wants a plain one. Any other head is returned as it is.
-    pub(super) fn plain_number(&mut self, head: Head<'de>) -> Result<Head<'de>> {
+    /// Reads a head for a type that wants a plain number. A precise number becomes one.
+    #[inline(never)]
+    pub(super) fn plain_number(&mut self) -> Result<Head<'de>> {
+        let head = Head::read(&mut self.reader.rest)?;
         if self.reader.is_record_of(head, PRECISE_NUMBER) { Ok(parsed(self.string()?)?.0) } else { Ok(head) }
     }
 

@@ -24,8 +24,8 @@ use crate::{
 /// Length up to which a byte string that is no text may be taken for an ID or a hash.
 const ID_BYTES_MAX: usize = 1024;
 
-/// Most maps, and most byte strings, that get a pass of their own to show what their types want.
-const PROBES_MAX: usize = 32;
+/// Most maps, most byte strings and most marks that get a pass of their own to show what their types want.
+pub(super) const PROBES_MAX: usize = 32;
 
 /// How the offers to a `T` are checked.
 pub(crate) enum Check<'a, T> {
@@ -66,10 +66,14 @@ pub(super) struct Hints {
     pub(super) prefers_unsigned: bool,
     /// These visitors take no map. They were written for formats such as bincode.
     pub(super) by_position: Vec<StructVisitor>,
+    /// The ascending offsets of the [marks](super::marks) that are read as nil. `None` stands for all.
+    pub(super) ignored_marks: Option<Vec<usize>>,
+    /// The types of the visitors that cannot take `Some` of nil.
+    pub(super) without_marks: Vec<&'static str>,
 }
 
 /// The hints of a first pass.
-static NO_HINTS: Hints = Hints {
+pub(super) static NO_HINTS: Hints = Hints {
     offers: Offers { bytes: None, keys: None, direct: Vec::new() },
     key_form: KeyForm::AsSent,
     unfit: Vec::new(),
@@ -77,6 +81,8 @@ static NO_HINTS: Hints = Hints {
     rounds_numbers: false,
     prefers_unsigned: false,
     by_position: Vec::new(),
+    ignored_marks: None,
+    without_marks: Vec::new(),
 };
 
 /// How a key is offered. A *small* key is one that could be the position of a field or a variant.
@@ -105,7 +111,13 @@ pub(super) struct Seen {
     pub(super) has_unknown_number: bool,
     /// A visitor has refused a record with exactly its fields, without looking at any of them.
     pub(super) refuses_map: Option<StructVisitor>,
-    refusals: Refusals,
+    /// The offsets of the marks.
+    pub(super) marks: Vec<usize>,
+    /// Those among them that a visitor has met without asking for an `Option`.
+    pub(super) untyped_marks: Vec<usize>,
+    /// The type of the first visitor that has failed on `Some` of nil.
+    pub(super) refuses_mark: Option<&'static str>,
+    pub(super) refusals: Refusals,
     has_asked: bool,
 }
 
@@ -125,7 +137,7 @@ impl Seen {
     /// Returns true if a successful first pass may have given a wrong value.
     #[inline]
     fn needs_check(&self) -> bool {
-        !self.is_certain() || self.has_unknown_number
+        !self.is_certain() || self.has_unknown_number || !self.marks.is_empty()
     }
 
     #[inline]
@@ -195,6 +207,13 @@ pub(crate) fn read_plain<T: DeserializeOwned>(message: &Opened<'_>, budget: Budg
     result
 }
 
+/// Returns the ascending offsets of the marks that a `T` does not need, because it reads the same value without them.
+pub(crate) fn redundant_marks<T: DeserializeOwned>(message: &Opened<'_>, check: &Check<'_, T>) -> Vec<usize> {
+    let input = Input { value: message.value, table: message.table, binary: &[], budget: Budget::of_reply(usize::MAX) };
+    let passes = Passes { message, input, check };
+    passes.redundant_marks(&passes.with_offers(passes.run(NO_HINTS.clone())))
+}
+
 impl Decoder<'_> {
     /// Reads the table, and decodes the whole value.
     #[cfg_attr(not(debug_assertions), inline(always))]
@@ -227,10 +246,10 @@ impl Decoder<'_> {
     }
 }
 
-struct Pass<T> {
-    result: Result<T>,
-    hints: Hints,
-    seen: Seen,
+pub(super) struct Pass<T> {
+    pub(super) result: Result<T>,
+    pub(super) hints: Hints,
+    pub(super) seen: Seen,
 }
 
 impl<T: DeserializeOwned> Pass<T> {
@@ -240,22 +259,27 @@ impl<T: DeserializeOwned> Pass<T> {
         Self { result, hints, seen }
     }
 
-    fn is_too_large(&self) -> bool {
+    pub(super) fn is_too_large(&self) -> bool {
         self.result.as_ref().is_err_and(|error| error.is_too_large())
     }
 }
 
 /// Runs the further passes. Each one adds a hint, and a program has only so many visitors. Each kind of offer is
 /// withdrawn at most twice, or probed [`PROBES_MAX`] times. So the number of passes has a limit.
-struct Passes<'a, T> {
-    message: &'a Opened<'a>,
+pub(super) struct Passes<'a, T> {
+    pub(super) message: &'a Opened<'a>,
     input: Input<'a>,
-    check: &'a Check<'a, T>,
+    pub(super) check: &'a Check<'a, T>,
 }
 
 impl<T: DeserializeOwned> Passes<'_, T> {
     #[cold]
     fn after(&self, first: Pass<T>) -> Pass<T> {
+        self.with_marks(self.with_offers(first))
+    }
+
+    /// Decides which byte strings and keys the type gets as they are.
+    pub(super) fn with_offers(&self, first: Pass<T>) -> Pass<T> {
         let pass = self.until_decoded(first);
         if pass.result.is_err() {
             return pass;
@@ -270,8 +294,14 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         }
     }
 
-    fn run(&self, hints: Hints) -> Pass<T> {
-        Pass::run(self.input, hints)
+    /// Runs a pass, and repeats it for each type of visitor that refuses a mark.
+    pub(super) fn run(&self, mut hints: Hints) -> Pass<T> {
+        loop {
+            let pass = Pass::run(self.input, hints);
+            let Some(visitor) = pass.seen.refuses_mark.filter(|_| !pass.is_too_large()) else { return pass };
+            hints = pass.hints;
+            hints.without_marks.push(visitor);
+        }
     }
 
     /// Adds hints until the type decodes the message, or none is left.
@@ -306,7 +336,8 @@ impl<T: DeserializeOwned> Passes<'_, T> {
 
     fn has_precise_number(&self, result: &Result<T>) -> bool {
         let (Check::Result(view), Ok(value)) = (self.check, result) else { return false };
-        let (message, name) = (view(value).reencode(Tuples::Plain).unwrap_or_default(), PRECISE_NUMBER.as_bytes());
+        let (message, name) =
+            (view(value).reencode(self.message.version, Tuples::Plain).unwrap_or_default(), PRECISE_NUMBER.as_bytes());
         Opened::of(&message).is_ok_and(|message| message.table.windows(name.len()).any(|window| window == name))
     }
 
@@ -426,7 +457,7 @@ fn within_probe_limit(groups: Vec<Vec<usize>>) -> Vec<Vec<usize>> {
     vec![all]
 }
 
-fn without(offered: &[usize], withdrawn: &[usize]) -> Vec<usize> {
+pub(super) fn without(offered: &[usize], withdrawn: &[usize]) -> Vec<usize> {
     offered.iter().copied().filter(|offset| withdrawn.binary_search(offset).is_err()).collect()
 }
 

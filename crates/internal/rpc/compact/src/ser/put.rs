@@ -68,6 +68,16 @@ fn negative(out: &mut Vec<u8>, number: i64) {
     }
 }
 
+#[inline]
+pub(super) fn f32(out: &mut Vec<u8>, number: f32) {
+    marked(out, m::F32, number.to_be_bytes());
+}
+
+#[inline]
+pub(super) fn f64(out: &mut Vec<u8>, number: f64) {
+    marked(out, m::F64, number.to_be_bytes());
+}
+
 pub(super) fn wide_uint(out: &mut Vec<u8>, number: u128) {
     match u64::try_from(number) {
         Ok(narrow) => uint(out, narrow),
@@ -85,17 +95,34 @@ pub(super) fn wide_int(out: &mut Vec<u8>, number: i128) {
 
 #[inline(never)]
 pub(super) fn text(out: &mut Vec<u8>, text: &str) -> Result {
+    // Most texts are short, and their buffer has room.
+    if text.len() < 32 && text.len() < out.capacity() - out.len() {
+        out.push(m::FIXSTR | text.len() as u8);
+        out.extend_from_slice(text.as_bytes());
+        return Ok(());
+    }
+    other_text(out, text)
+}
+
+#[inline(never)]
+fn other_text(out: &mut Vec<u8>, text: &str) -> Result {
     string(out, Counted::Str, text.as_bytes())
 }
 
 #[inline]
 pub(crate) fn string(out: &mut Vec<u8>, kind: Counted, bytes: &[u8]) -> Result {
     head(out, kind, bytes.len())?;
-    if bytes.len() > SPARE_BYTES {
-        proconsul_budget::spare::reserve(out, bytes.len() + SPARE_BYTES);
-    }
+    reserve(out, bytes.len());
     out.extend_from_slice(bytes);
     Ok(())
+}
+
+/// Makes room for the content of a string or a packed list, if it is large.
+#[inline]
+pub(super) fn reserve(out: &mut Vec<u8>, bytes: usize) {
+    if bytes > SPARE_BYTES {
+        proconsul_budget::spare::reserve(out, bytes + SPARE_BYTES);
+    }
 }
 
 #[inline]
@@ -107,6 +134,7 @@ pub(super) fn head(out: &mut Vec<u8>, kind: Counted, number: usize) -> Result {
         (Counted::Str, Ok(short)) => marked(out, m::STR8, [short]),
         (Counted::Bytes, Ok(short)) => marked(out, m::BYTES8, [short]),
         (Counted::Record, Ok(short)) => marked(out, m::RECORD8, [short]),
+        (Counted::List, _) if number <= u16::MAX.into() => marked(out, m::LIST16, (number as u16).to_be_bytes()),
         _ => return long_head(out, kind, number),
     }
     Ok(())

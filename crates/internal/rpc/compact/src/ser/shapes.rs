@@ -13,6 +13,9 @@ use super::{
 /// Most nodes of a tree that a thread keeps. A struct that skips many of its fields can have millions of shapes.
 const KEPT_NODES_MAX: usize = 4096;
 
+/// Number of the root's children that are found without a search.
+const SHORTCUTS: usize = 256;
+
 thread_local! {
     static KEPT: Cell<Option<Shapes>> = const { Cell::new(None) };
 }
@@ -53,12 +56,18 @@ pub(super) struct Shapes {
     nodes: Vec<Links>,
     /// The shapes of the current message, by their numbers.
     used: Vec<Node>,
+    /// Children of the root, by a hash of the name's address. Every variant and every first field is one, and they take turns.
+    shortcuts: Vec<Node>,
 }
 
 impl Shapes {
     /// Takes the thread's tree. A `Serialize` that encodes another message meanwhile gets a new one.
     fn borrow() -> Self {
-        let new = || Self { nodes: vec![Links::new("", Node::ROOT, Node::ROOT)], used: Vec::new() };
+        let new = || Self {
+            nodes: vec![Links::new("", Node::ROOT, Node::ROOT)],
+            used: Vec::new(),
+            shortcuts: vec![Node::ROOT; SHORTCUTS],
+        };
         KEPT.try_with(Cell::take).ok().flatten().unwrap_or_else(new)
     }
 
@@ -85,18 +94,43 @@ impl Shapes {
     pub(super) fn then(&mut self, parent: Node, name: &'static str) -> Node {
         match self.nodes.get(parent.0) {
             Some(links) if links.child_name.is_some_and(|known| ptr::eq(known, name)) => links.child,
-            _ => self.find(parent, name),
+            _ => self.other_child(parent, name),
         }
+    }
+
+    #[inline(never)]
+    fn other_child(&mut self, parent: Node, name: &'static str) -> Node {
+        if parent == Node::ROOT { self.first(name) } else { self.find(parent, name) }
+    }
+
+    /// Returns the list of only this name.
+    #[inline]
+    pub(super) fn first(&mut self, name: &'static str) -> Node {
+        // The names of one program lie side by side, so their low bits differ.
+        let slot = name.as_ptr().addr() % SHORTCUTS;
+        match self.shortcuts.get(slot) {
+            Some(&node) if node != Node::ROOT && ptr::eq(self.nodes[node.0].name, name) => node,
+            _ => self.find_first(name, slot),
+        }
+    }
+
+    #[inline(never)]
+    fn find_first(&mut self, name: &'static str, slot: usize) -> Node {
+        if self.nodes.is_empty() {
+            *self = Self::borrow();
+            return self.first(name);
+        }
+        self.shortcuts[slot] = self.find(Node::ROOT, name);
+        self.shortcuts[slot]
     }
 
     /// Finds or adds a child, and makes it the first one.
     #[inline(never)]
     fn find(&mut self, parent: Node, name: &'static str) -> Node {
-        if self.nodes.is_empty() {
-            *self = Self::borrow();
-            return self.then(parent, name);
-        }
         let first = self.nodes[parent.0].child;
+        if first != Node::ROOT && ptr::eq(self.nodes[first.0].name, name) {
+            return first;
+        }
         let (mut before, mut found) = (first, self.nodes[first.0].sibling);
         while found != Node::ROOT && !ptr::eq(self.nodes[found.0].name, name) {
             (before, found) = (found, self.nodes[found.0].sibling);

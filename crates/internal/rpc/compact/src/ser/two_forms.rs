@@ -8,6 +8,7 @@ use super::{Encoder, Result};
 use crate::{
     ENVELOPE_BYTES,
     appendix::{self, Alternative, Status},
+    marker as m,
     reader::Head,
 };
 
@@ -19,6 +20,8 @@ pub(super) struct TwoForms {
     pub(super) asked_at: Cell<(usize, u16)>,
     /// The second run is in progress.
     pub(super) is_binary: bool,
+    /// A type whose [text is known to be exact](has_exact_text) is written only as text.
+    pub(super) trusts_known_texts: bool,
     /// The end of the first run's output, or its error.
     readable: Option<Result<usize>>,
     /// For each alternative, its place in the output and in `binary`, and whether it lacks a readable form.
@@ -35,6 +38,17 @@ impl TwoForms {
     pub(super) fn shift(&mut self, position: usize, distance: isize) {
         for (place, ..) in self.places.iter_mut().rev().take_while(|(place, ..)| place.start >= position) {
             *place = place.start.wrapping_add_signed(distance)..place.end.wrapping_add_signed(distance);
+        }
+    }
+
+    /// Follows the output, which has got a mark before the nil at `position`. If that nil has an alternative, the mark belongs to it.
+    pub(super) fn include_mark(&mut self, position: usize) {
+        if let Some((place, binary, _)) = self.places.last_mut().filter(|(place, ..)| place.start == position) {
+            place.end += 1;
+            if let Some(&(m::NIL | m::SOME)) = self.binary.get(binary.start) {
+                self.binary.insert(binary.start, m::SOME);
+                binary.end += 1;
+            }
         }
     }
 
@@ -91,12 +105,40 @@ impl Encoder<'_> {
     }
 }
 
+/// Returns true for the standard library's IP and socket addresses, and for a UUID. Their text has all that their binary representation
+/// has, whatever the value. No trial can show that for a whole type.
+#[inline]
+pub(super) fn has_exact_text(type_name: &str) -> bool {
+    let name = type_name.trim_start_matches('&');
+    name.starts_with("core::net::") || name == "uuid::Uuid"
+}
+
 /// Returns true if the readable representation is the binary one in hex digits and hyphens, as for a UUID or a hash. Neither can have
 /// more information then, which saves the trial of the most common messages.
 fn spells_in_hex(mut readable: &[u8], mut binary: &[u8]) -> bool {
     let (Ok(Head::Str(text)), Ok(Head::Bytes(bytes))) = (Head::read(&mut readable), Head::read(&mut binary)) else {
         return false;
     };
-    let digits = text.iter().filter(|letter| **letter != b'-').map(|letter| char::from(*letter).to_digit(16));
-    digits.eq(bytes.iter().flat_map(|byte| [byte >> 4, byte & 0x0f]).map(|digit| Some(digit.into())))
+    let mut at = 0;
+    for byte in bytes {
+        at += usize::from(text.get(at) == Some(&b'-'));
+        let Some(&[high, low]) = text.get(at..at + 2) else { return false };
+        if HEX_DIGITS[usize::from(high)] << 4 | HEX_DIGITS[usize::from(low)] != u16::from(*byte) {
+            return false;
+        }
+        at += 2;
+    }
+    at == text.len()
 }
+
+/// The value of each byte as a hex digit, or a number above 255.
+static HEX_DIGITS: [u16; 256] = {
+    let (mut values, mut byte) = ([0x100; 256], 0);
+    while byte < values.len() {
+        if let Some(digit) = (byte as u8 as char).to_digit(16) {
+            values[byte] = digit as u16;
+        }
+        byte += 1;
+    }
+    values
+};

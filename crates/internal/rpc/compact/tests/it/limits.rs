@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use proconsul_compact::{Budget, ELEMENT_BYTES, Parts, decode, decode_verified, encode_into};
+use proconsul_compact::{Budget, ELEMENT_BYTES, Parts, Version, decode, decode_verified, encode_into};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::{Value, json};
 
@@ -17,7 +17,12 @@ fn message(value: &[u8], table: &[u8]) -> Vec<u8> {
 fn the_sender_refuses_the_depth_that_the_receiver_refuses() {
     let nested = |depth| (0..depth).fold(Value::Null, |inner, _| Value::Array(vec![inner]));
     assert_eq!(converted::<Value>(&nested(192)).unwrap(), nested(192));
-    assert!(encode_into(&mut Vec::new(), &nested(193)).unwrap_err().to_string().contains("nested deeper than 192"));
+    assert!(
+        encode_into(&mut Vec::new(), Version::LATEST, &nested(193))
+            .unwrap_err()
+            .to_string()
+            .contains("nested deeper than 192")
+    );
 
     let deep = message(&[&[0x91; 100_000][..], &[0xc0]].concat(), &[]);
     assert!(decode::<Value>(&deep, BUDGET).unwrap_err().to_string().contains("nested deeper than 192"));
@@ -91,7 +96,12 @@ fn a_malformed_message_names_its_fault() {
     for (bytes, fault) in [
         (message(&[1], &[])[..10].to_vec(), "not a whole message"),
         (message(&[0xdd, 0xff, 0xff, 0xff, 0xff], &[]), "end inside a value"),
-        (message(&[0xc7], &[]), "0xc7 begins no value"),
+        (message(&[0xc9], &[]), "0xc9 begins no value"),
+        (message(&[0xc7, 8, 0xdd, 0xff, 0xff, 0xff, 0xff], &[]), "end inside a value"),
+        (message(&[0xc7, 0, 0xdd, 0xff, 0xff, 0xff, 0xff], &[]), "0x00 begins no value"),
+        (message(&[0xc7, 0x21, 0x91, 1], &[]), "0x21 begins no value"),
+        (message(&[0xc8, 1], &[]), "0xc8 begins no value"),
+        (message(&[0xc8; 100_000], &[]), "nested deeper than 192"),
         (message(&[0xd4, 1], &[0x90]), "the shape 1"),
         (message(&[1], &[0x91, 1]), "lists of names"),
         (message(&[0xa1, 0xff], &[]), "not UTF-8"),
@@ -106,10 +116,10 @@ fn a_malformed_message_names_its_fault() {
 fn whatever_decodes_after_a_mutation_is_one_value_to_the_skipper() {
     #[derive(Serialize, Deserialize)]
     enum Tree {
-        Leaf(i128, f32, Bytes),
+        Leaf(i128, f32, Bytes, Vec<i32>, Option<Option<u8>>),
         Node { name: String, children: BTreeMap<u8, Tree> },
     }
-    let leaf = || Tree::Leaf(i128::MIN, 0.5, "abc".into());
+    let leaf = || Tree::Leaf(i128::MIN, 0.5, "abc".into(), vec![-70_000; 8], Some(None));
     let original = encoded(&Tree::Node { name: "root".into(), children: [(1, leaf()), (200, leaf())].into() });
     let mut decoded = 0;
     for seed in 0..20_000 {

@@ -122,3 +122,15 @@ pub(crate) fn tagged<T>(value: T) -> Tagged<T> {
 pub(crate) fn flat<T>(value: T) -> Flat<T> {
     Flat { inner: Some(Plain { value }) }
 }
+
+/// JSON's idiom for `Some` of null: the field is `Some` whenever it is there.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(bound(deserialize = "T: Deserialize<'de>"))]
+pub(crate) struct Present<T> {
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    pub(crate) value: Option<T>,
+}
+
+fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
+}

@@ -5,27 +5,29 @@ mod each_field; // each field is exact, or is what serde_json gives
 mod gaps; // byte strings that are left out of the output
 mod limits; // depth, memory and malformed messages
 mod lossy; // types that lose information
+mod marks; // `Some` of nil
 mod matched_texts; // the texts of serde and of `type_name` that the code relies on
 mod neighbours; // no field pays for another
-mod older_peers; // recorded messages from and to earlier releases
+mod older_peers; // recorded messages of the first version
 mod other_types; // a receiver whose type differs gets what serde_json gives it
+mod packed; // lists of one kind of number
 mod records; // shapes, and other versions of a struct
 mod two_forms; // readable and binary representations
 
-use proconsul_compact::{Budget, DecodeError, Outcome, decode_verified, encode_into, encode_verified};
+use proconsul_compact::{Budget, DecodeError, Outcome, Version, decode_verified, encode_into, encode_verified};
 use serde::{Serialize, de::DeserializeOwned};
 
 const BUDGET: Budget = Budget::of_request(64 << 20);
 
 fn encoded(value: &impl Serialize) -> Vec<u8> {
     let mut message = Vec::new();
-    assert_eq!(encode_into(&mut message, value), Ok(Outcome::Written));
+    assert_eq!(encode_into(&mut message, Version::LATEST, value), Ok(Outcome::Written));
     message
 }
 
 fn verified<T: Serialize + DeserializeOwned>(value: &T) -> Vec<u8> {
     let mut message = Vec::new();
-    assert_eq!(encode_verified::<T>(&mut message, value), Ok(Outcome::Written));
+    assert_eq!(encode_verified::<T>(&mut message, Version::LATEST, None, value), Ok(Outcome::Written));
     message
 }
 

@@ -273,7 +273,7 @@ fn an_argument_that_fits_only_as_messagepack_is_not_multiplied() {
 
 thread_local! {
     /// How often a [`Counter`] was serialized and deserialized.
-    static PASSES: Cell<[u8; 2]> = const { Cell::new([0; 2]) };
+    static PASSES: Cell<[u16; 2]> = const { Cell::new([0; 2]) };
 }
 
 struct Counter;
@@ -294,12 +294,51 @@ impl<'de> Deserialize<'de> for Counter {
 
 #[test]
 fn the_passes_over_a_message_are_those_of_the_manual() {
-    fn passes<T: Message>(value: T) -> [[u8; 2]; 2] {
+    fn passes<T: Message>(value: T) -> [[u16; 2]; 2] {
         let (message, of_sender) = (verified(&(Counter, value)), PASSES.take());
         decode_verified::<(Counter, T)>(&message, BUDGET).unwrap();
         [of_sender, PASSES.take()]
     }
-    let counted =
-        [passes(1), passes(IpAddr::from([10, 0, 0, 1])), passes(SIZE), passes(tagged(BTreeMap::from([(1, 1)])))];
-    assert_eq!(counted, [[[1, 0], [0, 1]], [[2, 1], [0, 1]], [[3, 2], [1, 1]], [[1, 0], [1, 1]]]);
+    assert_eq!([passes(1), passes(IpAddr::from([10, 0, 0, 1]))], [[[1, 0], [0, 1]]; 2]);
+    let counted = [passes(ByteSize(1024)), passes(SIZE), passes(tagged(BTreeMap::from([(1, 1)])))];
+    assert_eq!(counted, [[[2, 1], [0, 1]], [[3, 2], [1, 1]], [[1, 0], [1, 1]]]);
+}
+
+#[test]
+fn the_senders_trial_leaves_out_a_long_list_beside_a_part() {
+    fn decoded_by_sender<T: Message>(value: T) -> u16 {
+        let counters = Vec::from_iter((0..100).map(|_| (Counter, "a text".to_owned())));
+        let sent = (value, counters);
+        let (message, [_, decoded]) = (verified(&sent), PASSES.take());
+        assert_eq!(decode_verified::<(T, Vec<((), String)>)>(&message, BUDGET).unwrap().0, sent.0);
+        decoded
+    }
+    assert_eq!([decoded_by_sender(ByteSize(1024)), decoded_by_sender(SIZE), decoded_by_sender(Millis(1500))], [0; 3]);
+    // These types refuse to be emptied.
+    let (array, flattened) = ([[0.5_f64; 32]; 2], flat("x".repeat(300)));
+    assert_eq!(decoded_by_sender((SIZE, array, flattened)), 0);
+    // In serde's buffer, the list might select the variant that reads the part.
+    assert_eq!(decoded_by_sender(tagged(SIZE)), 200);
+}
+
+#[test]
+fn parts_within_and_beside_long_values_stay_exact() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(try_from = "Vec<String>")]
+    struct NotEmpty(Vec<String>);
+
+    impl TryFrom<Vec<String>> for NotEmpty {
+        type Error = &'static str;
+
+        fn try_from(texts: Vec<String>) -> Result<Self, Self::Error> {
+            if texts.is_empty() { Err("it is empty") } else { Ok(Self(texts)) }
+        }
+    }
+    let texts = || vec!["a text".repeat(10); 100];
+    let rows = (0..100).map(|key| (key, (texts(), (key % 40 == 7).then_some(ByteSize(SIZE.0 + key)))));
+    let sent = (BTreeMap::from_iter(rows), vec![7_u8; 1000], SIZE);
+    assert_arrives(&sent, &sent);
+    let sent = (NotEmpty(texts()), SIZE);
+    assert_arrives(&sent, &sent);
+    assert_as_in_json(&(texts(), ByteSize::mb(100), Keep::Size(ByteSize::gb(5))));
 }

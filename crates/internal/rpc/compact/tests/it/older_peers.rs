@@ -1,50 +1,39 @@
-//! Messages with two representations, from and to the releases 0.1.5 and 0.1.6.
-use std::{
-    collections::BTreeMap,
-    fmt::Debug,
-    net::{Ipv6Addr, SocketAddrV6},
-    time::Duration,
-};
+//! The first version of the form, against recorded messages of a peer that knows no other.
+mod cases; // the recorded values
 
-use bytesize::ByteSize;
-use proconsul_compact::{decode, decode_verified};
+use std::fmt::Debug;
+
+use proconsul_compact::{
+    Version, as_first_version, decode, decode_verified, encode_into, encode_verified, fits_first_version,
+};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{BUDGET, encoded, lossy::*, verified};
+use crate::{BUDGET, encoded, lossy::by_json, verified};
 
-fn recorded(name: &str, writer: &str) -> Vec<u8> {
-    let start = format!("{name} {writer} ");
+fn recorded(name: &str, sender: &str) -> Vec<u8> {
+    let start = format!("{name} {sender} ");
     let hex = include_str!("older_peers.txt").lines().find_map(|line| line.strip_prefix(&start)).unwrap();
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
 
-fn check<T: Debug + PartialEq + Serialize + DeserializeOwned>(name: &str, sent: &T, round_trips: bool) {
-    let read = |writer| decode_verified::<T>(&recorded(name, writer), BUDGET).unwrap();
+/// `is_exact`: the value arrives as it was sent, and otherwise as in JSON.
+fn check<T: Debug + PartialEq + Serialize + DeserializeOwned>(name: &str, sent: &T, is_exact: bool) {
+    let (typed, by_name) = (recorded(name, "typed"), recorded(name, "by-name"));
     let json = by_json::<T>(sent).ok();
-    assert_eq!(&read("0.1.5"), json.as_ref().unwrap_or(sent), "{name}");
-    for writer in ["0.1.6", "0.1.6-by-name", "0.1.7"] {
-        assert_eq!(&read(writer), if round_trips { sent } else { json.as_ref().unwrap() }, "{name} of {writer}");
+    let expected = if is_exact { sent } else { json.as_ref().unwrap() };
+    for message in [&typed, &by_name, &verified(sent), &encoded(sent)] {
+        assert_eq!(&decode_verified::<T>(message, BUDGET).unwrap(), expected, "{name}");
     }
-    if round_trips {
-        assert_eq!(&decode::<T>(&recorded(name, "0.1.6"), BUDGET).unwrap(), sent, "{name}");
-    }
-    assert_eq!(verified(sent), recorded(name, "0.1.7"), "{name}");
-    assert_eq!(encoded(sent), recorded(name, "0.1.6-by-name"), "{name}");
+    assert_eq!(&decode::<T>(&typed, BUDGET).unwrap(), expected, "{name}");
+
+    let mut written = [Vec::new(), Vec::new()];
+    encode_verified::<T>(&mut written[0], Version::V1, None, sent).unwrap();
+    encode_into(&mut written[1], Version::V1, sent).unwrap();
+    assert!(!fits_first_version(&encoded(sent)) || as_first_version(&encoded(sent)) == by_name, "{name}");
+    assert_eq!(written, [typed, by_name], "{name}");
 }
 
 #[test]
-fn what_0_1_6_delivers_exactly_stays_exact_in_both_directions() {
-    let (size, scoped) = (ByteSize(5_400_000_000), SocketAddrV6::new(Ipv6Addr::LOCALHOST, 80, 0, 7));
-    check("volume", &(size, scoped, tagged(ByteSize(1025))), true);
-    check("buffered", &flat(size), true);
-    check("keyed", &BTreeMap::from([(size, (scoped, Millis(1500)))]), true);
-    check("ports", &tagged((BTreeMap::from([(80, 1)]), Body::Binary("ab".into()))), true);
-}
-
-#[test]
-fn a_wrong_choice_of_0_1_6_is_neither_followed_nor_sent() {
-    let at = |millis| Stamp(Duration::from_millis(millis));
-    check("rotation", &(ByteSize::mb(100), Keep::Size(ByteSize::gb(5))), false);
-    check("job", &(Millis(2500), tagged(Millis(1500))), false);
-    check("lock", &(at(10_250), flat(at(70_250))), false);
+fn its_messages_are_read_and_it_is_sent_its_own_bytes() {
+    cases::check_all();
 }

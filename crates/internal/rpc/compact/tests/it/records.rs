@@ -1,7 +1,7 @@
 //! Shapes, and other versions of a struct.
 use std::{collections::BTreeMap, fmt};
 
-use proconsul_compact::{Outcome, Parts, decode, encode_into};
+use proconsul_compact::{Outcome, Parts, Version, decode, encode_into};
 use proconsul_msgpack::{GoStr, Scan, Scanner};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -25,7 +25,7 @@ fn line() -> Line {
 #[test]
 fn a_message_is_one_extension_with_each_list_of_names_once() {
     let message = encoded(&[line(), line()]);
-    let expected = b"\xc9\0\0\0\x1f\x50\0\0\0\x0f\x92\xd4\0\xa3tea\x02\xd4\0\xa3tea\x02\x92\xa4item\xa5count";
+    let expected = b"\xc9\0\0\0\x1f\x51\0\0\0\x0f\x92\xd4\0\xa3tea\x02\xd4\0\xa3tea\x02\x92\xa4item\xa5count";
     assert_eq!(message, expected);
     assert_eq!(Scanner::standard().feed(&message), Ok(Scan::Complete { used: message.len() }));
 }
@@ -123,7 +123,10 @@ fn a_wrong_or_missing_length_is_corrected() {
 #[test]
 fn a_go_string_asks_for_consuls_dialect() {
     let mut out = vec![1];
-    assert_eq!(encode_into(&mut out, &(line(), [Box::new(GoStr::from(&b"\xff"[..]))])), Ok(Outcome::NeedsDialect));
+    assert_eq!(
+        encode_into(&mut out, Version::LATEST, &(line(), [Box::new(GoStr::from(&b"\xff"[..]))])),
+        Ok(Outcome::NeedsDialect)
+    );
     assert_eq!(out, [1]);
 }
 

@@ -1,0 +1,122 @@
+//! Writes [packed lists](crate::packed).
+//!
+//! serde passes the elements one by one. So they are first written in the width of their type, for as long as they are of one kind.
+//! Then the list is narrowed to the width that its integers need, or is rewritten as a plain list.
+use serde::Serialize;
+
+use super::{
+    Result,
+    put::{self, Counted},
+};
+use crate::{
+    marker as m,
+    packed::{Kind, Packed},
+    probe::Number,
+};
+
+/// Fewest elements of a packed list. Shorter lists gain nothing, and are often tuples of several kinds.
+const ELEMENTS_MIN: usize = 8;
+
+/// Most arguments of a method. A server takes their list apart, so it is never packed.
+const ARGUMENTS_MAX: usize = 16;
+
+/// Length of what precedes the head of the list.
+pub(super) const PREFIX_BYTES: usize = 2;
+
+/// Returns true if a list of numbers at this depth is packed. `root` returns the first byte of the whole value.
+#[inline]
+pub(super) fn is_worthwhile(length: usize, depth: u16, root: impl FnOnce() -> Option<u8>) -> bool {
+    // Arguments are the whole value, or a field of a watch's query.
+    let is_in_list = || matches!(root(), Some(m::FIXLIST..m::FIXSTR | m::LIST16 | m::LIST32));
+    length >= ELEMENTS_MIN && (length > ARGUMENTS_MAX || depth > 2 || depth == 2 && is_in_list())
+}
+
+/// Replaces the head of a list, which begins at `start` and ends `out`, by the head of a packed one. Returns its end.
+#[inline]
+pub(super) fn begin(out: &mut Vec<u8>, start: usize, kind: Kind, length: usize) -> Result<usize> {
+    out.truncate(start);
+    put::marked(out, m::PACKED, [kind.to_byte()]);
+    put::head(out, Counted::List, length).map(|()| out.len())
+}
+
+/// Appends at most `count` elements of this kind, in a loop that the compiler can vectorize. Returns their number, and the element of
+/// another kind that it has met.
+#[inline]
+pub(super) fn extend<T: Serialize>(
+    out: &mut Vec<u8>,
+    kind: Kind,
+    count: usize,
+    elements: &mut impl Iterator<Item = T>,
+) -> (usize, Option<T>) {
+    let start = out.len();
+    put::reserve(out, count * kind.width());
+    out.resize(start + count * kind.width(), 0);
+    let (mut written, mut other) = (0, None);
+    for (slot, element) in out[start..].chunks_exact_mut(kind.width()).zip(elements) {
+        let Some(number) = Number::of(&element).filter(|number| number.kind == kind) else {
+            other = Some(element);
+            break;
+        };
+        slot.copy_from_slice(number.bytes());
+        written += 1;
+    }
+    out.truncate(start + written * kind.width());
+    (written, other)
+}
+
+/// Narrows the integers with which `out` ends, from `start` on, and returns their new kind. Returns `None`, and changes nothing, if they
+/// are shorter in a plain list, as many small numbers beside a large one are.
+#[inline]
+pub(super) fn narrow(out: &mut Vec<u8>, start: usize, kind: Kind) -> Option<Kind> {
+    if kind.is_float() || kind.width() == 1 { Some(kind) } else { narrow_integers(out, start, kind) }
+}
+
+#[inline(never)]
+fn narrow_integers(out: &mut Vec<u8>, start: usize, kind: Kind) -> Option<Kind> {
+    match kind {
+        Kind::U16 => narrow_from::<2>(out, start, Kind::U16),
+        Kind::U32 => narrow_from::<4>(out, start, Kind::U32),
+        Kind::U64 => narrow_from::<8>(out, start, Kind::U64),
+        Kind::I16 => narrow_from::<2>(out, start, Kind::I16),
+        Kind::I32 => narrow_from::<4>(out, start, Kind::I32),
+        Kind::I64 => narrow_from::<8>(out, start, Kind::I64),
+        _ => Some(kind),
+    }
+}
+
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn narrow_from<const WIDTH: usize>(out: &mut Vec<u8>, start: usize, kind: Kind) -> Option<Kind> {
+    let elements = &mut out[start..];
+    let (mut used_bits, mut plain_bytes) = (1, 0);
+    for bytes in elements.as_chunks::<WIDTH>().0 {
+        let element = Packed { kind, bytes };
+        let bits = element.first_bits();
+        // The highest bit that differs from the next lower one is the sign.
+        used_bits |= if kind.is_signed() { bits ^ bits << 1 } else { bits };
+        plain_bytes += element.first_plain_bytes();
+    }
+    let (count, width) = (elements.len() / WIDTH, used_bits.ilog2() as usize / 8 + 1);
+    if count * width > plain_bytes {
+        return None;
+    }
+    if width < WIDTH {
+        (1..count).for_each(|index| elements.copy_within(index * WIDTH..(index + 1) * WIDTH, index * width));
+        out.truncate(start + count * width);
+    }
+    Some(kind.with_width(width))
+}
+
+/// Rewrites the packed list with which `out` ends as a plain one. It begins at `prefix`, and its elements at `start`.
+#[inline(never)]
+pub(super) fn unpack(out: &mut Vec<u8>, prefix: usize, start: usize, kind: Kind) {
+    let bytes = out.split_off(start);
+    out.drain(prefix..prefix + PREFIX_BYTES);
+    for tail in (Packed { kind, bytes: &bytes }).tails() {
+        match (kind, tail.first_bits()) {
+            (Kind::F32, bits) => put::f32(out, f32::from_bits(bits as u32)),
+            (Kind::F64, bits) => put::f64(out, f64::from_bits(bits)),
+            (_, bits) if kind.is_signed() => put::int(out, bits.cast_signed()),
+            (_, bits) => put::uint(out, bits),
+        }
+    }
+}
