@@ -221,7 +221,10 @@ mod processes {
         let (url, port) = (url.as_str(), direct.address().port());
         for (way_and_host, variables, expected) in [
             ("env shop.invalid", &[("HTTPS_PROXY", url)][..], "called behind"),
-            ("env http://localhost", &[("https_proxy", url), ("NO_PROXY", "other.invalid")], "called behind"),
+            ("env http://shop.invalid", &[("https_proxy", url), ("NO_PROXY", "other.invalid")], "called behind"),
+            ("env shop.invalid", &[("HTTPS_PROXY", ""), ("https_proxy", url)], "called behind"),
+            ("env shop.invalid", &[("ALL_PROXY", url), ("REQUEST_METHOD", "GET")], "called behind"),
+            ("env localhost", &[("HTTPS_PROXY", url)], "called direct"),
             ("env localhost", &[("HTTPS_PROXY", url), ("NO_PROXY", "a.invalid, localhost")], "called direct"),
             ("env 127.0.0.1", &[("HTTPS_PROXY", url), ("no_proxy", "127.0.0.0/8")], "called direct"),
             ("env http://localhost", &[("HTTP_PROXY", url), ("HTTPS_PROXY", "")], "called direct"),

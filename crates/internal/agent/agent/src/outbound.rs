@@ -5,7 +5,7 @@ pub(crate) mod dial; // resolves and connects
 pub(crate) mod exchange; // one request on one connection
 pub(crate) mod go_stream; // makes hyper's HTTP/1 client behave as Go's
 pub(crate) mod lookup; // resolves names with the system's resolver
-mod proxy; // `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`
+pub(crate) mod proxy; // `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`
 pub(crate) mod response_head; // reads the head of a response by Go's rules
 pub(crate) mod tail; // keeps the end of an output
 #[cfg(test)]

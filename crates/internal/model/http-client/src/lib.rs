@@ -1,9 +1,9 @@
-//! What proconsul's HTTP clients share: an HTTP/1 [`Connection`] that runs in the task of its caller, and with the feature `proxies`
-//! the choice of a proxy. Their users dial, and set time limits. The feature `bounded` adds a complete client for outside services.
+//! What proconsul's HTTP clients share: an HTTP/1 [`Connection`] that runs in the task of its caller, the choice of a [`proxy`], and
+//! tunnels through it. Their users dial, and set time limits. The feature `bounded` adds a complete client for outside services.
 #[cfg(feature = "bounded")]
 pub mod bounded; // the client for Vault, auth methods and cloud auto-join
-#[cfg(feature = "proxies")]
-mod proxy; // proxies of the environment
+pub mod proxy; // proxies of the environment
+mod tunnel; // the method CONNECT
 
 #[cfg(feature = "agent")]
 pub mod agent; // the address and the TLS settings of an agent
@@ -29,6 +29,7 @@ use hyper_util::rt::TokioIo;
 #[cfg(feature = "proxies")]
 pub use proxy::Proxies;
 use tokio::io::{AsyncRead, AsyncWrite};
+pub use tunnel::{TunnelError, open_tunnel};
 
 /// Polls of a connection before its task yields to others.
 const POLLS_IN_A_ROW_MAX: usize = 16;

@@ -1,41 +1,61 @@
 //! Choice of a proxy by `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, as Go's `net/http` makes it. Go does not read `ALL_PROXY`.
 use std::net::IpAddr;
 
-use url::{Host, Url};
+#[cfg(feature = "proxies")]
+use url::Url;
+
+/// Returns the name and the value of a variable such as `HTTPS_PROXY`, or else of its form in lower case. An empty one counts as missing.
+pub fn variable(environment: impl Fn(&str) -> Option<String>, name: &str) -> Option<(String, String)> {
+    let read = |name: String| environment(&name).filter(|value| !value.is_empty()).map(|value| (name, value));
+    [name.to_owned(), name.to_lowercase()].into_iter().find_map(read)
+}
+
+/// The servers that are reached without a proxy: this machine, and the entries of `NO_PROXY`.
+pub struct NoProxy {
+    /// In lower case.
+    entries: Vec<String>,
+}
+
+impl NoProxy {
+    /// Reads `NO_PROXY`.
+    pub fn read(environment: impl Fn(&str) -> Option<String>) -> Self {
+        let list = variable(environment, "NO_PROXY").unwrap_or_default().1.to_lowercase();
+        Self { entries: list.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect() }
+    }
+
+    /// Returns true if a server is reached directly. `host` is a name, or an IP address with or without brackets.
+    pub fn covers(&self, host: &str, port: u16) -> bool {
+        let ip = host.trim_matches(['[', ']']).parse().ok().map(|ip: IpAddr| ip.to_canonical());
+        let name = if ip.is_some() { String::new() } else { host.to_lowercase() };
+        let is_own = name == "localhost" || ip.is_some_and(|ip| ip.is_loopback());
+        is_own || self.entries.iter().any(|entry| covers(entry, &name, ip, &port.to_string()))
+    }
+}
 
 /// Proxy settings of the environment.
+#[cfg(feature = "proxies")]
 pub struct Proxies {
     http: Option<Url>,
     https: Option<Url>,
-    /// Entries of `NO_PROXY`, in lower case.
-    exceptions: Vec<String>,
+    no_proxy: NoProxy,
 }
 
+#[cfg(feature = "proxies")]
 impl Proxies {
-    /// Reads the settings. The name of a variable in upper case wins over that in lower case.
-    pub fn read(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let value =
-            |name: &str| [name, &name.to_lowercase()].into_iter().filter_map(&variable).find(|it| !it.is_empty());
+    /// Reads the settings.
+    pub fn read(environment: impl Fn(&str) -> Option<String>) -> Self {
         let proxy = |name| {
-            let text = value(name)?;
+            let (_, text) = variable(&environment, name)?;
             Url::parse(&text).ok().filter(Url::has_host).or_else(|| Url::parse(&format!("http://{text}")).ok())
         };
-        let exceptions = value("NO_PROXY").unwrap_or_default().to_lowercase();
-        let exceptions = exceptions.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect();
-        Self { http: proxy("HTTP_PROXY"), https: proxy("HTTPS_PROXY"), exceptions }
+        Self { http: proxy("HTTP_PROXY"), https: proxy("HTTPS_PROXY"), no_proxy: NoProxy::read(&environment) }
     }
 
-    /// Returns the proxy for a URL; `None`: it is called directly, as the own machine always is.
+    /// Returns the proxy for a URL; `None`: it is called directly.
     pub fn for_url(&self, url: &Url) -> Option<&Url> {
         let proxy = if url.scheme() == "https" { &self.https } else { &self.http };
-        let (name, ip) = match url.host()? {
-            Host::Domain(name) => (name, None),
-            Host::Ipv4(ip) => ("", Some(IpAddr::V4(ip))),
-            Host::Ipv6(ip) => ("", Some(ip.to_canonical())),
-        };
-        let port = url.port_or_known_default()?.to_string();
-        let is_own = name == "localhost" || ip.is_some_and(|ip| ip.is_loopback());
-        proxy.as_ref().filter(|_| !is_own && !self.exceptions.iter().any(|entry| covers(entry, name, ip, &port)))
+        let (host, port) = url.host_str().zip(url.port_or_known_default())?;
+        proxy.as_ref().filter(|_| !self.no_proxy.covers(host, port))
     }
 }
 
@@ -70,6 +90,7 @@ fn is_within(ip: IpAddr, network: IpAddr, bits: u32) -> bool {
 }
 
 #[cfg(test)]
+#[cfg(feature = "proxies")]
 mod tests {
     use super::*;
 

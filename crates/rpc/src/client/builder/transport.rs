@@ -35,9 +35,9 @@ impl ClientBuilder {
     /// `ALL_PROXY`, even for servers without TLS. If neither is set, the client connects directly. Without this method,
     /// a client ignores the variables.
     ///
-    /// `NO_PROXY` lists the servers that are reached directly, separated by commas: domains with their subdomains, IP
-    /// addresses, networks such as `10.0.0.0/8`, or `*` for all names. As in curl, `localhost` is not exempt unless it
-    /// is listed, and the variables may also be in lower case.
+    /// The rules are Go's. `NO_PROXY` lists the servers that are reached directly, separated by commas: domains with their
+    /// subdomains, `*.domain`, IP addresses, each with an optional `:port`, networks such as `10.0.0.0/8`, or `*` for all.
+    /// `localhost` and loopback addresses are always reached directly. The variables may also be in lower case.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().servers(["shop.example:7000"]).http_proxy_from_env();

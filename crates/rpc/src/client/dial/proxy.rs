@@ -1,18 +1,14 @@
-//! Tunnels through an HTTP proxy, by the method CONNECT. Source: gRFC A1.
+//! Tunnels through an HTTP proxy, by the method CONNECT. The variables are read as by grpc-go.
 //!
 //! A proxy's URL may hold a password. So no error quotes the URL, and [`Intercept::uri`] is shown only after [`parse`]
 //! has made sure that it has no part of the credentials.
 use std::{env, io};
 
-use hyper::{
-    Request, StatusCode, Uri,
-    client::conn::http1,
-    header::{HOST, PROXY_AUTHORIZATION},
-    upgrade::Upgraded,
-};
-use hyper_util::{
-    client::proxy::matcher::{Intercept, Matcher},
-    rt::TokioIo,
+use hyper::{StatusCode, Uri};
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use proconsul_http_client::{
+    TunnelError, open_tunnel,
+    proxy::{NoProxy, variable},
 };
 use proconsul_router::{ErrorChain, Io};
 
@@ -22,8 +18,9 @@ use crate::BuildError;
 const URL_FORM: &str =
     "http://host:port or http://user:password@host:port, with @ : / ? # % in a password percent-encoded";
 
-/// The variables that name the proxy for an `https` URI, each in the order in which [`Matcher`] reads its spellings.
-const VARIABLES: [[&str; 2]; 2] = [["HTTPS_PROXY", "https_proxy"], ["ALL_PROXY", "all_proxy"]];
+/// The variables that name the proxy, in the order in which they are read. A tunnel carries any protocol, so `HTTPS_PROXY` applies even
+/// to a server in clear.
+const VARIABLES: [&str; 2] = ["HTTPS_PROXY", "ALL_PROXY"];
 
 /// The user's choice of a proxy.
 pub(in crate::client) enum ProxySetting {
@@ -32,23 +29,27 @@ pub(in crate::client) enum ProxySetting {
 }
 
 /// Decides which servers are reached through which proxy.
-pub(in crate::client) struct Proxy(Matcher);
+pub(in crate::client) struct Proxy {
+    /// `None`: the environment names no proxy.
+    proxy: Option<Intercept>,
+    /// `None`: the user's own URL applies to all servers.
+    no_proxy: Option<NoProxy>,
+}
 
 impl Proxy {
-    /// Checks the URL. [`Matcher`] ignores a malformed one, and the client would then bypass its proxy in silence.
+    /// A malformed URL is an error, because the client would otherwise bypass its proxy in silence.
     pub(in crate::client) fn new(setting: ProxySetting) -> Result<Self, BuildError> {
-        let malformed = |what: &str| BuildError::Proxy(format!("{what} is malformed: write it as {URL_FORM}"));
-        match setting {
-            ProxySetting::Url(url) => parse(&url).map(Self).ok_or_else(|| malformed("its URL")),
+        let environment = |name: &str| env::var(name).ok();
+        let (named, no_proxy) = match setting {
+            ProxySetting::Url(url) => (Some(("its URL".to_owned(), url)), None),
             ProxySetting::Environment => {
-                let read =
-                    |names: [&'static str; 2]| names.into_iter().find_map(|name| Some((name, env::var(name).ok()?)));
-                match VARIABLES.into_iter().filter_map(read).find(|(_, url)| !url.is_empty()) {
-                    Some((name, url)) if parse(&url).is_none() => Err(malformed(name)),
-                    _ => Ok(Self(Matcher::from_env())),
-                }
+                (VARIABLES.into_iter().find_map(|name| variable(environment, name)), Some(NoProxy::read(environment)))
             }
-        }
+        };
+        let parsed = |(name, url): (String, String)| {
+            parse(&url).ok_or_else(|| BuildError::Proxy(format!("{name} is malformed: write it as {URL_FORM}")))
+        };
+        Ok(Self { proxy: named.map(parsed).transpose()?, no_proxy })
     }
 
     /// Returns the proxy for a server. `None`: the server is reached directly.
@@ -56,30 +57,29 @@ impl Proxy {
         if target.scheme == Scheme::Unix {
             return Ok(None);
         }
-        // A tunnel carries any protocol, so `HTTPS_PROXY` applies even to a server in clear.
-        let uri = format!("https://{}", target.host_and_port()).parse::<Uri>().ok();
-        let Some(uri) = uri.filter(|uri| uri.port_u16().is_some_and(|port| port != 0)) else {
+        let uri = format!("https://{}", target.host_and_port()).parse::<Uri>().unwrap_or_default();
+        let Some((host, port @ 1..)) = uri.host().zip(uri.port_u16()) else {
             return Err(io::Error::other(format!("the server {:?} is not of the form host:port", target.place)));
         };
-        match self.0.intercept(&uri) {
+        let is_direct = self.no_proxy.as_ref().is_some_and(|no_proxy| no_proxy.covers(host, port));
+        match self.proxy.as_ref().filter(|_| !is_direct) {
             Some(proxy) if proxy.uri().scheme_str() != Some("http") => Err(io::Error::other(format!(
                 "{} is not supported: use a proxy whose URL begins with http://, which still carries TLS to the server",
                 proxy.uri()
             ))),
-            proxy => Ok(proxy),
+            proxy => Ok(proxy.cloned()),
         }
     }
 }
 
-/// Returns the matcher that sends every server through this proxy, unless the URL is malformed.
-fn parse(url: &str) -> Option<Matcher> {
-    let matcher = Matcher::builder().https(url).build();
-    let proxy = matcher.intercept(&Uri::from_static("https://server"))?;
+/// Splits a proxy's URL into its address and its credentials, unless it is malformed.
+fn parse(url: &str) -> Option<Intercept> {
+    let proxy = Matcher::builder().https(url).build().intercept(&Uri::from_static("https://server"))?;
     let (uri, authority) = (proxy.uri(), proxy.uri().authority()?.as_str());
     // A reserved character in a password, or a missing host, would make credentials look like the proxy's address.
     let follows_credentials = url.split_once('@').is_none_or(|(_, rest)| rest.trim_end_matches('/') == authority);
     let has_valid_port = uri.port_u16().is_some() || uri.host() == Some(authority);
-    (follows_credentials && has_valid_port && !authority.contains('@') && uri.host() != Some("")).then_some(matcher)
+    (follows_credentials && has_valid_port && !authority.contains('@') && uri.host() != Some("")).then_some(proxy)
 }
 
 /// Returns the proxy's `host:port`.
@@ -95,42 +95,15 @@ impl Dialler {
         let tcp = self.connect_tcp(address.as_str()).await;
         let tcp =
             tcp.map_err(|error| failed(format!("cannot be reached: {error} (check the proxy's host and port)")))?;
-        match open_tunnel(tcp, proxy, server).await {
-            Ok(Ok(tunnel)) => Ok(Box::new(TokioIo::new(tunnel))),
-            // The proxy's own words are left out, because an error page may repeat the request with its credentials.
-            Ok(Err(status)) => Err(failed(format!("has refused the tunnel with {status} ({})", remedy(status, proxy)))),
-            Err(error) => {
+        match open_tunnel(tcp, server, proxy.basic_auth().cloned()).await {
+            Ok(tunnel) => Ok(Box::new(tunnel)),
+            Err(TunnelError::Refused(status)) => {
+                Err(failed(format!("has refused the tunnel with {status} ({})", remedy(status, proxy))))
+            }
+            Err(TunnelError::NoResponse(error)) => {
                 Err(failed(format!("has not responded to CONNECT: {} (is it an HTTP proxy?)", ErrorChain(&*error))))
             }
         }
-    }
-}
-
-/// Sends CONNECT, and returns the tunnel or the status of a refusal. The tunnel keeps the bytes that have arrived
-/// together with the response, such as a server's `SETTINGS`.
-async fn open_tunnel(
-    io: impl Io + 'static,
-    proxy: &Intercept,
-    server: &str,
-) -> crate::Result<Result<Upgraded, StatusCode>> {
-    let mut request = Request::connect(server).header(HOST, server).body(String::new())?;
-    request.headers_mut().extend(proxy.basic_auth().map(|credentials| (PROXY_AUTHORIZATION, credentials.clone())));
-    let (mut sender, connection) = http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(io)).await?;
-    let tunnel = async {
-        let response = sender.send_request(request).await?;
-        if !response.status().is_success() {
-            return Ok(Err(response.status()));
-        }
-        Ok(Ok(hyper::upgrade::on(response).await?))
-    };
-    // The connection's future ends at the upgrade, and reports its errors to the request too.
-    let drive = async {
-        let _reported = connection.with_upgrades().await;
-        std::future::pending().await
-    };
-    tokio::select! {
-        result = tunnel => result,
-        never = drive => never,
     }
 }
 
@@ -148,6 +121,21 @@ fn remedy(status: StatusCode, proxy: &Intercept) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_proxy_has_wildcards_and_ports() {
+        for (list, server, is_direct) in [
+            ("*.corp.example", "Shop.corp.example:7000", true),
+            ("*.corp.example", "corp.example:7000", false),
+            ("shop.example:7000", "shop.example:7000", true),
+            ("shop.example:7000", "shop.example:7001", false),
+            ("*", "192.0.2.1:7000", true),
+            ("2001:db8::/32", "[2001:db8::1]:7000", true),
+        ] {
+            let proxy = Proxy { proxy: parse("proxy:3128"), no_proxy: Some(NoProxy::read(|_| Some(list.to_owned()))) };
+            assert_eq!(proxy.of(Target::parse(server).unwrap()).unwrap().is_none(), is_direct, "{list} {server}");
+        }
+    }
 
     #[test]
     fn a_url_is_malformed_if_its_credentials_could_be_taken_for_the_address() {

@@ -12,6 +12,7 @@ use crate::{
     outbound::{
         dial::{Endpoint, Stream},
         exchange::{self, Failure, Limits, Response, before},
+        proxy::connect_or_tunnel,
         tls::Alpn,
     },
 };
@@ -57,9 +58,8 @@ async fn call(address: &str, service: &str, secure: Secure<'_>, deadline: Instan
     let connect = async {
         let dial_error = |error| format!("transport: Error while dialing: {error}");
         let endpoint = Endpoint::parse("tcp", address).map_err(dial_error)?;
-        let stream = endpoint.connect().await.map_err(dial_error)?;
-        let _ = stream.set_nodelay(true);
-        let Some((tls, options)) = secure else { return Ok(Box::new(stream) as Box<dyn Stream>) };
+        let stream = connect_or_tunnel(endpoint).await.map_err(dial_error)?;
+        let Some((tls, options)) = secure else { return Ok(stream) };
         match tls.handshake(stream, endpoint.host, options, Alpn::H2).await {
             Ok(stream) => Ok(Box::new(stream) as Box<dyn Stream>),
             Err(error) => Err(format!("transport: authentication handshake failed: {error}")),

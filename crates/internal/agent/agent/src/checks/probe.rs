@@ -17,7 +17,7 @@ use super::{CheckKind, CheckSpec, StartError, Status, docker::DockerHost, grpc};
 use crate::outbound::{
     client::{HttpRequest, without_password},
     command::RunningCommand,
-    dial::{Endpoint, Stream},
+    dial::{Endpoint, Stream, without_delay},
     exchange::{self, Failure, Limits, before},
     go_error_text,
     tail::Tail,
@@ -208,7 +208,7 @@ async fn connect(address: &str, secure: Secure<'_>, alpn: Alpn, deadline: Instan
     let stream =
         timeout_at(deadline, endpoint.connect()).await.map_err(|_| format!("dial tcp {address}: i/o timeout"))??;
     let Some((tls, options)) = secure else { return Ok(Box::new(stream)) };
-    let handshake = timeout_at(deadline, tls.handshake(stream, endpoint.host, options, alpn));
+    let handshake = timeout_at(deadline, tls.handshake(Box::new(without_delay(stream)), endpoint.host, options, alpn));
     Ok(Box::new(handshake.await.map_err(|_| "context deadline exceeded")??))
 }
 

@@ -183,43 +183,25 @@ impl HttpRequest {
     }
 
     async fn send_once(&self, tls: &TlsClient, options: &TlsOptions, limits: Limits) -> Result<Response, Failure> {
-        let proxy = proxy::ENVIRONMENT.for_url(&self.url).filter(|_| self.zone.is_none());
-        let (stream, is_h2) = match self.url.scheme() {
-            "http" => (Box::new(before(limits.deadline, self.connect(proxy)).await?) as Box<dyn Stream>, false),
-            "https" => before(limits.deadline, Box::pin(self.connect_tls(proxy, tls, options))).await?,
-            other => return Err(Failure::Other(format!("unsupported protocol scheme {}", GoQuoted(other)))),
+        let endpoint = endpoint_of(&self.url);
+        let zoned = self.zone.as_ref().map(|zone| format!("{}%{zone}", endpoint.host));
+        let server = Endpoint { host: zoned.as_deref().unwrap_or(endpoint.host), ..endpoint };
+        let plain_proxy =
+            proxy::ENVIRONMENT.for_url(&self.url).filter(|_| self.url.scheme() == "http" && zoned.is_none());
+        let connect = async {
+            match (self.url.scheme(), plain_proxy) {
+                ("http", Some(proxy)) => Ok((Box::new(proxy::connect(proxy).await?) as Box<dyn Stream>, false)),
+                ("http", None) => Ok((Box::new(server.connect().await?) as Box<dyn Stream>, false)),
+                ("https", _) => Box::pin(connect_tls(server, tls, options)).await,
+                (other, _) => Err(format!("unsupported protocol scheme {}", GoQuoted(other))),
+            }
         };
-        let plain_proxy = proxy.filter(|_| self.url.scheme() == "http");
+        let (stream, is_h2) = before(limits.deadline, connect).await?;
         let request = self.to_wire(is_h2, plain_proxy).map_err(|error| Failure::Other(error.to_string()))?;
         match is_h2 {
             true => Box::pin(exchange::http2(stream, request, limits)).await,
             false => Box::pin(exchange::http1(stream, request, limits)).await,
         }
-    }
-
-    async fn connect(&self, proxy: Option<&Url>) -> Result<tokio::net::TcpStream, String> {
-        let endpoint = endpoint_of(&self.url);
-        match (proxy, &self.zone) {
-            (Some(proxy), _) => proxy::connect(proxy).await,
-            (None, Some(zone)) => Endpoint { host: &format!("{}%{zone}", endpoint.host), ..endpoint }.connect().await,
-            (None, None) => endpoint.connect().await,
-        }
-    }
-
-    /// Also returns true if the server chose HTTP/2.
-    async fn connect_tls(
-        &self,
-        proxy: Option<&Url>,
-        tls: &TlsClient,
-        options: &TlsOptions,
-    ) -> Result<(Box<dyn Stream>, bool), String> {
-        let mut stream = self.connect(proxy).await?;
-        if let Some(proxy) = proxy {
-            proxy::open_tunnel(&mut stream, &self.url, basic_credentials(proxy)).await?;
-        }
-        let stream = tls.handshake(stream, endpoint_of(&self.url).host, options, Alpn::H2OrHttp1).await?;
-        let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        Ok((Box::new(stream), is_h2))
     }
 
     fn to_wire(&self, is_h2: bool, plain_proxy: Option<&Url>) -> Result<Request<Bytes>, http::Error> {
@@ -255,6 +237,17 @@ impl HttpRequest {
         }
         request.body(self.body.clone())
     }
+}
+
+/// Also returns true if the server chose HTTP/2.
+async fn connect_tls(
+    server: Endpoint<'_>,
+    tls: &TlsClient,
+    options: &TlsOptions,
+) -> Result<(Box<dyn Stream>, bool), String> {
+    let stream = tls.handshake(proxy::connect_or_tunnel(server).await?, server.host, options, Alpn::H2OrHttp1).await?;
+    let is_h2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+    Ok((Box::new(stream), is_h2))
 }
 
 pub(super) fn endpoint_of(url: &Url) -> Endpoint<'_> {
@@ -293,7 +286,7 @@ fn has_empty_host(url: &str) -> bool {
     url.split_once("://").is_some_and(|(_, rest)| rest.strip_prefix(':').is_some_and(|rest| !rest.contains('@')))
 }
 
-fn basic_credentials(url: &Url) -> Option<HeaderValue> {
+pub(super) fn basic_credentials(url: &Url) -> Option<HeaderValue> {
     if url.username().is_empty() && url.password().is_none() {
         return None;
     }

@@ -20,6 +20,12 @@ const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(300);
 /// The system's names of ports.
 static SERVICES: LazyLock<String> = LazyLock::new(|| std::fs::read_to_string("/etc/services").unwrap_or_default());
 
+/// Turns off Nagle's algorithm, because a handshake and its request are separate small writes.
+pub(crate) fn without_delay(stream: TcpStream) -> TcpStream {
+    let _ = stream.set_nodelay(true);
+    stream
+}
+
 /// A host and a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Endpoint<'a> {

@@ -1,18 +1,14 @@
 //! Connections through the proxy that `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY` choose.
 use std::sync::LazyLock;
 
-use http::HeaderValue;
-use proconsul_http_client::Proxies;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use proconsul_http_client::{Proxies, TunnelError, open_tunnel};
+use tokio::net::TcpStream;
 use url::Url;
 
-use super::{client::endpoint_of, go_error_text};
-
-/// Size of a proxy's response to `CONNECT`.
-const CONNECT_RESPONSE_BYTES_MAX: usize = 16 << 10;
+use super::{
+    client::{basic_credentials, endpoint_of},
+    dial::{Endpoint, Stream, without_delay},
+};
 
 pub(super) static ENVIRONMENT: LazyLock<Proxies> = LazyLock::new(|| Proxies::read(|name| std::env::var(name).ok()));
 
@@ -27,36 +23,59 @@ pub(super) async fn connect(proxy: &Url) -> Result<TcpStream, String> {
     endpoint_of(proxy).connect().await.map_err(|error| format!("proxyconnect tcp: {error}"))
 }
 
-/// Asks a proxy for a tunnel to the host of `url`.
-pub(super) async fn open_tunnel(
-    stream: &mut TcpStream,
-    url: &Url,
-    credentials: Option<HeaderValue>,
-) -> Result<(), String> {
-    let failed = |error| format!("proxyconnect tcp: {}", go_error_text(&error));
-    let target = format!("{}:{}", url.host_str().unwrap_or_default(), endpoint_of(url).port);
-    let mut request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n");
-    if let Some(credentials) = credentials.as_ref().and_then(|value| value.to_str().ok()) {
-        request += &format!("Proxy-Authorization: {credentials}\r\n");
+/// Opens a stream for TLS or HTTP/2: directly, or as a tunnel through the proxy for HTTPS.
+pub(crate) async fn connect_or_tunnel(server: Endpoint<'_>) -> Result<Box<dyn Stream>, String> {
+    let Endpoint { host, port } = server;
+    let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    // A host that is empty or has a zone makes no URL, and only this machine can reach it.
+    match Url::parse(&format!("https://{address}")).ok().and_then(|url| ENVIRONMENT.for_url(&url)) {
+        Some(proxy) => Box::pin(tunnel(proxy, &address)).await,
+        None => Ok(Box::new(without_delay(server.connect().await?))),
     }
-    stream.write_all((request + "\r\n").as_bytes()).await.map_err(failed)?;
-    // The target is silent until it gets the ClientHello, so nothing follows the proxy's response.
-    let mut response = Vec::with_capacity(512);
-    while !response.windows(4).any(|end| end == b"\r\n\r\n") {
-        if response.len() > CONNECT_RESPONSE_BYTES_MAX || stream.read_buf(&mut response).await.map_err(failed)? == 0 {
-            return Err("proxyconnect tcp: unexpected EOF".into());
-        }
-    }
-    let response = String::from_utf8_lossy(&response);
-    match response.lines().next().and_then(|line| line.split_once(' ')) {
-        Some((_, status)) if status.starts_with("200") => Ok(()),
-        status => Err(format!("proxyconnect tcp: {:.128}", status.map_or("malformed response", |(_, status)| status))),
+}
+
+async fn tunnel(proxy: &Url, address: &str) -> Result<Box<dyn Stream>, String> {
+    match open_tunnel(without_delay(connect(proxy).await?), address, basic_credentials(proxy)).await {
+        Ok(tunnel) => Ok(Box::new(tunnel)),
+        Err(TunnelError::Refused(status)) => Err(format!("proxyconnect tcp: {status}")),
+        Err(TunnelError::NoResponse(cause)) => Err(format!("proxyconnect tcp: {cause}")),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     use super::*;
+    use crate::outbound::test_targets::{listen, read_request};
+
+    #[tokio::test]
+    async fn a_tunnel_keeps_what_follows_the_response_and_a_refusal_has_its_status() {
+        let (listener, address) = listen().await;
+        let proxy = format!("http://u:p%40@{address}").parse().unwrap();
+        for (response, expected) in [
+            ("HTTP/1.1 200 OK\r\n\r\nearly", "early"),
+            ("HTTP/1.0 200 OK\n\nearly", "early"),
+            ("HTTP/1.1 403 Basic dTpwQA==\r\n\r\n", "proxyconnect tcp: 403 Forbidden"),
+            ("HTTP/1.1 204 No Content\r\n\r\n", "proxyconnect tcp: 204 No Content"),
+        ] {
+            let serve = async {
+                let (mut client, _) = listener.accept().await.unwrap();
+                let request = read_request(&mut client).await;
+                client.write_all(response.as_bytes()).await.unwrap();
+                request
+            };
+            let read = async {
+                let mut text = String::new();
+                tunnel(&proxy, "web.test:1").await?.read_to_string(&mut text).await.unwrap();
+                Ok::<_, String>(text)
+            };
+            let (request, text) = tokio::join!(serve, read);
+            let fields = "Host: web.test:1\r\nProxy-Authorization: Basic dTpwQA==";
+            assert_eq!(request, format!("CONNECT web.test:1 HTTP/1.1\r\n{fields}\r\n\r\n"));
+            assert_eq!(text.unwrap_or_else(|error| error), expected);
+        }
+    }
 
     #[test]
     fn no_proxy_and_loopback_bypass_the_proxy() {

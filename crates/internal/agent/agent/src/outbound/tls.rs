@@ -13,10 +13,10 @@ use rustls::{
     client::{Resumption, danger::ServerCertVerifier},
     pki_types::ServerName,
 };
-use tokio::{net::TcpStream, sync::OnceCell};
+use tokio::sync::OnceCell;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use super::go_error_text;
+use super::{dial::Stream, go_error_text};
 use crate::host::AgentTls;
 
 /// The CAs of the operating system, read when the first certificate is verified; `None` if it has none.
@@ -59,11 +59,11 @@ impl TlsClient {
 
     pub(crate) async fn handshake(
         &self,
-        stream: TcpStream,
+        stream: Box<dyn Stream>,
         host: &str,
         options: &TlsOptions,
         alpn: Alpn,
-    ) -> Result<TlsStream<TcpStream>, String> {
+    ) -> Result<TlsStream<Box<dyn Stream>>, String> {
         let ip = super::dial::ip_before_zone(host).map(|ip| ip.to_string());
         let host = ip.as_deref().unwrap_or(host);
         let name =
@@ -72,8 +72,6 @@ impl TlsClient {
             Ok(name) => (name, self.config(options.skip_verify, alpn, None).await?),
             Err(_) => (stand_in(name), self.config(options.skip_verify, alpn, Some(name)).await?),
         };
-        // The handshake and the request are separate small writes.
-        let _ = stream.set_nodelay(true);
         Box::pin(TlsConnector::from(config).connect(name, stream)).await.map_err(|error| handshake_error_text(&error))
     }
 
