@@ -7,26 +7,29 @@ mod metadata; // the metadata services of instances and containers
 mod profile; // the shared configuration and credentials files
 mod sign; // Signature Version 4
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
-use proconsul_http_client::bounded::{Method, RequestBuilder};
+use proconsul_http_client::bounded::Method;
 use roxmltree::{Document, Node};
 use url::Url;
 
 use self::profile::Profiles;
-pub use self::{
-    credentials::Credentials,
-    sign::{Post, now},
-};
+pub use self::{credentials::Credentials, sign::Post};
 use crate::{
     Environment, Error, Result,
     entry::Arguments,
-    environment::read,
+    environment::read_commented,
     http::{self, Http},
 };
 
 /// Deepest nesting of an XML response. The parser is recursive.
 const XML_DEPTH_MAX: usize = 32;
+
+/// Error of a signature's time from which on AWS's SDKs take a rejection for a wrong clock.
+const CLOCK_SKEW_MIN: Duration = Duration::from_secs(4 * 60);
 
 /// A group of regions, with its own domains and accounts.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +53,7 @@ impl Partition {
         iam_host: "iam.amazonaws.com",
         iam_region: "us-east-1",
     };
-    const OTHERS: [Self; 2] = [
+    const OTHERS: [Self; 7] = [
         Self {
             prefix: "cn-",
             domain: "amazonaws.com.cn",
@@ -59,7 +62,46 @@ impl Partition {
             iam_region: "cn-north-1",
         },
         Self { prefix: "us-gov-", iam_host: "iam.us-gov.amazonaws.com", iam_region: "us-gov-west-1", ..Self::STANDARD },
+        Self::isolated("us-iso-", "c2s.ic.gov", "api.aws.ic.gov", "iam.us-iso-east-1.c2s.ic.gov", "us-iso-east-1"),
+        Self::isolated(
+            "us-isob-",
+            "sc2s.sgov.gov",
+            "api.aws.scloud",
+            "iam.us-isob-east-1.sc2s.sgov.gov",
+            "us-isob-east-1",
+        ),
+        Self::isolated(
+            "us-isof-",
+            "csp.hci.ic.gov",
+            "api.aws.hci.ic.gov",
+            "iam.us-isof-south-1.csp.hci.ic.gov",
+            "us-isof-south-1",
+        ),
+        Self::isolated(
+            "eu-isoe-",
+            "cloud.adc-e.uk",
+            "api.cloud-aws.adc-e.uk",
+            "iam.eu-isoe-west-1.cloud.adc-e.uk",
+            "eu-isoe-west-1",
+        ),
+        Self::isolated(
+            "eusc-de-",
+            "amazonaws.eu",
+            "api.amazonwebservices.eu",
+            "iam.eusc-de-east-1.amazonaws.eu",
+            "eusc-de-east-1",
+        ),
     ];
+
+    const fn isolated(
+        prefix: &'static str,
+        domain: &'static str,
+        dual_stack_domain: &'static str,
+        iam_host: &'static str,
+        iam_region: &'static str,
+    ) -> Self {
+        Self { prefix, domain, dual_stack_domain, iam_host, iam_region }
+    }
 
     /// Returns the partition of a region.
     pub fn of(region: &str) -> Self {
@@ -68,8 +110,11 @@ impl Partition {
 }
 
 /// Returns the region that the variables or the profile name.
-pub async fn configured_region(environment: &Environment) -> Option<String> {
-    region_of(environment, &Profiles::read(environment).await)
+///
+/// # Errors
+/// A shared file is no valid text.
+pub async fn configured_region(environment: &Environment) -> std::result::Result<Option<String>, Error> {
+    Ok(region_of(environment, &Profiles::read(environment).await?))
 }
 
 /// Finds credentials as the AWS SDKs do: in the variables, by a web identity, in the profile, of the container, or of the instance.
@@ -121,9 +166,9 @@ pub(crate) struct Aws<'e> {
 
 impl<'e> Aws<'e> {
     pub(crate) async fn new(environment: &'e Environment) -> Result<Self> {
-        let profiles = Profiles::read(environment).await;
+        let profiles = Profiles::read(environment).await?;
         let roots = match environment.get("AWS_CA_BUNDLE").or_else(|| profiles.selected("ca_bundle")) {
-            Some(file) => Some(read(file).await?),
+            Some(file) => Some(read_commented(file).await?),
             None => None,
         };
         let mut aws =
@@ -176,16 +221,35 @@ struct Api<'a> {
 }
 
 impl Api<'_> {
-    fn signed(&self, body: String, headers: BTreeMap<&'static str, String>) -> Result<RequestBuilder> {
+    /// Sends a signed POST. If it fails and the server's `Date` shows that this machine's clock is wrong, it is signed and sent again.
+    async fn call(&self, body: String, headers: BTreeMap<&'static str, String>) -> Result<String> {
+        let http = &self.aws.http;
         let post = Post::new(self.url.to_string(), self.service, &self.aws.region, body, headers);
-        let headers = post.signed(&self.credentials, &now())?;
-        let request = self.aws.http.request(Method::POST, self.url.clone());
-        Ok(headers.into_iter().fold(request, |request, (name, value)| request.header(name, value)).body(post.body))
+        let mut may_repeat = true;
+        loop {
+            let skew = http.clock_skew_secs();
+            let shift = Duration::from_secs(skew.unsigned_abs());
+            let time = if skew < 0 { SystemTime::now() - shift } else { SystemTime::now() + shift };
+            let headers = post.signed(&self.credentials, time).await?;
+            let request = http.request(Method::POST, self.url.clone()).body(post.body.clone());
+            let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
+            match http.text(request).await {
+                Err(_) if may_repeat && http.clock_skew_secs().abs_diff(skew) > CLOCK_SKEW_MIN.as_secs() => {
+                    let seconds = http.clock_skew_secs();
+                    tracing::warn!(
+                        seconds,
+                        "AWS's clock differs from this machine's; requests are signed with AWS's time"
+                    );
+                    may_repeat = false;
+                }
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Calls an action of a service that takes a form and returns XML.
     async fn query(&self, pairs: &[(&str, &str)]) -> Result<String> {
-        self.aws.http.text(self.signed(http::form(pairs), BTreeMap::new())?).await
+        self.call(http::form(pairs), BTreeMap::new()).await
     }
 }
 

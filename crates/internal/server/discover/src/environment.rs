@@ -47,6 +47,10 @@ impl Environment {
         self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
+    pub(crate) fn variables(&self) -> impl Iterator<Item = (String, String)> {
+        self.variables.clone().into_iter()
+    }
+
     pub(crate) fn is_true(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
@@ -73,8 +77,20 @@ impl fmt::Debug for Environment {
     }
 }
 
+/// Remedy for a text with an invalid byte.
+pub(crate) const NOT_UTF8: &str = "is not UTF-8: save the file in that encoding";
+
 /// Reads a text file, without the white space at its end.
 pub(crate) async fn read(path: impl AsRef<Path>) -> Result<String> {
+    let text = read_commented(&path).await?;
+    match text.contains(char::REPLACEMENT_CHARACTER) {
+        true => Err(Error::new(format!("{} {NOT_UTF8}", path.as_ref().display()))),
+        false => Ok(text),
+    }
+}
+
+/// Like [`read`], for a format with comments. An invalid byte becomes U+FFFD, which the caller must not accept in a value.
+pub(crate) async fn read_commented(path: impl AsRef<Path>) -> Result<String> {
     let path = path.as_ref();
     let owned = path.to_owned();
     let read = move || {
@@ -99,6 +115,7 @@ pub(crate) async fn run(program: &str, arguments: &[&str], variables: &[(&str, &
         }
         let text = within_limit(&bytes)?;
         match child.wait().await? {
+            _ if text.contains(char::REPLACEMENT_CHARACTER) => Err(io::Error::other("its output is not UTF-8")),
             status if status.success() => {
                 serde_json::from_str(&text).map_err(|_| io::Error::other("it printed no JSON"))
             }
@@ -112,17 +129,5 @@ fn within_limit(bytes: &[u8]) -> io::Result<String> {
     if bytes.len() as u64 > INPUT_BYTES_MAX {
         return Err(io::Error::other(format!("it has more than {INPUT_BYTES_MAX} bytes")));
     }
-    Ok(decode(bytes).trim_end().to_owned())
-}
-
-/// Decodes UTF-8, or UTF-16 after a byte order mark, as PowerShell writes it. A comment in another encoding does not spoil a file.
-pub(crate) fn decode(bytes: &[u8]) -> String {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
-    }
+    Ok(encoding_rs::UTF_8.decode(bytes).0.trim_end().to_owned())
 }

@@ -114,5 +114,5 @@ async fn token(http: &Http<'_>, arguments: &Arguments) -> Result<String> {
             .map_err(|cause| cause.during("there is no credentials_file, and the metadata server gave no token"));
     };
     let during = |cause: Error| cause.during(&format!("the credentials in {}", file.display()));
-    Box::pin(credentials::token(http, &read(&file).await?)).await.map_err(during)
+    Box::pin(credentials::token(environment, &read(&file).await?)).await.map_err(during)
 }

@@ -1,17 +1,17 @@
 //! HTTP requests within the limits of one lookup, repeated after transient failures.
 use std::{
     net::IpAddr,
-    sync::atomic::{AtomicUsize, Ordering::Relaxed},
-    time::Duration,
+    sync::atomic::{AtomicI64, AtomicUsize, Ordering::Relaxed},
+    time::{Duration, SystemTime},
 };
 
 use proconsul_http_client::bounded::{
     Client, Failure, Method, Request, RequestBuilder, Response, Route, Settings, StatusCode, Tls, Trust,
-    header::CONTENT_TYPE,
+    header::{CONTENT_TYPE, DATE},
 };
 use proconsul_types::internal::backoff::pause_after;
 use serde_json::Value;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use url::{Host, Url};
 
 use crate::{Environment, Error, Result};
@@ -22,8 +22,21 @@ pub(crate) const ATTEMPTS_DEFAULT: u32 = 5;
 /// Longest pause before the second attempt. It doubles with each further attempt.
 const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(500);
 
-/// Longest pause between two attempts, even if `Retry-After` asks for more.
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(20);
+/// Longest pause between two attempts, unless the server asks for another.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// Longest `Retry-After` that is followed. An overloaded API server of Kubernetes asks for up to 32 s.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
+
+/// Time from a request's first attempt after which a failure is final. It outlasts the documented outages: Compute Engine refills its
+/// rate quota every 60 s, and an update of Azure's metadata service takes up to 70 s.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(70);
+
+/// Attempts of a request during such an outage. Their pauses add up to more than [`RETRY_TIME_MAX`].
+pub(crate) const OUTAGE_ATTEMPTS_MAX: u32 = 20;
+
+/// Reason with which Compute Engine reports its rate limit, under status 403.
+const RATE_LIMIT_REASON: &str = "rateLimitExceeded";
 
 /// Error codes with which ECS and STS report a rate limit or a transient failure, under status 400.
 const TRANSIENT_CODES: [&str; 6] = [
@@ -44,7 +57,7 @@ pub(crate) const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// Largest size of all responses of a lookup.
 const LOOKUP_BYTES_MAX: usize = 256 << 20;
 
-/// Time limit of a request, unless the request has its own.
+/// Time limit of a request. Only requests to a metadata service have their own.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Time limit of a request to a metadata service. Outside its cloud, the address of the service drops all packets.
@@ -63,6 +76,7 @@ pub(crate) struct Http<'e> {
     client: Client,
     requests: AtomicUsize,
     bytes: AtomicUsize,
+    clock_skew_secs: AtomicI64,
 }
 
 impl<'e> Http<'e> {
@@ -88,6 +102,7 @@ impl<'e> Http<'e> {
             client,
             requests: AtomicUsize::new(0),
             bytes: AtomicUsize::new(0),
+            clock_skew_secs: AtomicI64::new(0),
         })
     }
 
@@ -114,8 +129,12 @@ impl<'e> Http<'e> {
     }
 
     pub(crate) async fn json(&self, request: RequestBuilder) -> Result<Value> {
-        let object = serde_json::from_str(&self.text(request).await?).ok().filter(Value::is_object);
-        object.ok_or_else(|| Error::new("the response is no JSON object"))
+        object(&self.text(request).await?)
+    }
+
+    /// Returns how far the server's clock was ahead of this machine's, by the `Date` of the last response with status 400 to 403.
+    pub(crate) fn clock_skew_secs(&self) -> i64 {
+        self.clock_skew_secs.load(Relaxed)
     }
 
     /// Sends a request to an OAuth 2 token endpoint, and returns the access token.
@@ -125,7 +144,13 @@ impl<'e> Http<'e> {
 
     /// Returns the outcome of the last attempt. Every request of a lookup reads or gets a token, so each may be repeated.
     async fn send_with_retries(&self, mut request: Request, server: &str) -> Result<Response> {
+        let service = match request.timeout() {
+            Some(_) if request.headers().contains_key("Metadata") => Service::AzureMetadata,
+            Some(_) => Service::OtherMetadata,
+            None => Service::Api,
+        };
         let time_max = request.timeout_mut().take().unwrap_or(REQUEST_TIME_MAX);
+        let began = Instant::now();
         let mut attempts = 0;
         loop {
             if self.requests.fetch_add(1, Relaxed) >= REQUESTS_MAX {
@@ -134,7 +159,7 @@ impl<'e> Http<'e> {
                 )));
             }
             attempts += 1;
-            let next = request.try_clone().filter(|_| attempts < self.attempts_max);
+            let next = request.try_clone();
             let outcome = self.client.send(request, time_max).await;
             let response = outcome.as_ref().ok();
             let bytes = response.map_or(0, |response| response.body.len());
@@ -143,8 +168,17 @@ impl<'e> Http<'e> {
                     "the responses have more than {LOOKUP_BYTES_MAX} bytes: narrow the filter"
                 )));
             }
-            let may_pass = response.is_some_and(is_transient) || matches!(outcome, Err(Failure::Interrupted(_)));
-            let Some(next) = next.filter(|_| may_pass) else { return outcome.map_err(failed) };
+            if let Some(skew) = response.filter(|it| matches!(it.status.as_u16(), 400..=403)).and_then(clock_skew_secs)
+            {
+                self.clock_skew_secs.store(skew, Relaxed);
+            }
+            let attempts_max = match Retry::after(&outcome, service) {
+                Retry::Never => 1,
+                Retry::Briefly => self.attempts_max,
+                Retry::ThroughOutage => OUTAGE_ATTEMPTS_MAX,
+            };
+            let is_repeated = attempts < attempts_max && began.elapsed() < RETRY_TIME_MAX;
+            let Some(next) = next.filter(|_| is_repeated) else { return outcome.map_err(failed) };
             let pause = retry_pause(attempts, response.and_then(Response::retry_after));
             let status = response.map(|response| response.status.as_u16());
             tracing::info!(server, status, attempts, ?pause, "a request to a cloud failed, and will be repeated");
@@ -154,20 +188,57 @@ impl<'e> Http<'e> {
     }
 }
 
-fn is_transient(response: &Response) -> bool {
-    // ECS may put a namespace before the code.
-    let is_listed = |code: String| code.rsplit('#').next().is_some_and(|name| TRANSIENT_CODES.contains(&name));
-    match response.status.as_u16() {
-        408 | 429 | 500..600 => true,
-        400 | 403 => error_code(&String::from_utf8_lossy(&response.body)).is_some_and(is_listed),
-        _ => false,
+/// Kinds of servers whose rules for retries differ.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Service {
+    Api,
+    AzureMetadata,
+    OtherMetadata,
+}
+
+/// How long a request is repeated.
+enum Retry {
+    Never,
+    Briefly,
+    ThroughOutage,
+}
+
+impl Retry {
+    fn after(outcome: &std::result::Result<Response, Failure>, service: Service) -> Self {
+        let response = match outcome {
+            Ok(response) => response,
+            // AWS's metadata service drops the token of its version 2 on the way to a container, which must then go on to version 1.
+            Err(Failure::TimedOut(_)) if service == Service::OtherMetadata => return Self::Never,
+            Err(Failure::TimedOut(_) | Failure::Refused(_) | Failure::Interrupted(_)) => return Self::Briefly,
+            Err(_) => return Self::Never,
+        };
+        match response.status.as_u16() {
+            410 if service == Service::AzureMetadata => Self::ThroughOutage,
+            404 if service == Service::AzureMetadata => Self::Briefly,
+            408 | 429 | 500..600 => Self::Briefly,
+            400 | 403 => {
+                let code = error_code(&String::from_utf8_lossy(&response.body)).unwrap_or_default();
+                // ECS may put a namespace before the code.
+                match code.rsplit('#').next().unwrap_or_default() {
+                    RATE_LIMIT_REASON => Self::ThroughOutage,
+                    name if TRANSIENT_CODES.contains(&name) => Self::Briefly,
+                    _ => Self::Never,
+                }
+            }
+            _ => Self::Never,
+        }
     }
+}
+
+fn clock_skew_secs(response: &Response) -> Option<i64> {
+    let seconds = |time: SystemTime| Some(time.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs().cast_signed());
+    Some(seconds(httpdate::parse_http_date(response.header(DATE)?).ok()?)? - seconds(SystemTime::now())?)
 }
 
 /// Returns the pause after a number of failed attempts. Its random part separates agents that were started, and throttled, together.
 pub(crate) fn retry_pause(attempts: u32, retry_after: Option<Duration>) -> Duration {
     let backoff = pause_after(attempts, RETRY_PAUSE_FIRST, RETRY_PAUSE_MAX).mul_f64(0.5 + fastrand::f64() / 2.0);
-    retry_after.unwrap_or(backoff).min(RETRY_PAUSE_MAX)
+    retry_after.unwrap_or(backoff).min(RETRY_AFTER_MAX)
 }
 
 fn body_of_success(Response { status, body, .. }: Response) -> Result<String> {
@@ -175,9 +246,15 @@ fn body_of_success(Response { status, body, .. }: Response) -> Result<String> {
     if status.is_success() {
         return Ok(body);
     }
-    let code = error_code(&body).map(|code| format!(" ({code})")).unwrap_or_default();
-    let is_denied = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
-    let remedy = if is_denied { "; check the credentials and their permissions" } else { "" };
+    let code = error_code(&body);
+    let remedy = match status {
+        _ if code.as_deref() == Some(RATE_LIMIT_REASON) => {
+            "; the project's rate limit is exceeded: narrow zone_pattern, or raise the quota"
+        }
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => "; check the credentials and their permissions",
+        _ => "",
+    };
+    let code = code.map(|code| format!(" ({code})")).unwrap_or_default();
     Err(Error::new(format!("status {}{code}{remedy}", status.as_u16())))
 }
 
@@ -211,6 +288,11 @@ pub(crate) fn ip_of(url: &Url) -> Option<IpAddr> {
     }
 }
 
+pub(crate) fn object(response: &str) -> Result<Value> {
+    let object = serde_json::from_str(response).ok().filter(Value::is_object);
+    object.ok_or_else(|| Error::new("the response is no JSON object"))
+}
+
 /// Returns a text that is not empty.
 pub(crate) fn text(value: &Value) -> Option<&str> {
     value.as_str().filter(|text| !text.is_empty())
@@ -230,11 +312,15 @@ pub(crate) fn items(list: &Value) -> &[Value] {
 /// Finds the code in an error response. The message is left out, because AWS repeats the request's headers there, with the session token.
 pub(crate) fn error_code(body: &str) -> Option<String> {
     let json: Value = serde_json::from_str(body).unwrap_or_default();
-    let in_json = ["/__type", "/error", "/error/code", "/error/status", "/reason"];
+    let in_json = ["/__type", "/error", "/error/code", "/error/errors/0/reason", "/error/status", "/reason"];
     let in_json = in_json.into_iter().find_map(|pointer| text(json.pointer(pointer)?));
     let code = in_json.or_else(|| Some(body.split_once("<Code>")?.1.split_once("</Code>")?.0))?;
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"._-#".contains(&byte);
-    (code.len() <= CODE_BYTES_MAX && code.bytes().all(fits)).then(|| code.to_owned())
+    is_code(code).then(|| code.to_owned())
+}
+
+/// True if a text of a response has the form of an error code, so that an error may repeat it.
+pub(crate) fn is_code(text: &str) -> bool {
+    text.len() <= CODE_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-#".contains(&byte))
 }
 
 fn failed(failure: impl Into<Failure>) -> Error {

@@ -8,6 +8,7 @@
 //! Source: go-discover 1.0.0 for the arguments, and the clouds' SDKs for the environment variables.
 pub mod aws; // EC2 and ECS; credentials and signatures, which `login` uses too
 mod azure; // network interfaces of a subscription or a scale set
+mod crypto; // the cryptography of reqsign
 mod entry; // the `key=value` pairs, and the table of providers
 mod environment; // variables, files and helper programs
 mod gce; // instances of Google Compute Engine
@@ -39,9 +40,16 @@ impl Error {
     }
 }
 
+impl From<reqsign_core::Error> for Error {
+    /// Takes only the message. The context and the source may repeat a response.
+    fn from(error: reqsign_core::Error) -> Self {
+        Self::new(error.to_string())
+    }
+}
+
 /// Gives bytes to every parser of this crate, and returns how many accept them. For fuzzing.
 pub fn parse_untrusted(bytes: &[u8]) -> usize {
-    let text = environment::decode(bytes);
+    let text = String::from_utf8_lossy(bytes);
     let accepted = [
         Entry::parse(&text).is_ok(),
         aws::xml(&text).is_ok(),

@@ -13,7 +13,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{Environment, Error, Result, entry::Arguments, environment::read};
+use crate::{Environment, Error, Result, entry::Arguments, environment::read_commented};
 
 /// Time that one name server has for its response.
 const QUERY_TIME_MAX: Duration = Duration::from_secs(5);
@@ -45,7 +45,8 @@ fn name(arguments: &Arguments) -> Result<String> {
 }
 
 pub(crate) async fn addresses(arguments: &Arguments, environment: &Environment) -> Result<Vec<String>> {
-    let mut resolver = Resolver::parse(&read(environment.system_file("etc/resolv.conf")).await.unwrap_or_default());
+    let mut resolver =
+        Resolver::parse(&read_commented(environment.system_file("etc/resolv.conf")).await.unwrap_or_default());
     resolver.servers.retain(|server| environment.permits(Some(server.ip())));
     let name = name(arguments)?;
     let mut failure = Error::new("it has no SRV records");
@@ -124,14 +125,14 @@ async fn exchange(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     socket.connect(server).await?;
     socket.send(query).await?;
     let mut response = vec![0; DATAGRAM_BYTES_MAX];
-    loop {
+    let header = loop {
         let length = socket.recv(&mut response).await?;
-        if message::responds_to(&response[..length], query) {
+        if let Some(header) = message::header_of_response(&response[..length], query) {
             response.truncate(length);
-            break;
+            break header;
         }
-    }
-    if !message::is_truncated(&response) {
+    };
+    if !header.truncated() {
         return Ok(response);
     }
     let mut stream = TcpStream::connect(server).await?;
@@ -139,7 +140,7 @@ async fn exchange(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
     stream.write_all(&[&length.to_be_bytes(), query].concat()).await?;
     let mut response = vec![0; stream.read_u16().await?.into()];
     stream.read_exact(&mut response).await?;
-    if message::responds_to(&response, query) {
+    if message::header_of_response(&response, query).is_some() {
         Ok(response)
     } else {
         Err(io::Error::other("it responded to another query"))

@@ -149,8 +149,10 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, reply: &impl Fn(Seen
         [query.as_bytes(), &body].into_iter().flat_map(|text| form_urlencoded::parse(text).into_owned()).collect();
     seen.body = String::from_utf8(body).ok()?;
     let (status, body) = Some(reply(seen)).filter(|(status, _)| *status != 0)?;
+    // Only the rejection of an expired signature shows a clock.
+    let date = if body.contains("RequestExpired") { "Date: Sat, 01 Jan 2000 00:00:00 GMT\r\n" } else { "" };
     let head = format!(
-        "HTTP/1.1 {status} X\r\nConnection: close\r\nLocation: /moved\r\nRetry-After: 0\r\nContent-Length: {}\r\n\r\n",
+        "HTTP/1.1 {status} X\r\nConnection: close\r\nLocation: /moved\r\nRetry-After: 0\r\n{date}Content-Length: {}\r\n\r\n",
         body.len()
     );
     stream.write_all((head + &body).as_bytes()).await.ok()?;

@@ -1,12 +1,12 @@
 //! Bearer tokens for the auth method `aws-iam`: a request to STS, signed with Signature Version 4, which the servers send.
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
 use proconsul_discover::{
     Environment,
-    aws::{Credentials, Partition, Post, configured_region, find_credentials, now},
+    aws::{Credentials, Partition, Post, configured_region, find_credentials},
 };
 use proconsul_structs::Token;
 use serde_json::{Value, json};
@@ -65,7 +65,7 @@ impl Flags {
         let environment = Environment::of_process();
         let region = match self.aws_region.clone() {
             Some(region) => region,
-            None => configured_region(&environment).await.context("AWS region not found")?,
+            None => configured_region(&environment).await?.context("AWS region not found")?,
         };
         let credentials = match self.credentials() {
             Some(credentials) => credentials,
@@ -86,7 +86,7 @@ impl Flags {
             let iam = Post::new(url, "iam", iam_region, body, headers);
             sts.headers.extend([
                 ("X-Consul-Iam-Getentity-Method", "POST".to_owned()),
-                ("X-Consul-Iam-Getentity-Headers", as_json(iam.signed(&credentials, &now())?)),
+                ("X-Consul-Iam-Getentity-Headers", as_json(iam.signed(&credentials, SystemTime::now()).await?)),
                 ("X-Consul-Iam-Getentity-Url", iam.url),
                 ("X-Consul-Iam-Getentity-Body", iam.body),
             ]);
@@ -94,7 +94,7 @@ impl Flags {
         let token = json!({
             "iam_http_request_method": "POST",
             "iam_request_body": STANDARD.encode(&sts.body),
-            "iam_request_headers": STANDARD.encode(as_json(sts.signed(&credentials, &now())?)),
+            "iam_request_headers": STANDARD.encode(as_json(sts.signed(&credentials, SystemTime::now()).await?)),
             "iam_request_url": STANDARD.encode(&sts.url),
         });
         Ok(token.to_string())
@@ -111,8 +111,8 @@ impl Flags {
 /// Asks STS for the ARN that the credentials belong to.
 async fn caller(sts: &Post<'_>, credentials: &Credentials) -> Result<String> {
     let request = Request::post("/").bytes(sts.body.clone().into_bytes());
-    let request =
-        sts.signed(credentials, &now())?.iter().fold(request, |request, (name, value)| request.header(name, value));
+    let headers = sts.signed(credentials, SystemTime::now()).await?;
+    let request = headers.iter().fold(request, |request, (name, value)| request.header(name, value));
     let response = Client::new(Settings::of_url(&sts.url)?)?.send(request).await?.success()?;
     let text = String::from_utf8_lossy(&response.body);
     let arn = text.split_once("<Arn>").and_then(|(_, rest)| rest.split_once("</Arn>"));

@@ -5,7 +5,7 @@ use super::Api;
 use crate::{
     Result,
     entry::Arguments,
-    http::{items, text},
+    http::{items, object, text},
 };
 
 /// Most tasks that `DescribeTasks` takes.
@@ -58,6 +58,6 @@ async fn call(api: &Api<'_>, action: &str, query: &Value) -> Result<Value> {
         ("Content-Type", "application/x-amz-json-1.1".to_owned()),
         ("X-Amz-Target", format!("AmazonEC2ContainerServiceV20141113.{action}")),
     ];
-    let request = api.signed(query.to_string(), headers.into())?;
-    api.aws.http.json(request).await.map_err(|cause| cause.during(&format!("ecs:{action}")))
+    let response = api.call(query.to_string(), headers.into()).await;
+    response.and_then(|text| object(&text)).map_err(|cause| cause.during(&format!("ecs:{action}")))
 }

@@ -61,6 +61,11 @@ fn container_url(relative: Option<&str>, full: Option<&str>) -> Result<Option<Ur
 }
 
 fn credentials(reply: &Value) -> Result<Credentials> {
+    if let Some(code) =
+        http::text(&reply["Code"]).filter(|code| !code.eq_ignore_ascii_case("Success") && http::is_code(code))
+    {
+        return Err(Error::new(format!("the metadata service reports {code}: check the role and its trust policy")));
+    }
     Ok(Credentials::new(field(reply, "AccessKeyId")?, field(reply, "SecretAccessKey")?, http::text(&reply["Token"])))
 }
 

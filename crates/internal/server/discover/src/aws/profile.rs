@@ -2,7 +2,10 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use super::ini::{self, Section};
-use crate::{Environment, environment::read};
+use crate::{
+    Environment, Error, Result,
+    environment::{NOT_UTF8, read_commented},
+};
 
 const DEFAULT: &str = "default";
 
@@ -18,13 +21,13 @@ pub(super) struct Profiles {
 
 impl Profiles {
     /// Reads both files. A file that cannot be read counts as empty, as in the SDKs.
-    pub(super) async fn read(environment: &Environment) -> Self {
+    pub(super) async fn read(environment: &Environment) -> Result<Self> {
         let name = environment.get("AWS_PROFILE").or_else(|| environment.get("AWS_DEFAULT_PROFILE"));
-        Self {
+        Ok(Self {
             name: name.unwrap_or(DEFAULT).to_owned(),
-            config: sections(environment, "AWS_CONFIG_FILE", "~/.aws/config").await,
-            credentials: sections(environment, "AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials").await,
-        }
+            config: sections(environment, "AWS_CONFIG_FILE", "~/.aws/config").await?,
+            credentials: sections(environment, "AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials").await?,
+        })
     }
 
     /// Returns a setting of a profile. The credentials file wins.
@@ -60,10 +63,17 @@ fn value<'s>(section: &'s Section, key: &str) -> Option<&'s str> {
     section.get(key).map(String::as_str).filter(|value| !value.is_empty())
 }
 
-async fn sections(environment: &Environment, variable: &str, usual: &str) -> BTreeMap<String, Section> {
+async fn sections(environment: &Environment, variable: &str, usual: &str) -> Result<BTreeMap<String, Section>> {
     let written = environment.get(variable).unwrap_or(usual);
-    match written.strip_prefix("~/").map_or_else(|| Some(PathBuf::from(written)), |path| environment.in_home(path)) {
-        Some(path) => ini::parse(&read(path).await.unwrap_or_default()),
-        None => BTreeMap::new(),
+    let path =
+        written.strip_prefix("~/").map_or_else(|| Some(PathBuf::from(written)), |path| environment.in_home(path));
+    let Some(path) = path else { return Ok(BTreeMap::new()) };
+    let text = read_commented(path).await.unwrap_or_default();
+    let sections = ini::parse(&text);
+    let settings = sections.values().flatten().flat_map(|(key, value)| [key, value]);
+    // UTF-16 without a byte-order mark has zero bytes, and would seem to have no profiles.
+    if text.contains('\0') || sections.keys().chain(settings).any(|text| text.contains(char::REPLACEMENT_CHARACTER)) {
+        return Err(Error::new(format!("{written} {NOT_UTF8}")));
     }
+    Ok(sections)
 }

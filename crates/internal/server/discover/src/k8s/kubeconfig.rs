@@ -1,7 +1,13 @@
 //! The current context of a kubeconfig. Source: client-go 0.26, which Consul uses.
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::UNIX_EPOCH,
+};
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use proconsul_http_client::bounded::{Identity, Tls, Trust};
 use serde_json::{Value, json};
 use url::Url;
@@ -12,7 +18,7 @@ use super::{
 };
 use crate::{
     Error, Result,
-    environment::{read, run},
+    environment::{read, read_commented, run},
     http::{field, items, text, trust},
 };
 
@@ -35,7 +41,7 @@ pub(super) struct Context {
 impl Context {
     /// Reads the current context, and its files. It runs no plugin.
     pub(super) async fn load(path: &Path) -> Result<Self> {
-        let file = yaml::parse(&read(path).await?)?;
+        let file = yaml::parse(&read_commented(path).await?)?;
         let directory = path.parent().unwrap_or(Path::new("")).to_owned();
         let context = named(&file, "context", &file["current-context"]);
         let context = context.ok_or_else(|| Error::new("it has no current context"))?;
@@ -71,6 +77,13 @@ impl Context {
         // As in Kubernetes's own client, credentials are never sent in plaintext.
         if self.server.to_ascii_lowercase().starts_with("http://") {
             return Ok(Access { server: self.server, proxy, tls: Tls::default(), headers });
+        }
+        if self.user["auth-provider"]["name"] == "oidc" && self.token.as_deref().is_none_or(has_expired) {
+            // A refresh may revoke the refresh token, so the new one would have to be written into the user's file.
+            return Err(Error::new(
+                "the id-token of the auth provider oidc is missing or has expired, and proconsul does not refresh it: \
+                 use a credential plugin (exec) such as kubelogin, or a service account's token",
+            ));
         }
         if let Some(token) = &self.token {
             headers.push(authorization("Bearer", token));
@@ -124,6 +137,13 @@ fn named<'v>(parent: &'v Value, kind: &str, name: &Value) -> Option<&'v Value> {
     found.map(|item| &item[kind])
 }
 
+/// True for a JWT whose claim `exp` has passed.
+fn has_expired(token: &str) -> bool {
+    let claims = token.split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
+    let claims: Value = claims.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default();
+    claims["exp"].as_f64().is_some_and(|end| end < UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64())
+}
+
 fn skips_verification(cluster: &Value) -> bool {
     is_true(&cluster["insecure-skip-tls-verify"])
 }
@@ -156,7 +176,7 @@ async fn pem(object: &Value, name: &str, directory: &Path) -> Result<Option<Stri
         return decoded.map(Some).ok_or_else(|| Error::new(format!("{name}-data is no PEM in base64")));
     }
     match text(&object[name]) {
-        Some(file) => read(directory.join(file)).await.map(Some),
+        Some(file) => read_commented(directory.join(file)).await.map(Some),
         None => Ok(None),
     }
 }

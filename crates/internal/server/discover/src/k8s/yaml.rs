@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value};
 use yaml_rust2::{Event, parser::Parser, scanner::TScalarStyle};
 
-use crate::{Error, Result};
+use crate::{Error, Result, environment::NOT_UTF8};
 
 /// Deepest nesting of lists and maps.
 const DEPTH_MAX: usize = 32;
@@ -47,6 +47,7 @@ impl Loader<'_> {
                 let target = self.anchors.get(&anchor).ok_or_else(|| fault("has an alias inside its own anchor"))?;
                 return copy(target, depth, &mut self.copied_bytes).map(Some).ok_or_else(too_large);
             }
+            Event::Scalar(text, ..) if text.contains(char::REPLACEMENT_CHARACTER) => return Err(fault(NOT_UTF8)),
             Event::Scalar(text, TScalarStyle::Plain, anchor, _) if matches!(&*text, "null" | "Null" | "NULL" | "~") => {
                 (Value::Null, anchor)
             }

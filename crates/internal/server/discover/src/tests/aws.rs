@@ -157,6 +157,8 @@ async fn endpoints_follow_the_region_and_the_variables() {
     for (variable, region, expected) in [
         (("A", ""), "eu-west-1", "https://ec2.eu-west-1.amazonaws.com/"),
         (("A", ""), "cn-north-1", "https://ec2.cn-north-1.amazonaws.com.cn/"),
+        (("A", ""), "us-iso-east-1", "https://ec2.us-iso-east-1.c2s.ic.gov/"),
+        (("A", ""), "us-isob-east-1", "https://ec2.us-isob-east-1.sc2s.sgov.gov/"),
         (("A", ""), "a.invalid/", "the region is invalid"),
         (("AWS_USE_DUALSTACK_ENDPOINT", "true"), "eu-west-1", "https://ec2.eu-west-1.api.aws/"),
         (("AWS_USE_FIPS_ENDPOINT", "true"), "us-east-1", "https://ec2-fips.us-east-1.amazonaws.com/"),
@@ -217,6 +219,18 @@ async fn keys_may_be_quoted_and_their_file_may_have_another_encoding() {
         std::fs::write(&path, file).unwrap();
         assert_eq!(identity(&world, "region=r").await, "key in r");
     }
+    let unmarked = keys.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for file in [b"[default]\naws_access_key_id = \xe4".to_vec(), unmarked] {
+        std::fs::write(&path, file).unwrap();
+        assert!(identity(&world, "region=r").await.contains("credentials is not UTF-8"));
+    }
+}
+
+#[tokio::test]
+async fn a_failure_of_the_instances_role_has_its_code() {
+    let failure = json!({"Code": "AssumeRoleUnauthorizedAccess"});
+    let world = World::new(move |seen| if seen.line.ends_with("/web") { ok(&failure) } else { cloud(seen) }).await;
+    assert!(identity(&world, "region=r").await.contains("reports AssumeRoleUnauthorizedAccess"));
 }
 
 #[tokio::test]

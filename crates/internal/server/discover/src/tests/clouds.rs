@@ -25,8 +25,11 @@ pub(super) fn google(seen: &Seen) -> Reply {
         }
         ["subject"] => ok(json!({"id": seen.header("x-name")})),
         ["exchange"] => ok(json!({"access_token": format!("for-{}", seen.parameter("subject_token"))})),
-        ["impersonate"] => ok(json!({"accessToken": seen.header("authorization").replace("Bearer ", "account-")})),
-        ["token"] => ok(json!({"access_token": "of-file"})),
+        ["impersonate"] => {
+            let token = seen.header("authorization").replace("Bearer ", "account-");
+            ok(json!({"accessToken": token, "expireTime": "2999-01-01T00:00:00Z"}))
+        }
+        ["token"] => ok(json!({"access_token": "of-file", "expires_in": 3599})),
         ["projects", "shop", "zones"] if is_first => ok(json!({"items": [{"name": "1"}], "nextPageToken": "a"})),
         ["projects", "shop", "zones"] => ok(json!({"items": [{"name": "2"}, {"name": "empty"}]})),
         ["projects", "shop", "zones", "empty", "instances"] => ok("{}"),
@@ -65,7 +68,8 @@ async fn googles_credentials_come_from_a_service_account_or_from_gcloud() {
     let entry = "provider=gce project_name=shop tag_value=b";
     assert_eq!(world.look_up(entry).await, "10.0.1.3 10.0.2.3");
     let requests = world.requests();
-    assert_eq!((requests[0].parameter("refresh_token"), requests[1].header("authorization")), ("c", "Bearer of-file"));
+    assert!(requests[0].body.contains(r#""refresh_token":"c""#));
+    assert_eq!(requests[1].header("authorization"), "Bearer of-file");
 
     let key = RsaKeyPair::generate(KeySize::Rsa2048).unwrap();
     let label = "PRIVATE KEY";
@@ -111,6 +115,14 @@ async fn googles_credentials_may_exchange_an_outside_token_and_impersonate_a_ser
         assert_eq!(world.look_up("provider=gce project_name=shop tag_value=b").await, "10.0.1.3 10.0.2.3");
         assert_eq!(world.requests().pop().unwrap().header("authorization"), format!("Bearer {token}"));
     }
+}
+
+#[tokio::test]
+async fn a_refusal_of_googles_credentials_has_its_status_and_code() {
+    let world = World::new(|_| (400, json!({"error": "invalid_grant", "error_description": "c"}).to_string())).await;
+    let user = json!({"type": "authorized_user", "client_id": "a", "client_secret": "b", "refresh_token": "c", "token_uri": world.url});
+    world.write(".config/gcloud/application_default_credentials.json", user);
+    assert!(world.look_up("provider=gce project_name=shop tag_value=b").await.ends_with("status 400 (invalid_grant)"));
 }
 
 pub(super) fn azure(seen: &Seen) -> Reply {

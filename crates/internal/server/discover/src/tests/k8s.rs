@@ -1,6 +1,9 @@
 use std::sync::Arc;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CertifiedKey, IsCa, KeyPair, generate_simple_self_signed,
 };
@@ -78,6 +81,29 @@ async fn a_pod_lists_the_ready_pods_of_all_pages_with_its_service_account() {
     let last = world.requests().pop().unwrap();
     assert_eq!((last.line.as_str(), last.header("authorization")), ("GET /api/v1/namespaces/n/pods", "Bearer of-pod"));
     assert_eq!((last.parameter("labelSelector"), last.parameter("fieldSelector")), ("a=b,c=d", "e!=f"));
+}
+
+#[tokio::test]
+async fn an_id_token_that_needs_a_refresh_is_refused_with_the_remedy() {
+    let world = cluster(&certificate("127.0.0.1"), None).await;
+    let token = |exp: u64| format!("id-token: e30.{}.a", URL_SAFE_NO_PAD.encode(json!({"exp": exp}).to_string()));
+    for (config, expected) in [(token(1 << 40), ALL), (token(1), "kubelogin"), ("refresh-token: a".into(), "kubelogin")]
+    {
+        let user = format!("auth-provider: {{name: oidc, config: {{{config}}}}}");
+        kubeconfig(&world, "insecure-skip-tls-verify: true", &user);
+        assert!(world.look_up("provider=k8s").await.contains(expected), "{config}");
+    }
+}
+
+#[tokio::test]
+async fn a_kubeconfig_may_have_an_invalid_byte_only_in_a_comment() {
+    let world = World::new(api_server).await;
+    let path = world.root.path().join(".kube/config");
+    for (last_line, expected) in [(&b"a: b # \xe4"[..], ALL), (b"a: 'b # \xe4'", "is not UTF-8")] {
+        kubeconfig(&world, "", "{}");
+        std::fs::write(&path, [&std::fs::read(&path).unwrap(), last_line].concat()).unwrap();
+        assert!(world.look_up("provider=k8s").await.contains(expected));
+    }
 }
 
 #[tokio::test]

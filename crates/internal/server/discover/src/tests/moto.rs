@@ -10,7 +10,7 @@ use proconsul_http_client::bounded::{Method, Trust};
 use super::{World, ok};
 use crate::{
     Environment,
-    aws::{Credentials, Post, now},
+    aws::{Credentials, Post},
     http::{self, Http},
 };
 
@@ -50,7 +50,7 @@ impl Moto {
         }
         let http = Http::new(environment, Trust::System).unwrap();
         let request = http.request(Method::POST, http::url(&self.url, &[]).unwrap()).body(post.body.clone());
-        let headers = post.signed(&Credentials::new("a", "b", None), &now()).unwrap();
+        let headers = post.signed(&Credentials::new("a", "b", None), std::time::SystemTime::now()).await.unwrap();
         let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
         // moto loads the code of a service at its first request.
         let request = request.timeout(std::time::Duration::from_secs(300));
