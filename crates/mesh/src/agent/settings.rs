@@ -170,6 +170,8 @@ fn first_headers(endpoint: &Endpoint, variable: impl Fn(&'static str) -> Option<
 
     let mut headers = HeaderMap::new();
     for (name, setting, value) in [
+        // Without this field, a gateway before the agent may choose any coding.
+        ("accept-encoding", "", Some("identity".to_owned())),
         ("host", "CONSUL_HTTP_ADDR", Some(endpoint.authority.clone())),
         (TOKEN_HEADER, "the token", token),
         ("authorization", "CONSUL_HTTP_AUTH", user.map(|user| format!("Basic {}", STANDARD.encode(user)))),

@@ -199,6 +199,8 @@ impl Client {
         let Settings { endpoint, token, basic_auth, .. } = &self.settings;
         let mut builder = hyper::Request::builder().method(verb).uri(target).header(header::HOST, &endpoint.authority);
         builder = builder.header(header::USER_AGENT, concat!("proconsul/", env!("CARGO_PKG_VERSION")));
+        // Without this field, a gateway before the agent may choose any coding.
+        builder = builder.header(header::ACCEPT_ENCODING, "identity");
         for (name, value) in headers {
             builder = builder.header(name, value);
         }

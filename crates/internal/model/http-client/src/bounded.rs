@@ -4,13 +4,20 @@
 //! verified by Go's rules. What a status means, whether to repeat a request, and the wording of errors are up to the caller.
 mod tls; // accepted certificates, and the client's certificate
 
-use std::{error::Error, io, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    error::Error,
+    io::{self, Read},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
+use flate2::read::MultiGzDecoder;
 pub use reqwest::{Method, Request, RequestBuilder, StatusCode, header};
 use reqwest::{
     Proxy,
     dns::{Addrs, Name, Resolve, Resolving},
-    header::{HOST, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER},
+    header::{ACCEPT_ENCODING, CONTENT_ENCODING, HOST, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER},
     redirect::Policy,
 };
 use tokio::{net::lookup_host, sync::Semaphore, time::timeout};
@@ -29,7 +36,7 @@ pub struct Settings {
     pub server: Option<Url>,
     /// What happens after a redirect.
     pub redirects: Redirects,
-    /// Longest body of a response.
+    /// Longest body of a response, before and after its decompression.
     pub response_bytes_max: usize,
     /// Each request holds a permit while it is in flight; `None`: the caller limits their number.
     pub in_flight: Option<Arc<Semaphore>>,
@@ -125,7 +132,7 @@ pub struct Response {
     pub status: StatusCode,
     /// Header fields.
     pub headers: HeaderMap,
-    /// The whole body.
+    /// The whole body, decompressed.
     pub body: Vec<u8>,
 }
 
@@ -193,6 +200,8 @@ impl Client {
         if let Some(alias) = &self.alias {
             alias.apply(&mut request);
         }
+        // Without this field, a server may choose any coding (RFC 9110, section 12.5.3).
+        request.headers_mut().entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static("gzip"));
         let mut response = self.inner.execute(request).await?;
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await? {
@@ -201,7 +210,22 @@ impl Client {
             }
             body.extend_from_slice(&chunk);
         }
-        Ok(Response { status: response.status(), headers: std::mem::take(response.headers_mut()), body })
+        let headers = std::mem::take(response.headers_mut());
+        if !body.is_empty()
+            && headers.get(CONTENT_ENCODING).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"gzip"))
+        {
+            body = decompress(&body, self.response_bytes_max)?;
+        }
+        Ok(Response { status: response.status(), headers, body })
+    }
+}
+
+fn decompress(gzip: &[u8], bytes_max: usize) -> Result<Vec<u8>, Failure> {
+    let mut body = Vec::new();
+    match MultiGzDecoder::new(gzip).take((bytes_max as u64).saturating_add(1)).read_to_end(&mut body) {
+        Ok(bytes) if bytes > bytes_max => Err(Failure::TooLong(bytes_max)),
+        Ok(_) => Ok(body),
+        Err(error) => Err(Failure::Other(format!("the response is no valid gzip: {error}"))),
     }
 }
 

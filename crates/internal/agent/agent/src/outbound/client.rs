@@ -4,8 +4,8 @@ use bytes::Bytes;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request,
     header::{
-        AUTHORIZATION, CONNECTION, CONTENT_LENGTH, COOKIE, HOST, PROXY_AUTHORIZATION, REFERER, TRANSFER_ENCODING,
-        WWW_AUTHENTICATE,
+        ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, PROXY_AUTHORIZATION,
+        RANGE, REFERER, TRANSFER_ENCODING, WWW_AUTHENTICATE,
     },
 };
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
@@ -14,7 +14,7 @@ use url::{Position, Url};
 
 use super::{
     dial::{Endpoint, Stream},
-    exchange::{self, Failure, Limits, Response, before},
+    exchange::{self, DecodesGzip, Failure, Limits, Response, before},
     go_stream::Spellings,
     proxy,
     tls::{Alpn, TlsClient, TlsOptions},
@@ -157,6 +157,7 @@ impl HttpRequest {
         };
         if !matches!(status, 307 | 308) {
             next.body = Bytes::new();
+            next.headers.remove(CONTENT_TYPE);
             next.method = if self.method == Method::HEAD { Method::HEAD } else { Method::GET };
         }
         let subdomain = endpoint_of(&next.url).host.strip_suffix(endpoint_of(first).host);
@@ -234,6 +235,13 @@ impl HttpRequest {
         }
         if !self.body.is_empty() || [Method::POST, Method::PUT, Method::PATCH].contains(&self.method) {
             request = request.header(CONTENT_LENGTH, self.body.len());
+        }
+        // A request that chooses its own coding, or a part of the content, gets the bytes as they are.
+        if self.method != Method::HEAD
+            && !self.headers.contains_key(ACCEPT_ENCODING)
+            && !self.headers.contains_key(RANGE)
+        {
+            request = request.header(ACCEPT_ENCODING, "gzip").extension(DecodesGzip);
         }
         request.body(self.body.clone())
     }

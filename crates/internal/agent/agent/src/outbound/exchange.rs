@@ -1,8 +1,16 @@
 //! One request on one connection.
-use std::{error::Error, io};
+use std::{
+    error::Error,
+    io::{self, Write},
+};
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, StatusCode, header::LOCATION, response::Parts};
+use flate2::write::MultiGzDecoder;
+use http::{
+    HeaderMap, Request, StatusCode,
+    header::{CONTENT_ENCODING, LOCATION},
+    response::Parts,
+};
 use http_body_util::{BodyExt, Full};
 use hyper::ext::ReasonPhrase;
 use proconsul_http_client::{Connection, drive};
@@ -10,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{dial::Stream, go_error_text, go_stream::GoStream, response_head::HEAD_BYTES_MAX, tail::Tail};
 
-/// Bytes of a response body that are read. The connection is closed then, and the status counts.
+/// Bytes of a response body that are read, after decompression. The connection is closed then, and the status counts.
 pub(crate) const BODY_BYTES_MAX: usize = 8 << 20;
 
 /// Limits of one request.
@@ -22,6 +30,10 @@ pub(crate) struct Limits {
     /// The body of a redirect is not read.
     pub(crate) follows_redirects: bool,
 }
+
+/// Extension of a request whose response is decompressed if it has the coding gzip.
+#[derive(Clone, Copy)]
+pub(crate) struct DecodesGzip;
 
 /// Reason why a request has no response.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,11 +51,28 @@ pub(crate) struct Response {
     pub(crate) body_failure: Option<Failure>,
     /// Only HTTP/2 fills them.
     pub(crate) trailers: HeaderMap,
+    gzip: Option<Box<MultiGzDecoder<Vec<u8>>>>,
 }
 
 impl Response {
-    fn new(head: Parts, limits: Limits) -> Self {
-        Self { head, body: Tail::new(limits.kept_bytes), body_failure: None, trailers: HeaderMap::new() }
+    fn new(head: Parts, limits: Limits, decodes: Option<DecodesGzip>) -> Self {
+        let coding = head.headers.get(CONTENT_ENCODING).filter(|it| it.as_bytes().eq_ignore_ascii_case(b"gzip"));
+        let gzip = decodes.and(coding).map(|_| Box::new(MultiGzDecoder::new(Vec::new())));
+        Self { head, body: Tail::new(limits.kept_bytes), body_failure: None, trailers: HeaderMap::new(), gzip }
+    }
+
+    /// Adds bytes to the body. The decoder takes only as many at a time as fill its buffer, so the limit holds within one chunk too.
+    fn push(&mut self, mut chunk: &[u8]) -> Result<(), String> {
+        let Some(gzip) = &mut self.gzip else {
+            self.body.push(chunk);
+            return Ok(());
+        };
+        while !chunk.is_empty() && self.body.total() < BODY_BYTES_MAX {
+            let taken = gzip.write(chunk).and_then(|taken| gzip.flush().map(|()| taken));
+            self.body.push(&std::mem::take(gzip.get_mut()));
+            chunk = &chunk[taken.ok().filter(|taken| *taken > 0).ok_or("gzip: invalid data")?..];
+        }
+        Ok(())
     }
 
     /// Returns the code with its reason phrase: `200 OK`.
@@ -77,6 +106,7 @@ pub(crate) async fn http1(
     request: Request<Bytes>,
     limits: Limits,
 ) -> Result<Response, Failure> {
+    let decodes = request.extensions().get().copied();
     let mut builder = hyper::client::conn::http1::Builder::new();
     builder.title_case_headers(true);
     let stream = Box::new(GoStream::new(stream, request.extensions().get().cloned().unwrap_or_default()));
@@ -86,12 +116,12 @@ pub(crate) async fn http1(
     });
     let (received, mut connection) = sent.await?;
     let (head, mut body) = received.into_parts();
-    let mut response = Response::new(head, limits);
+    let mut response = Response::new(head, limits, decodes);
     let read = connection.during(async {
         while response.wants_more(limits) {
             let Some(frame) = body.frame().await else { break };
             if let Some(chunk) = frame.map_err(hyper_error_text)?.data_ref() {
-                response.body.push(chunk);
+                response.push(chunk)?;
             }
         }
         Ok(())
@@ -117,6 +147,7 @@ pub(crate) async fn http2(
     request: Request<Bytes>,
     limits: Limits,
 ) -> Result<Response, Failure> {
+    let decodes = request.extensions().get().copied();
     let (sender, connection) = before(limits.deadline, h2_handshake(stream)).await?;
     drive(Box::pin(connection), async {
         let received = before(limits.deadline, async {
@@ -130,14 +161,14 @@ pub(crate) async fn http2(
             response.await.map_err(h2_error_text)
         });
         let (head, mut body) = received.await?.into_parts();
-        let mut response = Response::new(head, limits);
+        let mut response = Response::new(head, limits, decodes);
         let read = before(limits.deadline, async {
             while response.wants_more(limits) {
                 let Some(chunk) = body.data().await.transpose().map_err(h2_error_text)? else {
                     response.trailers = body.trailers().await.map_err(h2_error_text)?.unwrap_or_default();
                     break;
                 };
-                response.body.push(&chunk);
+                response.push(&chunk)?;
                 body.flow_control().release_capacity(chunk.len()).map_err(h2_error_text)?;
             }
             Ok(())

@@ -30,6 +30,7 @@ struct Head {
     location: Option<Vec<u8>>,
     length: Option<u64>,
     is_chunked: bool,
+    is_gzip: bool,
 }
 
 impl HeadReader {
@@ -95,6 +96,8 @@ impl Head {
         let value = value.trim_ascii();
         if name.eq_ignore_ascii_case(b"location") && matches!(self.code, 300..400) {
             self.location.get_or_insert_with(|| value.to_vec());
+        } else if name.eq_ignore_ascii_case(b"content-encoding") {
+            self.is_gzip = value.eq_ignore_ascii_case(b"gzip");
         } else if name.eq_ignore_ascii_case(b"content-length") {
             let length = number(value).ok_or_else(|| fault("bad Content-Length", value))?;
             if self.length.replace(length).is_some_and(|earlier| earlier != length) {
@@ -116,6 +119,9 @@ impl Head {
         if let Some(location) = &self.location {
             head.extend_from_slice(b"\r\nlocation: ");
             head.extend_from_slice(location);
+        }
+        if self.is_gzip {
+            head.extend_from_slice(b"\r\ncontent-encoding: gzip");
         }
         if self.is_chunked {
             head.extend_from_slice(b"\r\ntransfer-encoding: chunked");

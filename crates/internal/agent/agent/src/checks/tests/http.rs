@@ -34,16 +34,43 @@ async fn the_status_code_decides() {
 async fn the_request_has_consuls_defaults_or_the_checks_own_parts() {
     let (address, mut requests) = http_server(|_| "200 OK\r\n\r\n".into()).await;
     run(http(format!("http://{address}"))).await;
-    let fields = "Connection: close\r\nUser-Agent: Consul Health Check\r\nAccept: text/plain, text/*, */*";
+    let fields = "Connection: close\r\nUser-Agent: Consul Health Check\r\nAccept: text/plain, text/*, */*\r\nAccept-Encoding: gzip";
     assert_eq!(requests.recv().await.unwrap(), format!("GET / HTTP/1.1\r\nHost: {address}\r\n{fields}\r\n\r\n"));
 
     let check =
         CheckType { method: "POST".into(), body: "{}".into(), ..http(format!("http://u:p%40@{address}/a?b=c")) };
     let (_, output) = run(with_headers(check, &[("Host", "web.test"), ("User-Agent", "own"), ("Accept", "a/b")])).await;
-    let fields = "Accept: a/b\r\nUser-Agent: own\r\nAuthorization: Basic dTpwQA==\r\nContent-Length: 2";
+    let fields =
+        "Accept: a/b\r\nUser-Agent: own\r\nAuthorization: Basic dTpwQA==\r\nContent-Length: 2\r\nAccept-Encoding: gzip";
     let expected = format!("POST /a?b=c HTTP/1.1\r\nHost: web.test\r\nConnection: close\r\n{fields}\r\n\r\n{{}}");
     assert_eq!(requests.recv().await.unwrap(), expected);
     assert_eq!(output, format!("HTTP POST http://u:***@{address}/a?b=c: 200 OK Output: "));
+}
+
+#[tokio::test]
+async fn a_body_in_gzip_is_decoded_up_to_the_limit_unless_the_check_chooses_its_coding() {
+    let gzip = |plain: &[u8]| {
+        let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        std::io::Write::write_all(&mut encoder, plain).unwrap();
+        encoder.finish().unwrap()
+    };
+    let beyond_the_limit = [gzip(&vec![b'a'; 1 << 20]).repeat(9), gzip(b"end")].concat();
+    let (listener, address) = listen().await;
+    for (body, headers, end) in [
+        (gzip(b"up"), &[][..], "Output: up"),
+        (beyond_the_limit, &[], "aaaa"),
+        (b"as it is".to_vec(), &[("Accept-Encoding", "gzip")], "Output: as it is"),
+        (b"no gzip at all".to_vec(), &[], "Output: "),
+    ] {
+        let serve = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            read_request(&mut stream).await;
+            let response = [b"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\n\r\n", &body[..]].concat();
+            let _client_may_leave = stream.write_all(&response).await;
+        };
+        let ((status, output), ()) = tokio::join!(run(with_headers(http(format!("http://{address}")), headers)), serve);
+        assert!(status == Passing && output.ends_with(end), "{output}");
+    }
 }
 
 #[tokio::test]
