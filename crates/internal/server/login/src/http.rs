@@ -22,8 +22,9 @@ pub const ANSWER_BYTES_MAX: usize = 1 << 20;
 const EXCERPT_BYTES_MAX: usize = 2048;
 
 /// HTTP client of one auth method.
+#[derive(Clone)]
 pub(crate) struct Http {
-    client: Client,
+    client: Arc<Client>,
 }
 
 pub(crate) struct Answer {
@@ -61,7 +62,7 @@ impl Http {
             in_flight: Some(Arc::new(Semaphore::new(CALLS_MAX))),
             ..Settings::new(Tls { trust, ..Tls::default() }, route, ANSWER_BYTES_MAX)
         };
-        Ok(Self { client: Client::new(settings).map_err(|failure| failure.to_string())? })
+        Ok(Self { client: Client::new(settings).map(Arc::new).map_err(|failure| failure.to_string())? })
     }
 
     pub(crate) async fn get(&self, url: &str) -> Result<Answer, String> {

@@ -34,9 +34,7 @@ impl Jwt {
     pub(crate) async fn probe(&self) -> Result<(), String> {
         match &self.keys {
             Keys::Static(_) => Ok(()),
-            Keys::Published(http, set) => {
-                set.refresh(http).await.map_err(|error| format!("error checking JWKSURL: {error}"))
-            }
+            Keys::Published(set) => set.refresh().await.map_err(|error| format!("error checking JWKSURL: {error}")),
             Keys::Discovered(discovery) => discovery.provider().await.map(drop),
         }
     }
@@ -66,10 +64,10 @@ impl Jwt {
                     .and_then(Result::ok)
                     .ok_or_else(|| "no known key successfully validated the token signature".into())
             }
-            Keys::Published(http, set) => {
+            Keys::Published(set) => {
                 let jws = Jws::parse(token)
                     .map_err(|error| format!("error verifying token: oidc: malformed jwt: {error}"))?;
-                set.verify(http, &jws).await.map_err(|error| format!("error verifying token: {error}"))?;
+                set.verify(&jws).await.map_err(|error| format!("error verifying token: {error}"))?;
                 Payload::parse(&jws.payload).map_err(|error| format!("failed to unmarshal claims: {error}"))
             }
             Keys::Discovered(discovery) => {

@@ -1,5 +1,5 @@
 //! The method `kubernetes`: tokens of service accounts, reviewed by the cluster's API server.
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use proconsul_http_client::bounded::{
     Method, Redirects, Request, StatusCode, Trust,
@@ -8,11 +8,12 @@ use proconsul_http_client::bounded::{
 use proconsul_msgpack::GoStr;
 use proconsul_types::internal::GoQuoted;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 use url::Url;
 
 use crate::{
-    Identity, config, gotext,
-    http::{Answer, CALL_TIME_MAX, Http},
+    Identity, LOGIN_TIME_MAX, config, gotext,
+    http::{Answer, Http},
     identity::ServiceAccount,
     jwt::Jws,
 };
@@ -50,12 +51,14 @@ impl Kubernetes {
 
     pub(crate) async fn validate(&self, token: &str) -> Result<Identity, String> {
         Jws::parse(token).map_err(|error| format!("failed to parse and validate JWT: {error}"))?;
+        let began = Instant::now();
         let question =
             json!({ "kind": "TokenReview", "apiVersion": "authentication.k8s.io/v1", "spec": { "token": token } });
-        let review = self.call(&["apis", "authentication.k8s.io", "v1", "tokenreviews"], Some(question)).await?;
+        let review = self.call(&["apis", "authentication.k8s.io", "v1", "tokenreviews"], Some(question), began).await?;
         let mut account = reviewed_account(&review["status"]).map_err(|error| format!("lookup failed: {error}"))?;
-        let record =
-            self.call(&["api", "v1", "namespaces", &account.namespace, "serviceaccounts", &account.name], None).await;
+        let record = self
+            .call(&["api", "v1", "namespaces", &account.namespace, "serviceaccounts", &account.name], None, began)
+            .await;
         let record = record.map_err(|error| format!("annotation lookup failed: {error}"))?;
         if let Some(name) = record["metadata"]["annotations"][NAME_ANNOTATION].as_str() {
             account.name = name.into();
@@ -63,8 +66,8 @@ impl Kubernetes {
         Ok(Identity::of_account(account))
     }
 
-    /// Reads an object, or creates `object`.
-    async fn call(&self, path: &[&str], object: Option<Value>) -> Result<Value, String> {
+    /// Reads an object, or creates `object`, for a login that `began` then.
+    async fn call(&self, path: &[&str], object: Option<Value>, began: Instant) -> Result<Value, String> {
         let mut request = Request::new(if object.is_some() { Method::POST } else { Method::GET }, self.api.clone());
         request.url_mut().path_segments_mut().map_err(|()| "Config.Host has no path")?.pop_if_empty().extend(path);
         request.headers_mut().extend([
@@ -73,7 +76,7 @@ impl Kubernetes {
             (CONTENT_TYPE, JSON),
         ]);
         *request.body_mut() = object.map(|object| object.to_string().into());
-        let answer = self.send_with_retries(request).await?;
+        let answer = self.send_with_retries(request, began).await?;
         let object = gotext::json(&answer.body).map(Value::Object);
         if answer.status.is_success() {
             return object.map_err(|error| format!("answer of the Kubernetes API is malformed: {error}"));
@@ -85,18 +88,23 @@ impl Kubernetes {
     }
 
     /// Sends a request, and repeats it while an overloaded API server answers with `Retry-After`.
-    async fn send_with_retries(&self, request: Request) -> Result<Answer, String> {
+    async fn send_with_retries(&self, request: Request, began: Instant) -> Result<Answer, String> {
         for _ in 0..RETRIES_MAX {
             let Some(copy) = request.try_clone() else { break };
             let answer = self.http.send(copy).await?;
-            let is_overloaded = answer.status == StatusCode::TOO_MANY_REQUESTS || answer.status.is_server_error();
-            match answer.retry_after.filter(|wait| is_overloaded && *wait <= CALL_TIME_MAX) {
+            match retry_pause(answer.status, answer.retry_after, began.elapsed()) {
                 Some(wait) => tokio::time::sleep(wait).await,
                 None => return Ok(answer),
             }
         }
         self.http.send(request).await
     }
+}
+
+/// Returns the pause that an overloaded API server asks for, if it ends within the time of a login.
+pub(crate) fn retry_pause(status: StatusCode, retry_after: Option<Duration>, elapsed: Duration) -> Option<Duration> {
+    let is_overloaded = status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error();
+    retry_after.filter(|pause| is_overloaded && elapsed.saturating_add(*pause) < LOGIN_TIME_MAX)
 }
 
 fn authorization(token: &str) -> Result<HeaderValue, String> {

@@ -1,5 +1,5 @@
 //! ID tokens of an OpenID provider, whose discovery document names its keys and algorithms.
-use std::time::SystemTime;
+use std::{sync::Arc, time::SystemTime};
 
 use proconsul_http_client::bounded::StatusCode;
 use proconsul_msgpack::Time;
@@ -28,7 +28,7 @@ pub(super) struct Discovery {
 }
 
 pub(super) struct Provider {
-    keys: KeySet,
+    keys: Arc<KeySet>,
     algorithms: Vec<String>,
 }
 
@@ -58,7 +58,7 @@ impl Discovery {
             let (allowed, used) = (gotext::list(allowed.iter().map(|name| GoQuoted(name))), GoQuoted(&jws.header.alg));
             return Err(format!("oidc: id token signed with unsupported algorithm, expected {allowed} got {used}"));
         }
-        provider.keys.verify(&self.http, &jws).await.map_err(|error| format!("failed to verify signature: {error}"))?;
+        provider.keys.verify(&jws).await.map_err(|error| format!("failed to verify signature: {error}"))?;
         Ok(payload)
     }
 
@@ -99,7 +99,7 @@ impl Discovery {
         if algorithms.is_empty() {
             algorithms.push("RS256".into());
         }
-        Ok(Provider { keys: KeySet::at(found["jwks_uri"].as_str().unwrap_or_default()), algorithms })
+        Ok(Provider { keys: KeySet::at(self.http.clone(), found["jwks_uri"].as_str().unwrap_or_default()), algorithms })
     }
 }
 

@@ -1,5 +1,8 @@
 //! `Config` of the method `jwt`.
-use std::collections::{BTreeMap, HashSet};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use proconsul_http_client::bounded::{Redirects, Trust};
 use proconsul_types::internal::GoQuoted;
@@ -34,7 +37,7 @@ pub(super) struct Settings {
 /// Source of the keys that may sign tokens.
 pub(super) enum Keys {
     Static(Vec<PublicKey>),
-    Published(Http, KeySet),
+    Published(Arc<KeySet>),
     Discovered(Discovery),
 }
 
@@ -70,7 +73,7 @@ impl Settings {
                 .map_err(|error| format!("error parsing public key JWTValidationPubKeys[{at}]: {error}"))
         });
         Ok(match (self.jwks.client()?, parsed.collect::<Result<_, _>>()?, self.discovery.client()?) {
-            (Some(http), ..) => Keys::Published(http, KeySet::at(&self.jwks.url)),
+            (Some(http), ..) => Keys::Published(KeySet::at(http, &self.jwks.url)),
             (.., Some(http)) => Keys::Discovered(Discovery::new(http, &self.discovery.url)),
             (None, keys, None) => Keys::Static(keys),
         })

@@ -1,10 +1,11 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use rcgen::{KeyPair, SigningKey};
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::advance};
 
 use super::{NOW, assert_refused, configured, login, rows, stand_in::StandIn};
 use crate::{BEARER_BYTES_MAX, interpolation::interpolate};
@@ -159,13 +160,23 @@ async fn an_id_token_needs_the_providers_name_algorithm_and_key() {
     assert_refused(&strict, &issuer.sign(&good), r#"expected ["RS256"] got "EdDSA""#).await;
 }
 
+/// Stops the clock until the result is dropped, except for `advance`. A paused clock alone would jump whenever a socket is awaited.
+fn stop_the_clock() -> std::sync::mpsc::Sender<()> {
+    tokio::time::pause();
+    let (guard, dropped) = std::sync::mpsc::channel();
+    tokio::task::spawn_blocking(move || dropped.recv());
+    guard
+}
+
 #[tokio::test]
 async fn a_withdrawn_key_stops_verifying_after_the_key_sets_max_age() {
+    let _stopped = stop_the_clock();
     let (old, new, service) = (Issuer::new(), Issuer::new(), StandIn::start(None).await);
     let [by_old, by_new] = [&old, &new].map(|issuer| issuer.sign(&json!({ "iat": NOW })));
     let validator = configured("jwt", &json!({ "JWKSURL": service.url })).unwrap();
     service.answer_with(200, "cache-control: public, max-age=0\r\n", old.key_set());
     login(&validator, &by_old).await.unwrap();
+    advance(Duration::from_secs(1)).await;
     service.answer_with(200, "cache-control: max-age=3600\r\n", new.key_set());
     assert_refused(&validator, &by_old, "failed to verify id token signature").await;
     login(&validator, &by_new).await.unwrap();
@@ -192,16 +203,50 @@ async fn logins_that_wait_for_a_silent_issuer_leave_room_for_cached_keys() {
 }
 
 #[tokio::test]
-async fn only_one_login_waits_for_an_issuer_that_was_down() {
-    let issuer = Issuer::new();
-    let service = StandIn::start(None).await;
+async fn expired_keys_stay_in_use_while_the_issuer_is_silent_or_sends_no_key_set() {
+    let _stopped = stop_the_clock();
+    let (issuer, service) = (Issuer::new(), StandIn::start(None).await);
     let token = issuer.sign(&json!({ "iat": NOW }));
     let validator = configured("jwt", &json!({ "JWKSURL": service.url })).unwrap();
+    let is_accepted_at_once = || matches!(begin(std::pin::pin!(login(&validator, &token))), Poll::Ready(Ok(_)));
     service.answer_with(200, "cache-control: max-age=0\r\n", issuer.key_set());
     login(&validator, &token).await.unwrap();
-    let two_logins = || [(); 2].map(|()| Box::pin(login(&validator, &token)));
-    assert_eq!(two_logins().each_mut().map(|login| begin(login.as_mut()).is_pending()), [true, true]);
-    validator.probe().await.unwrap_err();
-    let outcomes = two_logins().each_mut().map(|login| begin(login.as_mut()));
-    assert!(matches!(outcomes, [Poll::Pending, Poll::Ready(Ok(_))]));
+    assert!(is_accepted_at_once(), "the keys have just been fetched");
+
+    service.answer(200, json!({ "message": "down for maintenance" }));
+    advance(Duration::from_secs(1)).await;
+    login(&validator, &token).await.unwrap();
+    assert_eq!(service.requests.lock().len(), 2);
+    advance(Duration::from_secs(60)).await;
+    assert!(is_accepted_at_once(), "no login waits for an issuer that was down");
+}
+
+#[tokio::test]
+async fn a_silent_issuer_delays_logins_for_a_second_and_only_once() {
+    let _stopped = stop_the_clock();
+    let (issuer, service) = (Issuer::new(), StandIn::start(None).await);
+    let token = issuer.sign(&json!({ "iat": NOW }));
+    let validator = configured("jwt", &json!({ "JWKSURL": service.url })).unwrap();
+    service.answer_with(200, "cache-control: max-age=1\r\n", issuer.key_set());
+    login(&validator, &token).await.unwrap();
+    // The stand-in serves one connection at a time, so this one silences it.
+    let _silent = tokio::net::TcpStream::connect(&service.url["http://".len()..]).await.unwrap();
+    advance(Duration::from_secs(2)).await;
+    let mut first = Box::pin(login(&validator, &token));
+    assert!(begin(first.as_mut()).is_pending());
+    advance(Duration::from_millis(1010)).await;
+    first.await.unwrap();
+    assert!(matches!(begin(std::pin::pin!(login(&validator, &token))), Poll::Ready(Ok(_))));
+}
+
+#[tokio::test]
+async fn a_key_set_in_gzip_is_decoded_within_the_limit() {
+    let (issuer, service) = (Issuer::new(), StandIn::start(None).await);
+    let token = issuer.sign(&json!({ "iat": NOW }));
+    let validator = configured("jwt", &json!({ "JWKSURL": service.url })).unwrap();
+    service.answer_in_gzip(" ".repeat(crate::ANSWER_BYTES_MAX + 1));
+    assert_refused(&validator, &token, "answer is longer than").await;
+    service.answer_in_gzip(issuer.key_set());
+    login(&validator, &token).await.unwrap();
+    assert!(service.requests.lock()[0].contains("accept-encoding: gzip"));
 }

@@ -113,3 +113,12 @@ async fn a_call_is_repeated_while_the_api_answers_with_retry_after() {
         assert_eq!(api.requests.lock().drain(..).count(), calls);
     }
 }
+
+#[test]
+fn retry_after_is_followed_within_the_time_of_a_login() {
+    let (status, seconds) = (429.try_into().unwrap(), std::time::Duration::from_secs);
+    for (pause, elapsed, is_followed) in [(16, 0, true), (16, 15, false), (32, 0, false), (u64::MAX, 1, false)] {
+        let followed = crate::kubernetes::retry_pause(status, Some(seconds(pause)), seconds(elapsed));
+        assert_eq!(followed, is_followed.then_some(seconds(pause)));
+    }
+}

@@ -1,6 +1,7 @@
 //! HTTP server on loopback, in place of an outside service.
 use std::{collections::VecDeque, io, sync::Arc};
 
+use flate2::{Compression, read::GzEncoder};
 use parking_lot::Mutex;
 use rcgen::{Certificate, KeyPair};
 use rustls::{ServerConfig, crypto::aws_lc_rs::default_provider};
@@ -15,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 pub(super) struct StandIn {
     pub(super) url: String,
     pub(super) requests: Mutex<Vec<String>>,
-    answers: Mutex<VecDeque<String>>,
+    answers: Mutex<VecDeque<Vec<u8>>>,
 }
 
 impl StandIn {
@@ -51,7 +52,13 @@ impl StandIn {
         let kind = if body.starts_with('<') { "text/xml" } else { "application/json" };
         let head =
             format!("connection: close\r\nlocation: /moved\r\ncontent-type: {kind}\r\ncontent-length: {}", body.len());
-        self.answers.lock().push_back(format!("HTTP/1.1 {status} X\r\n{headers}{head}\r\n\r\n{body}"));
+        self.answers.lock().push_back(format!("HTTP/1.1 {status} X\r\n{headers}{head}\r\n\r\n{body}").into());
+    }
+
+    pub(super) fn answer_in_gzip(&self, body: impl ToString) {
+        let mut answer = b"HTTP/1.1 200 X\r\nconnection: close\r\ncontent-encoding: gzip\r\n\r\n".to_vec();
+        io::copy(&mut GzEncoder::new(body.to_string().as_bytes(), Compression::fast()), &mut answer).unwrap();
+        self.answers.lock().push_back(answer);
     }
 
     async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
@@ -61,7 +68,7 @@ impl StandIn {
         (&mut stream).take(length.unwrap_or(0)).read_to_string(&mut request).await?;
         self.requests.lock().push(request);
         let answer = self.answers.lock().pop_front().unwrap_or_default();
-        stream.write_all(answer.as_bytes()).await?;
+        stream.write_all(&answer).await?;
         stream.shutdown().await
     }
 }
