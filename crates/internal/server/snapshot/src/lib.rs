@@ -28,7 +28,6 @@ mod error; // errors of reading, with Consul's texts
 mod meta; // contents of `meta.json`
 mod read; // reader of snapshot files
 mod sums; // checksums, as sha256sum writes them
-mod tar; // the subset of tar that snapshot files use
 mod write; // writer of snapshot files
 
 #[cfg(unix)]
@@ -37,6 +36,9 @@ pub use error::{ArchiveError, Damage};
 pub use meta::{Configuration, Meta, Server};
 pub use read::{META_BYTES_MAX, SUMS_BYTES_MAX, read_archive};
 pub use write::write_archive;
+
+/// Size of a block of tar, to which headers and files are padded.
+const BLOCK_BYTES: usize = 512;
 
 /// Names of the parts, in the order in which they are written.
 const META: &str = "meta.json";

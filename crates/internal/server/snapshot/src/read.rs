@@ -1,22 +1,24 @@
 //! Reader of snapshot files.
 
-use std::io::{self, ErrorKind, Read};
+use std::{
+    cell::Cell,
+    io::{self, ErrorKind, Read},
+};
 
 use flate2::read::MultiGzDecoder;
 
 use crate::{
-    META, Meta, STATE, SUMS,
+    BLOCK_BYTES, META, Meta, STATE, SUMS,
     error::{ArchiveError, Damage},
     sums::Sums,
-    tar::{self, BLOCK, Kind},
 };
 
 /// Largest `meta.json` that is accepted, in bytes: it names the cluster's servers, with some hundred bytes for each.
 pub const META_BYTES_MAX: usize = 1024 * 1024;
 /// Largest `SHA256SUMS` that is accepted, in bytes: it has two lines.
 pub const SUMS_BYTES_MAX: usize = 4096;
-/// Largest pax header in front of a file, in bytes.
-const FACTS_BYTES_MAX: usize = 4096;
+/// Most bytes between two files. The library reads pax headers and long names into memory, whatever their size.
+const HEADERS_BYTES_MAX: usize = 8192;
 
 /// Length of a gzip header's fixed part, in bytes.
 const GZIP_HEADER_BYTES: usize = 10;
@@ -31,31 +33,44 @@ pub fn read_archive<E>(
     input: impl Read,
     mut state: impl FnMut(&[u8]) -> Result<(), E>,
 ) -> Result<Meta, ArchiveError<E>> {
-    let mut tar_reader = TarReader { input: MultiGzDecoder::new(gzip(input)?), piece: vec![0; PIECE_BYTES] };
+    let allowance = Allowance { bytes: Cell::new(HEADERS_BYTES_MAX), end: Cell::new(None) };
+    let mut archive = tar::Archive::new(Limited { input: MultiGzDecoder::new(gzip(input)?), allowance: &allowance });
     let (mut meta, mut list, mut sums, mut read) = (Meta::default(), Vec::new(), Sums::new(), 0);
-    let mut told = None;
-    while let Some(header) = tar_reader.header()? {
-        let size = told.take().unwrap_or(header.size);
-        match (header.kind, &*header.name) {
-            (Kind::Pax, _) => told = tar::pax_size(&tar_reader.read_small("a header", size, FACTS_BYTES_MAX)?),
-            (Kind::File, META) => {
-                let facts = tar_reader.read_small(META, size, META_BYTES_MAX)?;
+    for entry in archive.entries().map_err(|error| allowance.explain(error))? {
+        let mut entry = entry.map_err(|error| allowance.explain(error))?;
+        let (name, size) = (String::from_utf8_lossy(&entry.path_bytes()).into_owned(), entry.size());
+        allowance.bytes.set(usize::MAX);
+        match (entry.header().entry_type().is_file(), &*name) {
+            (true, META) => {
+                let facts = read_small(&mut entry, META, size, META_BYTES_MAX)?;
                 sums.meta.update(&facts);
                 meta = serde_json::from_slice(&facts).map_err(|cause| Damage::Meta(cause.to_string()))?;
             }
-            (Kind::File, STATE) => {
-                read += size;
-                tar_reader.each_piece(size, |piece| {
+            (true, STATE) => {
+                each_piece(&mut entry, size, |piece| {
                     sums.state.update(piece);
                     state(piece).map_err(ArchiveError::State)
                 })?;
+                read += size;
             }
-            (Kind::File, SUMS) => list.extend(tar_reader.read_small(SUMS, size, SUMS_BYTES_MAX)?),
-            (_, name) => return Err(Damage::UnexpectedFile(name.into()).into()),
+            (true, SUMS) => list.extend(read_small(&mut entry, SUMS, size, SUMS_BYTES_MAX)?),
+            _ => return Err(Damage::UnexpectedFile(name).into()),
         }
+        allowance.bytes.set(HEADERS_BYTES_MAX);
     }
+    // The library stops at the first block of zeros, and a second one follows as a rule. At its end the decompressor verifies its checksum.
+    let mut rest = Vec::new();
+    archive.into_inner().input.take((BLOCK_BYTES + PIECE_BYTES) as u64).read_to_end(&mut rest).map_err(of_input)?;
+    let trailing = match rest.split_at_checked(BLOCK_BYTES) {
+        None if rest.is_empty() => 0,
+        None => return Err(Damage::Cut.into()),
+        Some((block, _)) if block.iter().any(|byte| *byte != 0) => return Err(Damage::Tar.into()),
+        Some((_, trailing)) => trailing.len(),
+    };
     sums.verify(&list)?;
-    tar_reader.end()?;
+    if trailing > 0 {
+        return Err(Damage::Trailing(trailing).into());
+    }
     if i64::try_from(read) != Ok(meta.size) {
         return Err(Damage::Size { read, told: meta.size }.into());
     }
@@ -74,99 +89,96 @@ fn gzip<E, R: Read>(mut input: R) -> Result<impl Read, ArchiveError<E>> {
     }
 }
 
-/// Reader of the tar_reader of a tar file.
-struct TarReader<R> {
+/// Gives a file's bytes to `visit`.
+fn each_piece<E>(
+    file: &mut impl Read,
+    size: u64,
+    mut visit: impl FnMut(&[u8]) -> Result<(), ArchiveError<E>>,
+) -> Result<(), ArchiveError<E>> {
+    let (mut piece, mut left) = (vec![0; PIECE_BYTES], size);
+    while left > 0 {
+        let read = file.read(&mut piece).map_err(of_input)?;
+        if read == 0 {
+            return Err(Damage::Cut.into());
+        }
+        left -= read as u64;
+        visit(&piece[..read])?;
+    }
+    Ok(())
+}
+
+/// Reads a whole file into memory, if it has no more than `max` bytes.
+fn read_small<E>(file: &mut impl Read, name: &'static str, size: u64, max: usize) -> Result<Vec<u8>, ArchiveError<E>> {
+    if size > max as u64 {
+        return Err(Damage::TooLarge { name, max }.into());
+    }
+    let mut bytes = Vec::new();
+    each_piece(file, size, |piece| {
+        bytes.extend_from_slice(piece);
+        Ok(())
+    })?;
+    Ok(bytes)
+}
+
+/// Errors of the decompressor are damage, and errors of its input are not.
+fn of_input<E>(error: io::Error) -> ArchiveError<E> {
+    match error.kind() {
+        ErrorKind::UnexpectedEof => Damage::Cut.into(),
+        ErrorKind::InvalidInput | ErrorKind::InvalidData => Damage::Gzip(error.to_string()).into(),
+        _ => ArchiveError::Io(error),
+    }
+}
+
+/// State of a [`Limited`], which stays accessible while the library owns that reader.
+struct Allowance {
+    /// Bytes that may still be read.
+    bytes: Cell<usize>,
+    end: Cell<Option<End>>,
+}
+
+/// Reason why a [`Limited`] has returned no bytes.
+#[derive(Clone, Copy)]
+enum End {
+    OfAllowance,
+    OfInput,
+    Failure,
+}
+
+impl Allowance {
+    /// Finds the cause of an error of the library, whose own errors all have the same kind.
+    fn explain<E>(&self, error: io::Error) -> ArchiveError<E> {
+        match self.end.get() {
+            Some(End::OfAllowance) => Damage::TooLarge { name: "a header", max: HEADERS_BYTES_MAX }.into(),
+            Some(End::OfInput) => Damage::Cut.into(),
+            Some(End::Failure) => of_input(error),
+            None => Damage::Tar.into(),
+        }
+    }
+}
+
+/// The decompressed input, up to an allowance.
+struct Limited<'a, R> {
     input: R,
-    piece: Vec<u8>,
+    allowance: &'a Allowance,
 }
 
-impl<R: Read> TarReader<R> {
-    /// Reads the next part's header; `None` behind the last part.
-    fn header<E>(&mut self) -> Result<Option<tar::Header>, ArchiveError<E>> {
-        let mut block = [0; BLOCK];
-        if !self.fill(&mut block)? {
-            return Ok(None);
+impl<R: Read> Read for Limited<'_, R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let Allowance { bytes, end } = self.allowance;
+        if bytes.get() == 0 {
+            end.set(Some(End::OfAllowance));
+            return Err(ErrorKind::Other.into());
         }
-        match tar::read(&block)? {
-            Some(header) => Ok(Some(header)),
-            // A second block of zeros follows, as a rule.
-            None => match self.fill(&mut block)? {
-                true if tar::read(&block)?.is_some() => Err(Damage::Tar.into()),
-                _ => Ok(None),
-            },
-        }
-    }
-
-    /// Passes on a part's bytes, and skips the padding of its last block.
-    fn each_piece<E>(
-        &mut self,
-        size: u64,
-        mut visit: impl FnMut(&[u8]) -> Result<(), ArchiveError<E>>,
-    ) -> Result<(), ArchiveError<E>> {
-        let mut left = size;
-        while left > 0 {
-            let most = usize::try_from(left).unwrap_or(PIECE_BYTES).min(self.piece.len());
-            let read = read_retrying(&mut self.input, &mut self.piece[..most])?;
-            if read == 0 {
-                return Err(Damage::Cut.into());
+        let most = into.len().min(bytes.get());
+        loop {
+            let outcome = self.input.read(&mut into[..most]);
+            match &outcome {
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(_) => end.set(Some(End::Failure)),
+                Ok(0) => end.set(Some(End::OfInput)),
+                Ok(read) => bytes.set(bytes.get() - read),
             }
-            left -= read as u64;
-            visit(&self.piece[..read])?;
+            return outcome;
         }
-        let mut padding = [0; BLOCK];
-        let padding = &mut padding[..tar::padding(size)];
-        match padding.is_empty() || self.fill(padding)? {
-            true => Ok(()),
-            false => Err(Damage::Cut.into()),
-        }
-    }
-
-    /// Reads a whole part into memory, if it has no more than `max` bytes.
-    fn read_small<E>(&mut self, name: &'static str, size: u64, max: usize) -> Result<Vec<u8>, ArchiveError<E>> {
-        if size > max as u64 {
-            return Err(Damage::TooLarge { name, max }.into());
-        }
-        let mut bytes = Vec::new();
-        self.each_piece(size, |piece| {
-            bytes.extend_from_slice(piece);
-            Ok(())
-        })?;
-        Ok(bytes)
-    }
-
-    /// Fills a block; returns false at the end of the input.
-    fn fill<E>(&mut self, block: &mut [u8]) -> Result<bool, ArchiveError<E>> {
-        let mut at = 0;
-        while at < block.len() {
-            match read_retrying(&mut self.input, &mut block[at..])? {
-                0 if at == 0 => return Ok(false),
-                0 => return Err(Damage::Cut.into()),
-                read => at += read,
-            }
-        }
-        Ok(true)
-    }
-
-    /// Checks that nothing follows. The decompressor verifies its own checksum at this point.
-    fn end<E>(&mut self) -> Result<(), ArchiveError<E>> {
-        match read_retrying(&mut self.input, &mut self.piece)? {
-            0 => Ok(()),
-            more => Err(Damage::Trailing(more).into()),
-        }
-    }
-}
-
-/// Reads once, and again when interrupted. Errors of the decompressor are damage, errors of the input are not.
-fn read_retrying<E>(input: &mut impl Read, into: &mut [u8]) -> Result<usize, ArchiveError<E>> {
-    loop {
-        return match input.read(into) {
-            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(Damage::Cut.into()),
-            Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::InvalidData) => {
-                Err(Damage::Gzip(error.to_string()).into())
-            }
-            Err(error) => Err(ArchiveError::Io(error)),
-            Ok(read) => Ok(read),
-        };
     }
 }

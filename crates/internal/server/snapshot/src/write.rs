@@ -1,13 +1,13 @@
 //! Writer of snapshot files.
 
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 
 use flate2::{Compression, write::GzEncoder};
+use tar::{Builder, EntryType, Header};
 
 use crate::{
-    META, Meta, STATE, SUMS,
+    BLOCK_BYTES, META, Meta, STATE, SUMS,
     sums::{HashingWriter, Sums},
-    tar,
 };
 
 /// Writes a file. `state` writes the state, which must have the size that `meta` gives; `modified` is the files' time of modification,
@@ -22,37 +22,40 @@ pub fn write_archive<W: Write>(
     state: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<W> {
     // The fastest level saves time on the server. It costs a tenth more bytes than the default.
-    let mut out = GzEncoder::new(to, Compression::fast());
+    let mut archive = Builder::new(GzEncoder::new(to, Compression::fast()));
     let mut sums = Sums::new();
 
     let mut facts = serde_json::to_vec(meta)?;
     facts.push(b'\n');
     sums.meta.update(&facts);
-    part(&mut out, META, &facts, modified)?;
+    archive.append(&header(META, facts.len() as u64, modified)?, &facts[..])?;
 
     let size = u64::try_from(meta.size).map_err(|_| wrong_size())?;
-    out.write_all(&tar::header(STATE, size, modified))?;
-    let mut summed = HashingWriter { to: &mut out, sum: &mut sums.state, written: 0 };
+    // `Builder::append` pulls from a reader, but the state is pushed into a writer.
+    archive.get_mut().write_all(header(STATE, size, modified)?.as_bytes())?;
+    let mut summed = HashingWriter { to: archive.get_mut(), sum: &mut sums.state, written: 0 };
     state(&mut summed)?;
     if summed.written != size {
         return Err(wrong_size());
     }
-    pad(&mut out, size)?;
+    io::copy(&mut io::repeat(0).take(size.next_multiple_of(BLOCK_BYTES as u64) - size), archive.get_mut())?;
 
     let list = sums.list();
-    part(&mut out, SUMS, list.as_bytes(), modified)?;
-    out.write_all(&[0; 2 * tar::BLOCK])?;
-    out.finish()
+    archive.append(&header(SUMS, list.len() as u64, modified)?, list.as_bytes())?;
+    archive.into_inner()?.finish()
 }
 
-fn part(out: &mut impl Write, name: &str, bytes: &[u8], modified: u64) -> io::Result<()> {
-    out.write_all(&tar::header(name, bytes.len() as u64, modified))?;
-    out.write_all(bytes)?;
-    pad(out, bytes.len() as u64)
-}
-
-pub(crate) fn pad(out: &mut impl Write, size: u64) -> io::Result<()> {
-    out.write_all(&[0; tar::BLOCK][..tar::padding(size)])
+fn header(name: &str, size: u64, modified: u64) -> io::Result<Header> {
+    let mut header = Header::new_ustar();
+    header.set_path(name)?;
+    header.set_entry_type(EntryType::Regular);
+    header.set_mode(0o600);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_size(size);
+    header.set_mtime(modified);
+    header.set_cksum();
+    Ok(header)
 }
 
 fn wrong_size() -> io::Error {

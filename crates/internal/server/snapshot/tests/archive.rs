@@ -68,6 +68,44 @@ fn a_file_that_is_cut_is_told() {
     }
 }
 
+/// Returns a file whose tar has been changed.
+fn repacked(file: &[u8], change: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    let mut tar = Vec::new();
+    io::copy(&mut flate2::read::GzDecoder::new(file), &mut tar).unwrap();
+    change(&mut tar);
+    let mut file = Vec::new();
+    io::copy(&mut flate2::read::GzEncoder::new(&tar[..], flate2::Compression::fast()), &mut file).unwrap();
+    file
+}
+
+#[test]
+fn damage_of_the_tar_has_its_kind() {
+    let file = written(&[7; 3000]);
+    assert_eq!(damage(&repacked(&file, |tar| tar[0] ^= 1)), Damage::Tar);
+    assert_eq!(damage(&repacked(&file, |tar| *tar.last_mut().unwrap() = 1)), Damage::Tar);
+    assert_eq!(damage(&repacked(&file, |tar| tar.extend([0; 3]))), Damage::Trailing(3));
+    for end in [100, 1000, 2000] {
+        assert_eq!(damage(&repacked(&file, |tar| tar.truncate(end))), Damage::Cut, "{end}");
+    }
+}
+
+/// Go writes the size of a state of 8 GiB or more into a pax header, and zero into the file's own.
+#[test]
+fn a_pax_header_gives_the_size_and_is_limited() {
+    let with_pax = |comment: &[u8]| {
+        repacked(&written(b"state"), |tar| {
+            let mut pax = tar::Builder::new(Vec::new());
+            pax.append_pax_extensions([("size", &b"5"[..]), ("comment", comment)]).unwrap();
+            let mut header = tar::Header::from_byte_slice(&tar[1024..1536]).clone();
+            header.set_size(0);
+            header.set_cksum();
+            tar.splice(1024..1536, [&pax.get_ref()[..], header.as_bytes()].concat());
+        })
+    };
+    assert_eq!(read(&with_pax(b"a")).unwrap().1, b"state");
+    assert!(matches!(damage(&with_pax(&[b'a'; 10_000])), Damage::TooLarge { name: "a header", .. }));
+}
+
 #[test]
 fn a_state_of_another_size_is_not_written() {
     let meta = Meta { size: 3, ..Meta::default() };
