@@ -13,7 +13,6 @@ mod record; // messages and records
 mod recursion; // messages to and from recursors
 mod respond; // answers to requests
 mod settings; // settings, under the names of Consul's configuration
-mod shuffle; // random order from a seed
 mod target; // parser of names in Consul's domain
 mod text; // error texts for messages that cannot be read
 mod trim; // truncation of answers that are too long for their transport

@@ -98,7 +98,8 @@ impl RecursorReply {
         [Code::Success as u16, Code::NoSuchName as u16].contains(&(self.flags & bits::CODE))
     }
 
-    fn is_truncated(&self) -> bool {
+    /// True if the recursor has left out records that did not fit.
+    pub fn is_truncated(&self) -> bool {
         self.flags & bits::TRUNCATED != 0
     }
 

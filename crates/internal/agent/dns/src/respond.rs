@@ -9,7 +9,6 @@ use std::{collections::HashMap, net::IpAddr, rc::Rc};
 use crate::{
     Catalog, LookupError, Request, Settings, name,
     record::{Code, Data, Message, Record, SoaData, bits, record_type},
-    shuffle::Shuffle,
     trim::trim,
     write::write,
 };
@@ -204,7 +203,7 @@ struct Responder<'a, C> {
     settings: &'a Settings,
     catalog: &'a C,
     now: Moment,
-    shuffle: Shuffle,
+    random: fastrand::Rng,
     /// Records of names that were resolved, by name and depth: many instances may share one name.
     resolved: HashMap<(String, u8), Rc<[Record]>>,
     /// Counts towards [`ALIAS_LOOKUPS_MAX`].
@@ -224,7 +223,7 @@ impl<'a, C: Catalog> Responder<'a, C> {
             settings,
             catalog,
             now,
-            shuffle: Shuffle::new(now.seed),
+            random: fastrand::Rng::with_seed(now.seed),
             resolved: HashMap::new(),
             alias_lookups: 0,
             alias_records: 0,

@@ -12,7 +12,7 @@ use proconsul_backend::Backend;
 use proconsul_structs::{Token, query::QuerySource};
 use proconsul_types::{internal::is_uuid, metric};
 
-use super::{exchange::random, lookups::Lookups, recursors::Recursors};
+use super::{lookups::Lookups, recursors::Recursors};
 use crate::{ListenerSettings, Moment, Request, Response, Settings, Transport, respond, respond_or_recurse};
 
 /// Sender of a DNS query.
@@ -121,5 +121,5 @@ pub(super) fn with_short_ids(name: &str) -> String {
 fn now() -> Moment {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     // The serial number of the SOA record has 32 bits and wraps.
-    Moment { unix_seconds: since.as_secs() as u32, seed: random() }
+    Moment { unix_seconds: since.as_secs() as u32, seed: fastrand::u64(..) }
 }

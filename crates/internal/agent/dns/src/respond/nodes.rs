@@ -60,7 +60,7 @@ impl<C: Catalog> Responder<'_, C> {
             ..ServiceLookup::default()
         };
         let mut servers = self.catalog.instances(&lookup).unwrap_or_default();
-        self.shuffle.list(&mut servers);
+        self.random.shuffle(&mut servers);
         let domain = self.domain_of(name).to_owned();
         let (mut names, mut addresses) = (Vec::new(), Vec::new());
         let nodes = servers.into_iter().filter_map(|one| one.node).filter(|node| is_plain(node.node.as_bytes()));

@@ -57,7 +57,7 @@ impl<C: Catalog> Responder<'_, C> {
         to: &mut Sections,
     ) -> Result<(), Failure> {
         let mut found = self.catalog.instances(lookup)?;
-        self.shuffle.list(&mut found);
+        self.random.shuffle(&mut found);
         self.add_instances(query, &found, self.settings.ttl_of(&lookup.service), to)
     }
 
@@ -69,7 +69,7 @@ impl<C: Catalog> Responder<'_, C> {
         to: &mut Sections,
     ) -> Result<(), Failure> {
         let mut found = self.catalog.api_gateways(lookup)?;
-        self.shuffle.list(&mut found);
+        self.random.shuffle(&mut found);
         self.add_instances(query, &found, self.settings.ttl_of(&lookup.service), to)
     }
 
