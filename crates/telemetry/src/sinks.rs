@@ -58,10 +58,11 @@ impl Sinks {
     /// Starts a thread for each sink; `None`: none is configured. The threads end when the result is dropped.
     pub(crate) fn start(settings: &MetricsSettings) -> Result<Option<Self>, TelemetryError> {
         let tags = Dialect::DogStatsd { tags: settings.dogstatsd_tags.clone() };
+        let dogstatsd_addr = settings.dogstatsd_addr.as_deref().map(transport::with_dogstatsd_port);
         let configured = [
             ("statsd_address", &settings.statsd_address, Dialect::Statsd, false),
             ("statsite_address", &settings.statsite_address, Dialect::Statsd, true),
-            ("dogstatsd_addr", &settings.dogstatsd_addr, tags, false),
+            ("dogstatsd_addr", &dogstatsd_addr, tags, false),
         ];
         let mut queues = Vec::new();
         for (key, address, dialect, is_tcp) in configured {

@@ -39,7 +39,7 @@ pub(super) static TELEMETRY: Keys = Keys(&[
     ),
     key("dogstatsd_addr", Text).sets(
         |to, value| optional(to, value, |all| &mut all.metrics.dogstatsd_addr),
-        "DogStatsD server that receives the metrics: `HOST:PORT` (UDP) or `unix://PATH`",
+        "DogStatsD server that receives the metrics: `HOST[:PORT]` (UDP, by default port 8125) or `unix://PATH`",
     ),
     key("dogstatsd_tags", Texts).sets(
         |to, value| list(to, value, |all| &mut all.metrics.dogstatsd_tags),

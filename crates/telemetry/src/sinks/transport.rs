@@ -17,6 +17,18 @@ const IO_TIME_MAX: Duration = Duration::from_secs(5);
 /// Age at which a UDP sink's name is resolved again. Nothing else would show that the sink has moved.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Port of Datadog's agent.
+const DOGSTATSD_PORT: u16 = 8125;
+
+/// Adds the usual port to an address of DogStatsD that has only a host, as datadog-go does.
+pub(super) fn with_dogstatsd_port(address: &str) -> String {
+    match address.trim_matches(['[', ']']).parse() {
+        Ok(ip) => SocketAddr::new(ip, DOGSTATSD_PORT).to_string(),
+        Err(_) if address.is_empty() || address.contains(':') => address.to_owned(),
+        Err(_) => format!("{address}:{DOGSTATSD_PORT}"),
+    }
+}
+
 /// Connection to a sink, made when it is needed and again after a failure.
 pub(super) struct Transport {
     address: String,
@@ -89,5 +101,22 @@ impl Transport {
             }
         };
         Ok(Socket::Datagrams { sink, opened: Instant::now() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_bare_host_gets_the_port_of_dogstatsd() {
+        for (written, expected) in
+            [("10.0.0.1", "10.0.0.1:8125"), ("dd", "dd:8125"), ("::1", "[::1]:8125"), ("[::1]", "[::1]:8125")]
+        {
+            assert_eq!(with_dogstatsd_port(written), expected);
+        }
+        for complete in ["", "dd:1", ":1", "[::1]:1", "unix:///run/dd.sock"] {
+            assert_eq!(with_dogstatsd_port(complete), complete);
+        }
     }
 }
