@@ -249,6 +249,31 @@ fn systemd_follows_start_reload_and_stop_and_the_pid_file_lasts_as_long() {
     assert!(server.ended(PROMPTLY).success() && !folder.0.path().join("a.pid").exists());
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn ready_reaches_a_systemd_whose_queue_was_full() {
+    let folder = Installation::new("");
+    let socket = folder.0.path().join("notify");
+    let systemd = UnixDatagram::bind(&socket).unwrap();
+    systemd.set_read_timeout(Some(PROMPTLY)).unwrap();
+    // A sender has a buffer of its own, which may fill before the receiver's queue does.
+    let send_as_another_unit = |_: &u32| {
+        let unit = UnixDatagram::unbound().unwrap();
+        unit.set_nonblocking(true).unwrap();
+        unit.send_to(b"WATCHDOG=1", &socket).is_ok()
+    };
+    let queued = (0..100_000).take_while(send_as_another_unit).count();
+    let server = Running::of(folder.command("agent").env("NOTIFY_SOCKET", &socket));
+    // The agent handles a signal only after it has tried to report its start.
+    server.signal("HUP");
+    server.logged("the configuration is reloaded");
+    let mut message = [0; 512];
+    for _ in 0..=queued {
+        systemd.recv(&mut message).unwrap();
+    }
+    assert!(message.starts_with(b"READY=1\n"), "{}", message.escape_ascii());
+}
+
 #[test]
 fn a_command_supplies_the_members_to_join() {
     let first = Running::dev();
