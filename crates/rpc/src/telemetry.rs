@@ -16,7 +16,7 @@ use proconsul_trace::{Context, TraceParent, internal::Bridge};
 /// holds for both RPC systems, and needs neither an interceptor nor a propagator.
 ///
 /// A caller's baggage is forwarded unread, and [`Context::baggage`] returns it. Baggage that you put into OpenTelemetry's
-/// context takes its place in the calls that you make inside a span.
+/// context is added to it in the calls that you make inside a span, and replaces the caller's members of the same name.
 ///
 /// ```
 /// proconsul_rpc::join_opentelemetry();
@@ -48,7 +48,11 @@ fn current() -> Option<Context> {
         let parent =
             TraceParent::new(trace_id, u64::from_be_bytes(span.span_id().to_bytes()), span.trace_flags().to_u8())?;
         let own = Some(current.baggage()).filter(|own| !own.is_empty()).map(ToString::to_string);
-        let baggage = own.as_deref().or_else(|| current.get::<Inherited>()?.0.as_deref());
+        let inherited = current.get::<Inherited>().and_then(|inherited| inherited.0.as_deref());
+        let is_kept =
+            |member: &&str| member.split_once('=').is_none_or(|(key, _)| current.baggage().get(key.trim()).is_none());
+        let baggage =
+            own.as_deref().into_iter().chain(inherited.into_iter().flat_map(|list| list.split(',')).filter(is_kept));
         Some(Context::remote(parent, false).with_state([span.trace_state().header()]).with_baggage(baggage))
     })
 }

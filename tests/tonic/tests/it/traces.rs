@@ -99,13 +99,14 @@ async fn one_line_joins_the_spans_of_tracing_opentelemetry() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn baggage_follows_the_context_of_opentelemetry_whose_own_baggage_wins() {
+async fn baggage_follows_the_context_of_opentelemetry_whose_own_members_are_added() {
     proconsul_rpc::join_opentelemetry();
     let (_servers, channel) = two_hops().await;
     let caller = trace::Context::remote(trace::TraceParent::new(1, 1, 1).unwrap(), false).with_baggage(["tenant=7"]);
     let in_handler = trace::Span::carrying(caller).instrument(async { opentelemetry::Context::current() }).await;
     let with_own = in_handler.with_baggage([KeyValue::new("user", "a b")]);
-    for (context, expected) in [(in_handler, "tenant=7"), (with_own, "user=a%20b")] {
+    let replacing = in_handler.with_baggage([KeyValue::new("tenant", "8")]);
+    for (context, expected) in [(in_handler, "tenant=7"), (with_own, "user=a%20b,tenant=7"), (replacing, "tenant=8")] {
         assert_eq!(say(channel.clone(), "onward header baggage").with_context(context).await.unwrap(), expected);
     }
 }
