@@ -13,7 +13,6 @@ mod lock; // locks: keys that one session holds
 mod locked_keys; // number of locks on each key of a session
 mod operations; // the attempts that each method has
 mod options; // settings of a client and of one call
-mod random; // random numbers for the jitter of pauses
 mod servers; // servers that were given by name
 mod session; // sessions, renewed by a task
 mod shared_token; // token that may change while a program runs

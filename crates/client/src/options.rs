@@ -4,7 +4,7 @@ use std::time::Duration;
 use proconsul_router::internal::CALL_BACKOFF;
 pub use proconsul_router::{DIAL_TIMEOUT, HOLD, IDLE_STREAMS_MAX};
 
-use crate::{Backoff, SharedToken, random::random};
+use crate::{Backoff, SharedToken};
 
 /// Time limit of a call that does not block, all attempts together. Consul's `limits.rpc_client_timeout`.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -58,7 +58,7 @@ impl Default for Options {
             calls_max: CALLS_MAX,
             waiting_max: WAITING_MAX,
             idle_streams_max: IDLE_STREAMS_MAX,
-            random,
+            random: || fastrand::u64(..),
             yamux: proconsul_yamux::Config::default(),
             token: None,
         }

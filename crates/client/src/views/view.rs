@@ -18,7 +18,7 @@ use super::{
     update::Update,
     usage::{Handle, Usage},
 };
-use crate::{Backoff, random::random};
+use crate::Backoff;
 
 /// Pauses between subscriptions of a view, from the second failure in a row on; as in Consul. After the first there is none.
 pub const VIEW_BACKOFF: Backoff = Backoff { first: Duration::from_millis(400), most: Duration::from_secs(60) };
@@ -66,7 +66,7 @@ pub struct ViewOptions {
 impl Default for ViewOptions {
     fn default() -> Self {
         let views_max = super::VIEWS_MAX;
-        Self { backoff: VIEW_BACKOFF, reset: VIEW_RESET, idle_ttl: IDLE_TTL, views_max, random }
+        Self { backoff: VIEW_BACKOFF, reset: VIEW_RESET, idle_ttl: IDLE_TTL, views_max, random: || fastrand::u64(..) }
     }
 }
 

@@ -7,10 +7,10 @@ use proconsul_netrpc::{
     client::{CallError, REPLY_BYTES_MAX},
     internal::{Arity, Form},
 };
+use proconsul_rpc::internal::Version;
 use proconsul_rpc::internal::{
     Codec, Definition, ErrorBody, Frame, Frames, OPENED, Role, STANDARD_MSGPACK, is_compact,
 };
-use proconsul_rpc::wire::Version;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 use tokio::{

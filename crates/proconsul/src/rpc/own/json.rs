@@ -6,7 +6,7 @@
 mod tests;
 
 use anyhow::{Context, Result, bail, ensure};
-use proconsul_msgpack::internal::base64::{self, Base64};
+use base64::{Engine, prelude::BASE64_STANDARD};
 use proconsul_rpc::{
     Schema,
     internal::{Definition, Member, Role, SchemaExt, Type},
@@ -106,7 +106,7 @@ impl<'s> Types<'s> {
             ("f64", ..) => Packed::F64(float(given).with_context(unfit)?),
             ("option", [inner], _) => self.pack(inner, given)?,
             ("bytes", _, Packed::Text(text)) => {
-                Packed::Bytes(base64::parse(text).context("bytes are a list of numbers, or base64")?)
+                Packed::Bytes(BASE64_STANDARD.decode(text).ok().context("bytes are a list of numbers, or base64")?)
             }
             ("bytes", _, Packed::List(values)) => {
                 let byte = |value: &Packed| if let Packed::Uint(it) = value { u8::try_from(*it).ok() } else { None };
@@ -162,7 +162,7 @@ impl<'s> Types<'s> {
             (_, Packed::Bytes(bytes)) => match (name, <[u8; 16]>::try_from(&bytes[..])) {
                 ("u128", Ok(bytes)) => Packed::WideUint(u128::from_be_bytes(bytes)),
                 ("i128", Ok(bytes)) => Packed::WideInt(i128::from_be_bytes(bytes)),
-                _ if self.is_wire_json => Packed::Text(Base64(&bytes).to_string()),
+                _ if self.is_wire_json => Packed::Text(BASE64_STANDARD.encode(&bytes)),
                 _ => Packed::Bytes(bytes),
             },
             (_, Packed::F32(number)) => not_finite(number.into()).unwrap_or(Packed::F32(number)),

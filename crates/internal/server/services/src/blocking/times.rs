@@ -1,8 +1,5 @@
 //! Wait times of queries.
-use std::{
-    hash::{BuildHasher, Hasher, RandomState},
-    time::Duration,
-};
+use std::time::Duration;
 
 use proconsul_structs::GoDuration;
 
@@ -40,14 +37,8 @@ impl QueryTimes {
 
     /// Like [`wait`](Self::wait), but draws the random number itself.
     pub fn wait_for(&self, asked: GoDuration) -> Duration {
-        self.wait(asked, random())
+        self.wait(asked, fastrand::u64(..))
     }
-}
-
-/// Returns any number.
-fn random() -> u64 {
-    // Hash maps of the standard library draw from the same source: random enough to spread waits.
-    RandomState::new().build_hasher().finish()
 }
 
 #[cfg(test)]

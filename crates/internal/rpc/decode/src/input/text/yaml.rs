@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use base64::{Engine, prelude::BASE64_STANDARD};
 use proconsul_msgpack::internal::base64;
 
 use super::section::{Origin, Piece, Section};
@@ -21,7 +22,7 @@ pub(super) fn read(text: &str) -> Result<Vec<Section>, String> {
         let Some(section) = sections.last_mut() else { break };
         let Some((key, value)) = line.split_once(':') else {
             if let Some(piece) = section.pieces.last_mut().filter(|_| within) {
-                let bytes = base64::parse(line).ok_or_else(|| format!("line {} is no base64", number + 1))?;
+                let bytes = BASE64_STANDARD.decode(line).map_err(|_| format!("line {} is no base64", number + 1))?;
                 piece.bytes.extend(bytes);
             }
             continue;
@@ -44,7 +45,7 @@ pub(super) fn read(text: &str) -> Result<Vec<Section>, String> {
                     None => Origin::Party(party),
                 };
                 let content = content.trim().trim_start_matches(['|', '>', '-', '+']).trim_matches('"');
-                let bytes = base64::parse(content).ok_or_else(|| format!("line {} is no base64", number + 1))?;
+                let bytes = BASE64_STANDARD.decode(content).map_err(|_| format!("line {} is no base64", number + 1))?;
                 section.pieces.push(Piece { at, by, bytes });
                 within = true;
             }
