@@ -34,7 +34,7 @@ pub enum ConfigError {
         /// Path, as it was given.
         file: PathBuf,
     },
-    /// Not UTF-8.
+    /// Neither UTF-8, nor UTF-16 with a byte-order mark.
     #[error("{}:{line}: {text}", file.display())]
     NotText {
         /// Path, as it was given.

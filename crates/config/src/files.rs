@@ -7,7 +7,11 @@ use std::{
 
 use proconsul_types::internal::ColdSort;
 
-use super::error::{ConfigError, Place, PlacedProblem};
+use super::{
+    error::{ConfigError, Place, PlacedProblem},
+    from_hcl,
+    tree::{Node, Value},
+};
 
 /// Longest file that is read, 1 MiB.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -91,7 +95,7 @@ pub(super) fn holds_data(directory: &Path, data_dir: &Path) -> Option<PlacedProb
 /// Reads a file's text.
 ///
 /// # Errors
-/// It cannot be read, is longer than [`FILE_BYTES_MAX`], or is not UTF-8.
+/// It cannot be read, is longer than [`FILE_BYTES_MAX`], or is no valid text.
 pub(super) fn read(file: &Path) -> Result<String, ConfigError> {
     let failed = |cause| ConfigError::Read { file: file.to_owned(), cause };
     let mut bytes = Vec::new();
@@ -99,15 +103,50 @@ pub(super) fn read(file: &Path) -> Result<String, ConfigError> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(ConfigError::TooLong { file: file.to_owned() });
     }
-    // Text in UTF-16 has a zero byte in every character of ASCII, and no configuration has one otherwise.
-    if bytes.contains(&0) {
-        let text = "this is UTF-16 text, or none at all: save the file as UTF-8, as Consul wants it";
-        return Err(ConfigError::NotText { file: file.to_owned(), line: 1, text });
+    decode_text(&bytes).map_err(|NotText { line, text }| ConfigError::NotText { file: file.to_owned(), line, text })
+}
+
+/// Reason why a file is no valid text.
+#[derive(Debug, thiserror::Error)]
+#[error("line {line}: {text}")]
+pub struct NotText {
+    line: usize,
+    text: &'static str,
+}
+
+/// Decodes a file that people write: by its byte-order mark, or else as UTF-8.
+///
+/// # Errors
+/// It has a zero byte, or an invalid byte anywhere but in a comment of HCL.
+pub fn decode_text(bytes: &[u8]) -> Result<String, NotText> {
+    let (decoded, _, has_invalid_bytes) = encoding_rs::UTF_8.decode(bytes);
+    let line_of = |letter| decoded.lines().position(|line| line.contains(letter)).map(|index| index + 1);
+    if let Some(line) = line_of('\0') {
+        let text =
+            "this has a zero byte, so it is UTF-16 without a byte-order mark, or no text: save the file as UTF-8";
+        return Err(NotText { line, text });
     }
-    String::from_utf8(bytes).map_err(|error| {
-        let good = error.utf8_error().valid_up_to();
-        let line = 1 + error.as_bytes()[..good].iter().filter(|&&byte| byte == b'\n').count();
-        let text = "not UTF-8 text: the file is in an older encoding, save it as UTF-8";
-        ConfigError::NotText { file: file.to_owned(), line, text }
-    })
+    if has_invalid_bytes {
+        let line = match from_hcl::parse(&decoded) {
+            Ok(root) => line_of_replacement(&root),
+            Err(_) => line_of(char::REPLACEMENT_CHARACTER),
+        };
+        if let Some(line) = line {
+            return Err(NotText { line, text: "not UTF-8 text: the file is in an older encoding, save it as UTF-8" });
+        }
+    }
+    Ok(decoded.into_owned())
+}
+
+/// Returns the line of the first key or value in which the decoder has replaced an invalid byte.
+fn line_of_replacement(node: &Node) -> Option<usize> {
+    let in_text = |text: &str, line| text.contains(char::REPLACEMENT_CHARACTER).then_some(line);
+    match &node.value {
+        Value::Text(text) => in_text(text, node.line),
+        Value::List(items) | Value::Blocks(items) => items.iter().find_map(line_of_replacement),
+        Value::Map(entries) => {
+            entries.iter().find_map(|it| in_text(&it.name, it.node.line).or_else(|| line_of_replacement(&it.node)))
+        }
+        Value::Null | Value::Bool(_) | Value::Int(_) | Value::Float(_) => None,
+    }
 }

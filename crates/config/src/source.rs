@@ -209,7 +209,6 @@ pub(crate) fn apply(
     settings: &mut Settings,
     warnings: &mut Vec<Warning>,
 ) -> Result<(), ConfigError> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text); // a byte order mark, which some editors write
     if text.trim().is_empty() {
         return Ok(()); // an empty file is valid in both languages
     }

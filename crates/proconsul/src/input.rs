@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use proconsul_config::internal::decode_text;
 
 /// Longest text that is read.
 const TEXT_BYTES_MAX: u64 = 16 << 20;
@@ -74,7 +75,8 @@ fn read_token() -> Result<Option<String>> {
 }
 
 fn bounded(source: impl Read) -> Result<String> {
-    let text = io::read_to_string(source.take(TEXT_BYTES_MAX + 1))?;
-    ensure!(text.len() as u64 <= TEXT_BYTES_MAX, "it has more than {} MiB", TEXT_BYTES_MAX >> 20);
-    Ok(text)
+    let mut bytes = Vec::new();
+    source.take(TEXT_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    ensure!(bytes.len() as u64 <= TEXT_BYTES_MAX, "it has more than {} MiB", TEXT_BYTES_MAX >> 20);
+    Ok(decode_text(&bytes)?)
 }

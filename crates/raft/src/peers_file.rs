@@ -18,12 +18,15 @@ struct Listed {
 /// Reads the file's content as Go does: keys in any letter case, `null` as a missing value, and nothing after the list. The error
 /// says what is wrong with the content.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Configuration, String> {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    let (text, _, has_invalid_bytes) = encoding_rs::UTF_8.decode(bytes);
+    if has_invalid_bytes || text.contains('\0') {
+        return Err("it is neither UTF-8, nor UTF-16 with a byte-order mark; save it as UTF-8".to_owned());
+    }
     let read = |object: Map<String, Value>| {
         let given = object.into_iter().filter(|(_, value)| !value.is_null());
         serde_json::from_value::<Listed>(given.map(|(key, value)| (key.to_lowercase(), value)).collect())
     };
-    let objects = Vec::<Map<String, Value>>::deserialize(&mut serde_json::Deserializer::from_slice(bytes));
+    let objects = Vec::<Map<String, Value>>::deserialize(&mut serde_json::Deserializer::from_str(&text));
     let listed: Vec<_> = objects.and_then(|objects| objects.into_iter().map(read).collect()).map_err(|error| {
         format!(r#"{error}; it must be a list like [{{"id": "NODE-ID", "address": "IP:8300", "non_voter": false}}]"#)
     })?;

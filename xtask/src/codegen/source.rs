@@ -29,15 +29,16 @@ pub(super) fn compile(roots: &[PathBuf], files: impl IntoIterator<Item = String>
     Ok(compiler)
 }
 
-/// Returns the text of a file without a byte-order mark. Only its comments may have another encoding than UTF-8.
+/// Returns the text of a file by its byte-order mark, or else as UTF-8. Only its comments may have invalid bytes.
 pub(super) fn text(name: &str, path: &Path) -> Result<String> {
     let bytes = fs::read(path).with_context(|| format!("{name} cannot be read"))?;
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
-    let code = comments::blanked(bytes, &comments::find(bytes));
-    if let Some(line) = code.split(|byte| *byte == b'\n').position(|line| str::from_utf8(line).is_err()) {
+    let (text, _, has_invalid_bytes) = encoding_rs::UTF_8.decode(&bytes);
+    let code = comments::blanked(text.as_bytes(), &comments::find(text.as_bytes()));
+    let is_damaged = |line: &str| has_invalid_bytes && line.contains(char::REPLACEMENT_CHARACTER);
+    if let Some(line) = String::from_utf8_lossy(&code).lines().position(is_damaged) {
         bail!("{name}:{}: this line is not UTF-8: save the file in that encoding", line + 1);
     }
-    Ok(String::from_utf8_lossy(bytes).into_owned())
+    Ok(text.into_owned())
 }
 
 /// Returns the line, counted from 1, of the declaration at a descriptor path.

@@ -1,5 +1,6 @@
 //! Files and directories: their order, and errors in reading them.
 use super::*;
+use crate::files::decode_text;
 
 #[test]
 fn files_are_told_apart_by_their_names() {
@@ -24,9 +25,24 @@ fn a_file_that_is_too_long_or_no_text_is_refused() {
     let file = directory.path().join("a.hcl");
     fs::write(&file, b"a = 1\nb = \xff").unwrap();
     assert!(matches!(load(std::slice::from_ref(&file), Config::dev()), Err(ConfigError::NotText { line: 2, .. })));
-    fs::write(&file, "\u{feff}a = 1".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).unwrap();
+    fs::write(&file, "a = 1".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).unwrap();
     let error = load(&[file], Config::dev()).unwrap_err().to_string();
-    assert!(error.ends_with("UTF-16 text, or none at all: save the file as UTF-8, as Consul wants it"), "{error}");
+    assert!(error.contains("UTF-16 without a byte-order mark"), "{error}");
+}
+
+#[test]
+fn a_byte_order_mark_decides_the_encoding_and_only_a_comment_may_have_an_invalid_byte() {
+    let units = || "\u{feff}a = \"ä\"".encode_utf16();
+    for bytes in [units().flat_map(u16::to_le_bytes).collect::<Vec<_>>(), units().flat_map(u16::to_be_bytes).collect()]
+    {
+        assert_eq!(decode_text(&bytes).unwrap(), "a = \"ä\"");
+    }
+    assert!(decode_text(b"# \xe4\na = 1 /* \xe4 */ // \xe4").is_ok());
+    for value in [&b"a = \"# \xe4\""[..], b"a \"\xe4\" {}", b"a = [{ b = \"\xe4\" }]", b"a = <<E\n# \xe4\nE\n"] {
+        let error = decode_text(&[b"# \xe4\n", value].concat()).unwrap_err().to_string();
+        assert!(error.starts_with("line 2: not UTF-8"), "{error}");
+    }
+    assert!(decode_text(b"{\"a\": \"\xe4\"}").is_err() && decode_text(b"secret\xe4").is_err());
 }
 
 #[test]

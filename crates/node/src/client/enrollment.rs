@@ -235,7 +235,10 @@ async fn intro_token(settings: &AutoConfig) -> Result<String, Failure> {
     let Some(file) = settings.intro_token_file.clone().filter(|_| settings.intro_token.is_anonymous()) else {
         return Ok(settings.intro_token.reveal().to_string());
     };
-    let text = spawn_blocking(move || std::fs::read_to_string(file)).await?;
+    let text = spawn_blocking(move || {
+        proconsul_config::internal::decode_text(&std::fs::read(file)?).map_err(std::io::Error::other)
+    })
+    .await?;
     match text.map_err(|error| format!("auto_config.intro_token_file cannot be read: {error}"))?.trim() {
         "" => Err("auto_config.intro_token_file is empty".into()),
         token => Ok(token.to_owned()),

@@ -298,7 +298,8 @@ async fn import(Import { prefix, http, arguments }: &Import) -> Result<()> {
         more => bail!("Error! Too many arguments (expected 1, got {})", more.len()),
     };
     let client = http.client()?;
-    let entries: Option<Vec<Value>> = serde_json::from_slice(&data).context("Cannot unmarshal data")?;
+    let data = proconsul_config::internal::decode_text(&data).context("Cannot unmarshal data")?;
+    let entries: Option<Vec<Value>> = serde_json::from_str(&data).context("Cannot unmarshal data")?;
     let entries: Vec<_> = entries.iter().flatten().map(|entry| imported(entry, prefix)).collect::<Result<_>>()?;
     for Imported { key, request } in entries {
         client.json(request).await.with_context(|| format!("Error! Failed writing data for key {key}"))?;

@@ -3,7 +3,7 @@ use std::{fmt::Write, fs, io::Read, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use proconsul_decode::input::utf8;
+use proconsul_config::internal::decode_text;
 use proconsul_types::MethodRow;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -163,5 +163,5 @@ pub(super) fn data(argument: &str) -> Result<String> {
     } else {
         return Ok(argument.to_owned());
     };
-    String::from_utf8(utf8(&bytes).into_owned()).with_context(|| format!("{name} is neither UTF-8 nor UTF-16"))
+    decode_text(&bytes).with_context(|| format!("failed to read {name}"))
 }

@@ -17,7 +17,7 @@ use flate2::read::MultiGzDecoder;
 pub use capture::{BLOCK_BYTES_MAX, INTERFACES_MAX};
 pub use cassette::LINE_BYTES_MAX;
 pub use tcp::{EARLY_BYTES_MAX, EARLY_SEGMENTS_MAX};
-pub use text::{TEXT_BYTES_MAX, utf8};
+pub use text::TEXT_BYTES_MAX;
 
 use self::{
     findings::{EmptyReason, Findings},
@@ -115,9 +115,9 @@ impl Form {
         if CAPTURES.iter().any(|magic| first.starts_with(magic)) {
             return Self::Capture;
         }
-        let text = utf8(first);
-        match text.iter().find(|byte| !byte.is_ascii_whitespace()) {
-            Some(b'{') if !text::is_of_tshark(&text) => Self::Cassette,
+        let (text, ..) = encoding_rs::UTF_8.decode(first);
+        match text.bytes().find(|byte| !byte.is_ascii_whitespace()) {
+            Some(b'{') if !text::is_of_tshark(text.as_bytes()) => Self::Cassette,
             _ if text::is_text(&text) => Self::Hex,
             _ => Self::Raw,
         }

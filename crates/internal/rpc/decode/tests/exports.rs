@@ -62,6 +62,20 @@ fn every_export_has_the_call_and_its_reply() {
 }
 
 #[test]
+fn an_invalid_byte_in_a_dumps_column_of_text_spoils_nothing() {
+    let mut changed = 0;
+    for (name, mut bytes) in exports() {
+        // Dumps show a byte that is no ASCII as a dot. Some programs print it as it is.
+        if let Some(at) = bytes.windows(8).position(|it| it == b".Service").filter(|_| !bytes.contains(&0)) {
+            bytes[at] = 0xad;
+            check(&name, &bytes);
+            changed += 1;
+        }
+    }
+    assert!(changed > 0);
+}
+
+#[test]
 fn an_export_may_be_indented_packed_and_in_whatever_encoding_a_shell_writes() {
     for (name, bytes) in exports() {
         let Ok(text) = String::from_utf8(bytes) else { continue };

@@ -73,7 +73,10 @@ pub(crate) fn read_credential(file: &CredentialFile, token_dirs: &[PathBuf]) -> 
         if identity(opened.metadata()?) != identity(fs::metadata(&file.path)?) {
             return Err(io::Error::other("it was replaced while it was opened"));
         }
-        Ok(String::from_utf8_lossy(&read_bounded(&opened)?).trim().to_owned())
+        match encoding_rs::UTF_8.decode(&read_bounded(&opened)?) {
+            (text, _, false) => Ok(text.trim().to_owned()),
+            _ => Err(io::Error::other("it is not UTF-8")),
+        }
     };
     read().map_err(|cause| file.unreadable(&cause))
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result, bail};
+use proconsul_config::internal::decode_text;
 use proconsul_types::nearest::nearest;
 use prost_reflect::{DynamicMessage, MessageDescriptor, MethodDescriptor};
 use serde_json::{Deserializer, Value};
@@ -34,8 +35,10 @@ pub(super) fn of(arguments: &CallArguments, method: &MethodDescriptor) -> Result
         let (send, messages) = mpsc::channel(WAITING_MAX);
         // Reading the standard input may block for ever, so it has a thread of its own, which is not joined.
         thread::spawn(move || {
-            for line in std::io::stdin().lock().lines() {
-                let read = line.context("failed to read the standard input").and_then(|line| lines(&line, &input));
+            for line in std::io::stdin().lock().split(b'\n') {
+                let read = line
+                    .context("failed to read the standard input")
+                    .and_then(|line| lines(&decode_text(&line)?, &input));
                 let read = match read {
                     Ok(read) => read,
                     Err(error) => {
@@ -61,8 +64,7 @@ pub(super) fn of(arguments: &CallArguments, method: &MethodDescriptor) -> Result
 
 /// Converts any number of JSON values to messages.
 fn lines(text: &str, input: &MessageDescriptor) -> Result<Vec<DynamicMessage>> {
-    // A shell may begin piped text with a byte-order mark.
-    let values = Deserializer::from_str(text.trim_start_matches('\u{feff}')).into_iter::<Value>();
+    let values = Deserializer::from_str(text).into_iter::<Value>();
     values.map(|value| message(value.context("the request is not JSON")?, input)).collect()
 }
 

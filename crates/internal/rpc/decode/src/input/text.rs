@@ -11,7 +11,6 @@ mod tshark; // packets in tshark's JSON
 mod yaml; // the YAML of Wireshark and tshark
 
 use std::{
-    borrow::Cow,
     io::{Cursor, Read},
     time::Duration,
 };
@@ -32,47 +31,10 @@ pub(super) use tshark::is_of_tshark;
 /// Longest text that is read.
 pub const TEXT_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// Characters examined to recognise UTF-16 without a byte-order mark.
-const UTF16_LETTERS: usize = 32;
-
-/// Converts a text from UTF-16, or UTF-8 with a byte-order mark, to plain UTF-8: editors and shells write all of these.
-///
-/// ```
-/// use proconsul_decode::input::utf8;
-/// assert_eq!(&*utf8(b"\xef\xbb\xbf{}"), b"{}");
-/// assert_eq!(&*utf8(b"\xff\xfe{\0}\0"), b"{}");
-/// ```
-pub fn utf8(text: &[u8]) -> Cow<'_, [u8]> {
-    let units = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
-        Cow::Owned(String::from_utf16_lossy(&units.collect::<Vec<_>>()).into_bytes())
-    };
-    // Without a mark, UTF-16 is recognised by ASCII characters that alternate with zero bytes.
-    let letters = |letter: usize| {
-        let mut pairs = text.chunks_exact(2).take(UTF16_LETTERS);
-        text.len() > 2 && pairs.all(|pair| pair[1 - letter] == 0 && is_letter(pair[letter]))
-    };
-    match text {
-        [0xef, 0xbb, 0xbf, rest @ ..] => Cow::Borrowed(rest),
-        [0xff, 0xfe, rest @ ..] => units(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => units(rest, u16::from_be_bytes),
-        _ if letters(0) => units(text, u16::from_le_bytes),
-        _ if letters(1) => units(text, u16::from_be_bytes),
-        _ => Cow::Borrowed(text),
-    }
-}
-
-fn is_letter(byte: u8) -> bool {
-    matches!(byte, b' '..=b'~' | b'\t' | b'\n' | b'\x0c' | b'\r')
-}
-
-/// Recognises text, which may be cut at its end.
-pub(super) fn is_text(bytes: &[u8]) -> bool {
-    let whole = match std::str::from_utf8(bytes) {
-        Ok(_) => true,
-        Err(error) => error.error_len().is_none(),
-    };
-    whole && bytes.iter().all(|byte| is_letter(*byte) || *byte >= 0x80)
+/// Recognises text. A dump's column of text may have invalid bytes, but a stream of msgpack begins with one.
+pub(super) fn is_text(text: &str) -> bool {
+    let is_control = |byte: u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    !text.bytes().any(is_control) && !text.trim_start().starts_with(char::REPLACEMENT_CHARACTER)
 }
 
 pub(super) fn read(
@@ -85,7 +47,7 @@ pub(super) fn read(
     if text.len() as u64 > TEXT_BYTES_MAX {
         return Err(InputError::Form(format!("a text of more than {TEXT_BYTES_MAX} bytes")));
     }
-    let sections = parse(&String::from_utf8_lossy(&utf8(&text))).map_err(InputError::Form)?;
+    let sections = parse(&encoding_rs::UTF_8.decode(&text).0).map_err(InputError::Form)?;
     drop(text);
     if let [Section { pieces, .. }] = sections.as_slice()
         && let [Piece { bytes, .. }] = pieces.as_slice()

@@ -3,7 +3,6 @@
 use std::{net::SocketAddr, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use proconsul_msgpack::internal::base64;
 
 use super::section::{Origin, Piece, Section};
 
