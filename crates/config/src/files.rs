@@ -5,8 +5,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proconsul_types::internal::ColdSort;
-
 use super::{
     error::{ConfigError, Place, PlacedProblem},
     from_hcl,
@@ -78,7 +76,7 @@ impl Directory {
                 paths.push(path);
             }
         }
-        paths.cold_sort();
+        paths.sort();
         let (files, others) = paths.into_iter().partition(|path| format.or(Format::of(path)).is_some());
         Ok(Self { files, others })
     }

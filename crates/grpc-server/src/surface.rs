@@ -8,7 +8,7 @@ use proconsul_layers::{
     RequestLimits, RequestRates, SlowCalls,
     internal::{MetricsByMethod, RequestMemory, RpcType, Stack, Standby, Trace, TraceLayer, stack},
 };
-use proconsul_types::{CallInfo, GrpcListener, GrpcRow, internal::ColdSort, metric};
+use proconsul_types::{CallInfo, GrpcListener, GrpcRow, metric};
 use tokio::{sync::watch, time::Instant};
 use tonic::{Status, body::Body, server::NamedService};
 use tower_layer::Layer;
@@ -206,14 +206,14 @@ impl Surface {
     /// Returns the registered methods, sorted by path.
     pub fn served(&self) -> Vec<&'static GrpcRow> {
         let mut served: Vec<_> = self.methods.values().map(|method| method.row).collect();
-        served.cold_sort_by_key(|row| row.path);
+        served.sort_by_key(|row| row.path);
         served
     }
 
     /// Returns the full names of the services, sorted.
     pub fn services(&self) -> Vec<&'static str> {
         let mut services: Vec<_> = self.services.iter().copied().collect();
-        services.cold_sort();
+        services.sort();
         services
     }
 

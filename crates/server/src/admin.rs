@@ -38,7 +38,6 @@ use proconsul_raft::{
 };
 use proconsul_router::Router;
 use proconsul_services::Services;
-use proconsul_types::internal::ColdSort;
 use tokio::{
     sync::watch,
     task::JoinSet,
@@ -159,7 +158,7 @@ impl Source for AdminSource {
         let newest =
             activities.iter().rev().flat_map(|(entry, activity)| views::streams(entry, activity)).take(at_most);
         let mut streams: Vec<_> = newest.collect();
-        streams.cold_sort_by_key(|view| (view.conn, view.stream));
+        streams.sort_by_key(|view| (view.conn, view.stream));
         streams
     }
 

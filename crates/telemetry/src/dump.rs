@@ -2,10 +2,7 @@
 use std::fmt::{self, Write as _};
 
 use metrics::Key;
-use proconsul_types::{
-    internal::ColdSort,
-    metric::{self, Unit},
-};
+use proconsul_types::metric::{self, Unit};
 
 use super::{
     MemoryRecorder,
@@ -18,7 +15,7 @@ impl MemoryRecorder {
     pub fn dump(&self) -> String {
         let mut lines: Vec<(String, Series)> =
             self.all().into_iter().map(|(key, series)| (name(&key), series)).collect();
-        lines.cold_sort_by(|(one, _), (other, _)| one.cmp(other));
+        lines.sort_by(|(one, _), (other, _)| one.cmp(other));
         let mut text = format!("metrics since the start, {} series\n", lines.len());
         for (name, series) in lines {
             // Writing to a String does not fail.
@@ -42,7 +39,7 @@ impl MemoryRecorder {
 /// Formats the name of a series: the metric's name, then its labels, sorted.
 fn name(key: &Key) -> String {
     let mut labels: Vec<String> = key.labels().map(|label| format!("{}={:?}", label.key(), label.value())).collect();
-    labels.cold_sort();
+    labels.sort();
     if labels.is_empty() { key.name().to_owned() } else { format!("{}{{{}}}", key.name(), labels.join(",")) }
 }
 

@@ -1,7 +1,6 @@
 //! One generation of rustls configurations, built from files and settings. All are built before the first is used.
 use std::sync::Arc;
 
-use proconsul_types::internal::ColdSort;
 use rustls::{ServerConfig, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
@@ -263,7 +262,7 @@ impl Configs {
     pub(crate) fn files(&self) -> Vec<std::path::PathBuf> {
         let mut files = files::named(&self.source.settings.internal_rpc);
         files.extend(files::named(&self.source.settings.grpc));
-        files.cold_sort();
+        files.sort();
         files.dedup();
         files
     }

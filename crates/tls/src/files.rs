@@ -4,7 +4,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proconsul_types::internal::{ColdSort, key_text::is_file_content};
+use proconsul_types::internal::key_text::is_file_content;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::CertificateDer;
 
@@ -110,7 +110,7 @@ impl Folder {
         for entry in fs::read_dir(folder).map_err(|error| unreadable(folder, error))? {
             paths.push(entry.map_err(|error| unreadable(folder, error))?.path());
         }
-        paths.cold_sort();
+        paths.sort();
         for path in paths {
             let kind = fs::symlink_metadata(&path).map_err(|error| unreadable(&path, error))?;
             if kind.is_dir() {

@@ -8,7 +8,6 @@ pub mod status; // what the statuses of gRPC and HTTP mean for metrics and spans
 pub mod token_limit; // the error of a token that has exceeded its rate
 
 pub use crate::{
-    cold_sort::ColdSort,
     const_text::same_text,
     grpc_method::GRPC_PREFIX_BYTES,
     token_bucket::TokenBucket,

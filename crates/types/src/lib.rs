@@ -6,7 +6,6 @@
 //! `proconsul-structs`.
 mod advice; // advice for a caller whose call failed
 mod call; // facts of one call: method, caller, times
-mod cold_sort; // sorts that share one copy of the algorithm
 mod const_text; // text that is compared while compiling
 mod grpc_method; // one row of the method table for gRPC
 mod method; // one row of the method table, and the closed sets in it

@@ -2,7 +2,6 @@
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
-use proconsul_types::internal::ColdSort;
 
 use crate::config::{
     Format,
@@ -92,7 +91,7 @@ impl FromArgMatches for Configuration {
             let places = matches.indices_of(name).into_iter().flatten();
             paths.extend(places.zip(matches.get_many(name).into_iter().flatten()));
         }
-        paths.cold_sort_by_key(|(place, _)| *place);
+        paths.sort_by_key(|(place, _)| *place);
         let texts = |name: &str| matches.get_many::<String>(name).into_iter().flatten().cloned().collect();
         let set = FLAGS.iter().filter(|flag| matches.contains_id(flag.name)).map(|flag| (flag, texts(flag.name)));
         Ok(Self {

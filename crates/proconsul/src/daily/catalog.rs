@@ -3,7 +3,6 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
-use proconsul_types::internal::ColdSort;
 use serde_json::{Value, json};
 
 use super::{
@@ -132,7 +131,7 @@ async fn services(Services { node, tags, selection }: &Services, json: bool) -> 
             services.entry(instance["Service"].text().to_owned()).or_default().extend(instance["Tags"].texts());
         }
     }
-    services.values_mut().for_each(|tags| tags.cold_sort());
+    services.values_mut().for_each(|tags| tags.sort());
     if json {
         return line(json!(services).to_string());
     }

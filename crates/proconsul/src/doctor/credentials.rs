@@ -9,7 +9,6 @@ use proconsul_tls::{
     Fault,
     internal::{BadPair, read_certificates, read_pair},
 };
-use proconsul_types::internal::ColdSort;
 use rustls::sign::CertifiedKey;
 
 use super::{certificate::Certificate, facts::CredentialFacts};
@@ -50,7 +49,7 @@ impl Credentials {
         } else if let Some(directory) = &files.ca_path {
             let mut found = Vec::new();
             walk(directory, 0, &mut found, &mut facts.unusable);
-            found.cold_sort();
+            found.sort();
             facts.authorities = found.iter().flat_map(|file| certificates(file, &mut facts.unusable)).collect();
         }
         let before = facts.unusable.len();

@@ -9,8 +9,6 @@ mod tls; // handshakes and the client's certificate
 
 pub(super) use {certificates::presented, tls::alert_name};
 
-use proconsul_types::internal::ColdSort;
-
 use super::{
     facts::{Expected, Facts, Outcome, Port, Probe, Way},
     finding::{Finding, Severity},
@@ -83,7 +81,7 @@ pub(super) fn diagnose(facts: &Facts, expected: &Expected) -> Vec<Finding> {
             told.push(finding);
         }
     }
-    told.cold_sort_by_key(|finding| finding.severity);
+    told.sort_by_key(|finding| finding.severity);
     told
 }
 

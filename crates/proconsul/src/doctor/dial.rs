@@ -13,7 +13,6 @@ use proconsul_tls::{
     in_words,
     internal::{proves_tls12, proves_tls13, tls_error},
 };
-use proconsul_types::internal::ColdSort;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, ProtocolVersion, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -79,7 +78,7 @@ impl Dialer {
             });
         }
         let mut done = tasks.join_all().await;
-        done.cold_sort_by_key(|(at, ..)| *at);
+        done.sort_by_key(|(at, ..)| *at);
         done.into_iter().map(|(_, probe, outcome)| (probe, outcome)).collect()
     }
 

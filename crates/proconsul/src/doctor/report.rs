@@ -1,7 +1,6 @@
 //! Output of facts and findings: tables for people, JSON for programs.
 use proconsul_gossip::Reply;
 use proconsul_mux::{ROUTES, Then, internal::H2};
-use proconsul_types::internal::ColdSort;
 use rustls::AlertDescription;
 use serde_json::{Value, json};
 
@@ -33,7 +32,7 @@ fn lines(facts: &Facts) -> Vec<Line> {
         let line = &mut lines[at];
         *if probe.certificate { &mut line.with } else { &mut line.without } = Some(reading);
     }
-    lines.cold_sort_by_key(|line| order(&line.probe));
+    lines.sort_by_key(|line| order(&line.probe));
     lines
 }
 

@@ -3,7 +3,6 @@ use std::{iter, process};
 
 use anyhow::{Result, bail};
 use proconsul_admin::view::MemberView;
-use proconsul_types::internal::ColdSort;
 
 use super::{
     answer::{columns, printable},
@@ -49,7 +48,7 @@ fn chosen(mut members: Vec<MemberView>, arguments: &MembersArguments) -> Vec<Mem
         arguments.status.as_ref().is_none_or(|pattern| pattern.matches(member.status))
             && segment.is_none_or(|segment| tag(member, "segment") == segment)
     });
-    members.cold_sort_by(|one, other| order(one).cmp(&order(other)));
+    members.sort_by(|one, other| order(one).cmp(&order(other)));
     members
 }
 

@@ -8,7 +8,6 @@ use proconsul_structs::{
         AutopilotConfig, AutopilotServerHealth, AutopilotServerState, AutopilotSetConfigRequest, AutopilotState,
     },
 };
-use proconsul_types::internal::ColdSort;
 use serde_json::{Value, json};
 
 use super::{
@@ -89,7 +88,7 @@ pub(super) async fn health(remote: &Remote, json: bool) -> Result<()> {
     let health =
         remote.call::<operator::ServerHealth>(&remote.query()).await.context("failed to read the servers' health")?;
     let mut servers = health.servers.unwrap_or_default();
-    servers.cold_sort_by(|one, other| one.name.cmp(&other.name));
+    servers.sort_by(|one, other| one.name.cmp(&other.name));
     let table = print::columns_under(HEALTH_HEADER, servers.iter().map(health_row));
     let output = Output {
         text: format!(

@@ -3,7 +3,6 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use proconsul_trace::{Context, Span, internal::ContextExt as _};
-use proconsul_types::internal::ColdSort;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -48,7 +47,7 @@ pub(super) async fn traced(json: bool, call: impl Future<Output = Result<()>>) -
 
 fn tree(mut hops: Vec<Hop>) -> String {
     // Siblings are spans of one node, so its clock orders them.
-    hops.cold_sort_by_key(|hop| hop.start_micros);
+    hops.sort_by_key(|hop| hop.start_micros);
     let roots = hops.iter().filter(|hop| hops.iter().all(|other| other.id != hop.parent));
     let mut waiting: Vec<(&Hop, usize)> = roots.rev().map(|root| (root, 0)).collect();
     let mut rows = Vec::new();

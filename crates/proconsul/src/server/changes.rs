@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use proconsul_types::internal::ColdSort;
 use tokio::{sync::mpsc, task::spawn_blocking, time::sleep};
 
 /// Time between two looks at the files.
@@ -31,7 +30,7 @@ impl Stamps {
             Some((file, about.ino(), about.len(), about.ctime(), about.ctime_nsec()))
         };
         let mut stamps: Vec<Stamp> = paths.iter().flat_map(files).filter_map(stamp).collect();
-        stamps.cold_sort();
+        stamps.sort();
         Self(stamps)
     }
 }

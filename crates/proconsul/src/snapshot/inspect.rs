@@ -7,7 +7,6 @@ use proconsul_msgpack::from_slice;
 use proconsul_snapshot::{Meta, read_archive};
 use proconsul_state::snapshot::{AnyItem, Item, Records, RecordsError};
 use proconsul_structs::{kvs::DirEntry, raft::MessageType};
-use proconsul_types::internal::ColdSort;
 use serde_json::{Value, json};
 
 use super::{Format, InspectArguments, failure, meta_beside, open, read_state};
@@ -118,7 +117,7 @@ fn prefix(key: &str, depth: usize) -> String {
 /// Sorts by size, the largest first, then by name.
 fn sorted(sums: &BTreeMap<String, Sum>) -> Vec<(&str, Sum)> {
     let mut sorted: Vec<_> = sums.iter().map(|(name, sum)| (&**name, *sum)).collect();
-    sorted.cold_sort_by(|(left_name, left), (right_name, right)| {
+    sorted.sort_by(|(left_name, left), (right_name, right)| {
         right.bytes.cmp(&left.bytes).then_with(|| left_name.cmp(right_name))
     });
     sorted

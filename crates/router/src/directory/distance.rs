@@ -2,7 +2,6 @@
 use std::{sync::Arc, time::Duration};
 
 use proconsul_members::Coordinate;
-use proconsul_types::internal::ColdSort;
 
 use super::Directory;
 use crate::{Area, directory::ServerList};
@@ -32,7 +31,7 @@ impl Directory {
             let names = list.servers.iter().map(|listed| listed.server.name.as_str());
             let mut times: Vec<Duration> =
                 names.map(|name| distance(list.area, name).unwrap_or(Duration::MAX)).collect();
-            times.cold_sort();
+            times.sort();
             times.get(times.len() / 2).copied()
         };
         let distances = self.datacenters.iter().filter_map(|(datacenter, lists)| {
@@ -40,7 +39,7 @@ impl Directory {
             Some((if *datacenter == self.datacenter { Duration::ZERO } else { nearest }, datacenter))
         });
         let mut distances: Vec<_> = distances.collect();
-        distances.cold_sort();
+        distances.sort();
         distances.into_iter().map(|(_, datacenter)| Arc::clone(datacenter)).collect()
     }
 }
@@ -56,10 +55,10 @@ pub fn datacenter_maps(
         let names = list.servers.iter().map(|listed| &listed.server.name);
         let known = names.filter_map(|name| Some((name.clone(), coordinate(list.area, name)?)));
         let mut coordinates: Vec<_> = known.collect();
-        coordinates.cold_sort_by(|(one, _), (other, _)| one.cmp(other));
+        coordinates.sort_by(|(one, _), (other, _)| one.cmp(other));
         DatacenterMap { datacenter: Arc::clone(datacenter), area: list.area, coordinates }
     });
     let mut maps: Vec<_> = maps.filter(|map| !map.coordinates.is_empty()).collect();
-    maps.cold_sort_by_key(|map| map.area);
+    maps.sort_by_key(|map| map.area);
     maps
 }

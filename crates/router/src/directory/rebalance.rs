@@ -6,7 +6,6 @@ use std::{
 };
 
 use fastrand::Rng;
-use proconsul_types::internal::ColdSort;
 
 use super::{Directory, Pick};
 use crate::{
@@ -117,7 +116,7 @@ impl ServerList {
             let at = order.iter().position(|other| *other == id);
             at.map_or(usize::MAX, |at| (at + order.len() - first) % order.len())
         };
-        self.servers.cold_sort_by_key(|listed| place(listed.id));
+        self.servers.sort_by_key(|listed| place(listed.id));
         self.skip_failing_servers();
     }
 }

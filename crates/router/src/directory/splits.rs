@@ -9,7 +9,6 @@ use std::{
 };
 
 use proconsul_members::ServerMeta;
-use proconsul_types::internal::ColdSort;
 
 use super::{Area, Directory, Listed, Misfit, Peer, ServerId, ServerList};
 use crate::{
@@ -92,8 +91,8 @@ impl Directory {
             replaced.gone.extend((!names.contains(&listed.server.name)).then_some(listed.peer));
         }
         // The order of a hash map would make a seeded run unrepeatable.
-        replaced.removed.cold_sort_by_key(|id| *id);
-        replaced.gone.cold_sort_by_key(|peer| peer.address);
+        replaced.removed.sort_by_key(|id| *id);
+        replaced.gone.sort_by_key(|peer| peer.address);
         if *datacenter == *self.datacenter {
             self.set_splits(splits);
         } else {
@@ -147,7 +146,7 @@ impl Directory {
         let kept =
             list.sticky.filter(|id| !keeps_list_order && list.servers.first().is_some_and(|first| first.id == *id));
         let place_of = |listed: &Listed| places.get(&*listed.server.name).copied().unwrap_or_default();
-        list.servers.cold_sort_by_key(|listed| (Some(listed.id) != kept, place_of(listed).0));
+        list.servers.sort_by_key(|listed| (Some(listed.id) != kept, place_of(listed).0));
         if !keeps_list_order {
             self.random.shuffle(&mut list.active()[usize::from(kept.is_some())..]);
         }

@@ -16,7 +16,6 @@ use proconsul_msgpack::GoStr;
 use proconsul_router::internal::Gateways;
 use proconsul_state::{Peer, Store, WatchSet};
 use proconsul_structs::{check::CRITICAL, federation::FederationState, health::CheckServiceNode, service::ServiceKind};
-use proconsul_types::internal::ColdSort;
 use tokio::time::Instant;
 
 use super::{MeshGateways, discover};
@@ -113,7 +112,7 @@ impl Locator {
         let mut there: Vec<String> = gateways.iter().filter_map(|gateway| address(gateway, true)).collect();
         there.extend(self.primary_gateways.iter().cloned());
         there.extend_from_slice(&self.discovered.lock());
-        there.cold_sort();
+        there.sort();
         there.dedup();
         there
     }

@@ -6,7 +6,6 @@ use proconsul_backend::token_usage::{
 };
 use proconsul_budget::spend;
 use proconsul_msgpack::GoStr;
-use proconsul_types::internal::ColdSort;
 
 /// Agents that a gap lists by name.
 const NAMED_AGENTS_MAX: usize = 10;
@@ -76,10 +75,10 @@ impl Merged {
 
     /// Returns the reply, with the `busiest` tokens only unless that is zero.
     pub(super) fn finish(mut self, busiest: u64) -> UsageReport {
-        self.servers.cold_sort_by_key(|server| (server.datacenter.clone(), server.node.clone()));
+        self.servers.sort_by_key(|server| (server.datacenter.clone(), server.node.clone()));
         let mut tokens: Vec<_> = self.tokens.into_values().collect();
         if busiest > 0 {
-            tokens.cold_sort_by(|one, other| other.rate.total_cmp(&one.rate).then(other.last_used.cmp(&one.last_used)));
+            tokens.sort_by(|one, other| other.rate.total_cmp(&one.rate).then(other.last_used.cmp(&one.last_used)));
             tokens.truncate(usize::try_from(busiest).unwrap_or(usize::MAX));
             self.unknown.clear();
         }

@@ -10,8 +10,6 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use proconsul_types::internal::ColdSort;
-
 use crate::LogSettings;
 
 /// Age at which a file is rotated unless `log_rotate_duration` is set.
@@ -103,7 +101,7 @@ impl LogFile {
             Some((number, entry.path()))
         };
         let mut rotated: Vec<_> = fs::read_dir(directory)?.flatten().filter_map(with_number).collect();
-        rotated.cold_sort();
+        rotated.sort();
         let kept = usize::try_from(self.max_files).unwrap_or(0);
         rotated.iter().rev().skip(kept).try_for_each(|(_, path)| fs::remove_file(path))
     }

@@ -5,7 +5,7 @@ mod scalar; // numbers, text, truth values, durations and times
 
 use proconsul_msgpack::{GoStr, Shape, Shaped, StructShape, Value};
 use proconsul_structs::{__private::entry_fields, json::same_name, proxy::Opaque};
-use proconsul_types::{WireText, internal::ColdSort};
+use proconsul_types::WireText;
 use serde::de::DeserializeOwned;
 
 use crate::refusal::{Within, require};
@@ -41,7 +41,7 @@ pub fn map_of(settings: &Opaque) -> Value {
 pub(crate) fn conform(value: &Value, shape: fn() -> Shape, mode: Mode) -> Result<(Value, Vec<String>), WireText> {
     let mut walk = Walk { mode, faults: Vec::new(), unused: Vec::new() };
     let converted = walk.value("", value, shape);
-    walk.faults.cold_sort();
+    walk.faults.sort();
     require!(walk.faults.is_empty(), "{} error(s) decoding:\n\n* {}", walk.faults.len(), walk.faults.join("\n* "));
     Ok((converted, walk.unused))
 }

@@ -5,7 +5,6 @@ use proconsul_structs::{
     GoDuration,
     json::{Form, from_wire, to_wire},
 };
-use proconsul_types::internal::ColdSort;
 use serde_json::{Map, Value};
 
 /// Rows of structures, by their names in Rust, and of fields, by their keys on the wire. Spaces separate names, and `*` stands for all.
@@ -59,7 +58,7 @@ impl ClientRules {
         StructShape { name, mut fields, .. }: StructShape,
     ) -> Map<String, Value> {
         fields.retain(|field| place_in(self.hidden, name, field).is_none());
-        fields.cold_sort_by_key(|field| (place_in(self.leading, name, field).unwrap_or(usize::MAX), field.position));
+        fields.sort_by_key(|field| (place_in(self.leading, name, field).unwrap_or(usize::MAX), field.position));
         let printed = |field: &FieldShape| {
             let value = values.remove(field.key)?;
             let shape = (field.shape)();

@@ -7,7 +7,6 @@ use std::{
 use parking_lot::RwLock;
 use proconsul_msgpack::{FieldShape, Layout, OneOf, Shape, StructShape};
 use proconsul_structs::{__private::entry_fields::extended, json::same_name};
-use proconsul_types::internal::ColdSort;
 
 use crate::{
     omitted::OMIT_EMPTY,
@@ -121,7 +120,7 @@ impl Structure {
         let omitted = row(OMIT_EMPTY, shape.name).unwrap_or_default();
         let fields: Vec<_> = shape.fields.iter().map(|field| Field::compile(field, &rule, omitted)).collect();
         let mut order: Vec<_> = (0..fields.len()).filter(|at| !fields[*at].is_hidden).collect();
-        order.cold_sort_by_key(|at| {
+        order.sort_by_key(|at| {
             let among_first = rule.first.split(' ').position(|key| key == fields[*at].key);
             (among_first.unwrap_or(usize::MAX), shape.fields[*at].position)
         });

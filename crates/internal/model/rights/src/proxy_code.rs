@@ -8,7 +8,6 @@ use proconsul_structs::{
     service::NodeService,
     service_config::ServiceConfig,
 };
-use proconsul_types::internal::ColdSort;
 
 use crate::registration::identity;
 
@@ -76,7 +75,7 @@ impl ProxyCode {
     }
 
     pub(crate) fn is_within(&self, Self(mut known): Self) -> bool {
-        known.cold_sort();
+        known.sort();
         self.0.iter().all(|setting| known.binary_search(setting).is_ok())
     }
 }
@@ -141,6 +140,6 @@ fn setting(value: &Value) -> Setting {
 
 fn map<'a>(pairs: impl Iterator<Item = (&'a GoStr, &'a Value)>) -> Setting {
     let mut pairs: Vec<_> = pairs.map(|(key, value)| (key.clone(), setting(value))).collect();
-    pairs.cold_sort_by(|left, right| left.0.cmp(&right.0));
+    pairs.sort_by(|left, right| left.0.cmp(&right.0));
     Setting::Map(pairs)
 }

@@ -6,8 +6,6 @@ use std::{
     time::Duration,
 };
 
-use proconsul_types::internal::ColdSort;
-
 use crate::{
     ConnId, Direction, Event, EventKind,
     conversation::{Begins, Conversation},
@@ -81,7 +79,7 @@ impl Decoder {
     /// Ends the recording, and emits the remaining events of open connections.
     pub fn finish(&mut self) {
         let mut left: Vec<_> = self.open.drain().collect();
-        left.cold_sort_by_key(|(conn, _)| *conn);
+        left.sort_by_key(|(conn, _)| *conn);
         for (conn, mut conversation) in left {
             let at = conversation.last;
             conversation.end(&mut EventSink::new(conn, at, &mut self.events), false);

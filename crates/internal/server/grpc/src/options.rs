@@ -3,7 +3,7 @@ use proconsul_backend::ErrorKind;
 use proconsul_netrpc::Fault;
 use proconsul_services::{Access, Context, Rights};
 use proconsul_structs::{GoDuration, Token};
-use proconsul_types::{WireText, internal::ColdSort};
+use proconsul_types::WireText;
 use tonic::{Status, metadata::MetadataMap};
 
 /// Metadata key of the token: Consul's.
@@ -60,7 +60,7 @@ pub(crate) fn asked(metadata: &MetadataMap) -> Result<Asked, Status> {
     if faults.is_empty() {
         return Ok(asked);
     }
-    faults.cold_sort();
+    faults.sort();
     let count = faults.len();
     Err(Status::unknown(format!("{count} error(s) decoding:\n\n* {}", faults.join("\n* "))))
 }

@@ -20,7 +20,6 @@ use proconsul_services::{Consensus, Context, Features, ReadWaiters, ServerBacken
 use proconsul_types::{
     GrpcListener::{External, Internal, RaftForwarding},
     GrpcRow,
-    internal::ColdSort,
 };
 use tonic_reflection::server::Error;
 
@@ -93,7 +92,7 @@ impl Surfaces {
         let surfaces = [&self.internal, &self.external, &self.raft_forwarding];
         let mut served: Vec<_> = surfaces.iter().flat_map(|surface| surface.served()).collect();
         served.retain(|row| XDS_METHODS.iter().all(|xds| xds.path != row.path));
-        served.cold_sort_by_key(|row| row.path);
+        served.sort_by_key(|row| row.path);
         served.dedup_by_key(|row| row.path);
         served
     }

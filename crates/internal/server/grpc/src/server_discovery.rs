@@ -15,7 +15,6 @@ use proconsul_proto_public::pbserverdiscovery::{
 use proconsul_services::{Consensus, ConsensusFuture, Context, autopilot::ready_servers};
 use proconsul_state::{Peer, WatchSet};
 use proconsul_structs::Token;
-use proconsul_types::internal::ColdSort;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 use tonic::{Request, Response, Status};
 
@@ -106,7 +105,7 @@ impl Stream for Watch {
                 self.sent = Some(servers.clone());
                 // Shuffled, so that clients which take the first server spread.
                 let order = RandomState::new();
-                servers.cold_sort_by_key(|server| order.hash_one(&server.id));
+                servers.sort_by_key(|server| order.hash_one(&server.id));
                 return Poll::Ready(Some(Ok(WatchServersResponse { servers })));
             }
         }

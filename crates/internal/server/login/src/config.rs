@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use proconsul_msgpack::{GoStr, Value};
-use proconsul_types::internal::ColdSort;
 
 use crate::gotext;
 
@@ -17,7 +16,7 @@ pub(crate) fn decode<T>(config: &BTreeMap<GoStr, Value>, read: impl FnOnce(&mut 
         let keys: Vec<_> = unread.iter().map(|(key, _)| key.to_str_lossy()).collect();
         faults.push(format!("'' has invalid keys: {}", keys.join(", ")));
     }
-    faults.cold_sort();
+    faults.sort();
     match faults.len() {
         0 => Ok(settings),
         count => Err(format!("error decoding config: {count} error(s) decoding:\n\n* {}", faults.join("\n* "))),

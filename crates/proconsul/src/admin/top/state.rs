@@ -1,6 +1,5 @@
 //! Displayed data, and the effects of keys. Nothing here blocks.
 use proconsul_admin::view::{ConnState, Snapshot, TokensView};
-use proconsul_types::internal::ColdSort;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::{
@@ -163,7 +162,7 @@ impl State {
     pub(super) fn rows_of(&self, view: View) -> Vec<Row> {
         let (column, descending) = self.sort(view);
         let mut rows = view.rows(&self.snapshot, self.tokens.as_ref().map_or(&[], |view| &view.tokens));
-        rows.cold_sort_by(|one, other| {
+        rows.sort_by(|one, other| {
             let order = one.keys[column].compare(&other.keys[column]);
             if descending { order.reverse() } else { order }
         });

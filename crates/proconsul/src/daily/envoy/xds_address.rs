@@ -2,7 +2,6 @@
 use std::{fs, io, net::IpAddr, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
-use proconsul_types::internal::ColdSort;
 use tokio::net::{TcpStream, UnixStream, lookup_host};
 
 use super::{Arguments, flags::flag_or_variable};
@@ -61,7 +60,7 @@ impl XdsAddress {
                 let mut files: Vec<_> =
                     entries.flatten().map(|entry| entry.path()).filter(|path| path.is_file()).collect();
                 ensure!(!files.is_empty(), "the CA directory {folder} has no files");
-                files.cold_sort();
+                files.sort();
                 files
             }
             (None, None) => Vec::new(),

@@ -2,7 +2,6 @@
 use std::collections::BTreeSet;
 
 use proconsul_structs::operator::SerfStatus;
-use proconsul_types::internal::ColdSort;
 
 use super::{Facts, Failure, Peer, stored_only, versions};
 use crate::doctor::finding::{Cause, Finding, note, problem, warning};
@@ -34,7 +33,7 @@ pub(super) fn diagnose(facts: &Facts) -> Vec<Finding> {
         let what = format!("the services {} differ only in letter case, so lookups mix them", names.join(" and "));
         warning(Cause::TwoSpellings, what, "keep one spelling: remove or rename the other instances and config entries")
     }));
-    findings.cold_sort_by_key(|finding| finding.severity);
+    findings.sort_by_key(|finding| finding.severity);
     findings
 }
 

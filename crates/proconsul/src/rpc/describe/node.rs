@@ -2,7 +2,6 @@
 use std::collections::HashSet;
 
 use proconsul_msgpack::{Arm, FieldShape, Shape, StructShape};
-use proconsul_types::internal::ColdSort;
 use serde_json::{Map, Value, json};
 
 use super::{message, plain::plain};
@@ -151,7 +150,7 @@ impl<'a> Types<'a> {
         let mut fields: Vec<&FieldShape> = shape.fields.iter().collect();
         let carries = |name: &str| fields_have(shape, name);
         let has_common = COMMON.iter().any(|name| carries(name));
-        fields.cold_sort_by_key(|field| (has_common && common.contains(field.key), field.position));
+        fields.sort_by_key(|field| (has_common && common.contains(field.key), field.position));
         let field = |field: &FieldShape| {
             let mut node = Node { name: field.key.to_owned(), doc: plain(field.doc, &names), ..Node::default() };
             self.fill(&mut node, (field.shape)(), "");

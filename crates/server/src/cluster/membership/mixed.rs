@@ -14,7 +14,6 @@ use proconsul_services::{
     autopilot::{Member, Presence},
     duties,
 };
-use proconsul_types::internal::ColdSort;
 
 use super::Membership;
 use crate::{
@@ -44,7 +43,7 @@ impl Membership {
         let state = self.state();
         let is_healthy =
             |id: &str| state.servers.iter().flatten().any(|(of, server)| *of == id && server.health.healthy);
-        consuls.cold_sort_by_key(|consul| !is_healthy(&consul.id));
+        consuls.sort_by_key(|consul| !is_healthy(&consul.id));
         consuls.into_iter().map(|consul| consul.id.clone()).collect()
     }
 

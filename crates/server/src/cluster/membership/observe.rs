@@ -17,7 +17,7 @@ use proconsul_structs::{
     operator::{AutopilotConfig, ServerStats},
     query::DcSpecificRequest,
 };
-use proconsul_types::{internal::ColdSort, metric};
+use proconsul_types::metric;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
@@ -63,7 +63,7 @@ impl Membership {
         if !Arc::ptr_eq(&cached.servers, &servers) {
             let local = servers.iter().filter(|server| server.tag("dc") == self.parts.datacenter);
             let mut members: Vec<_> = local.filter_map(member).collect();
-            members.cold_sort_by(|one, other| (&one.id, one.presence).cmp(&(&other.id, other.presence)));
+            members.sort_by(|one, other| (&one.id, one.presence).cmp(&(&other.id, other.presence)));
             members.dedup_by(|one, other| one.id == other.id);
             *cached = CachedMembers { servers, members: members.into() };
         }

@@ -9,7 +9,6 @@ use std::{
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{service::ServiceDefinition, service_config::ServiceConfig};
-use proconsul_types::internal::ColdSort;
 
 use super::{CheckEntry, Registrations, ServiceEntry, Source, maintenance_id};
 use crate::{
@@ -97,7 +96,7 @@ impl Registrations {
             let port = self.services.get(&new.service.id).map(|entry| entry.service.port);
             new.service.port = port.filter(|port| self.rules.sidecar_ports.contains(port)).unwrap_or(0);
         }
-        valid.cold_sort_by_key(|(_, services)| services.iter().any(needs_port));
+        valid.sort_by_key(|(_, services)| services.iter().any(needs_port));
         valid
     }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::OnceLock, time::Duration};
 
 use http::Method;
 use metrics::Histogram;
-use proconsul_types::{internal::ColdSort, metric};
+use proconsul_types::metric;
 
 use super::url;
 use crate::{Route, routes};
@@ -55,7 +55,7 @@ impl Router {
             }
         }
         let patterns = by_pattern.into_iter().map(|(text, mut routes)| {
-            routes.cold_sort_by_key(|(_, suffix)| suffix.is_empty());
+            routes.sort_by_key(|(_, suffix)| suffix.is_empty());
             Pattern { text, routes, durations: Default::default() }
         });
         Self { paths, patterns: patterns.collect() }
@@ -87,7 +87,7 @@ impl Pattern {
     /// The verbs that have a row for a decoded path, in the order of an `Allow` header.
     pub(super) fn verbs(&self, path: &[u8]) -> Vec<&'static str> {
         let mut verbs: Vec<_> = self.matches(path).map(|(route, _)| route.verb).collect();
-        verbs.cold_sort();
+        verbs.sort();
         verbs.dedup();
         verbs.iter().map(|verb| verb.as_str()).collect()
     }

@@ -12,7 +12,6 @@ use proconsul_structs::{
     acl::{AclTokenListRequest, AclTokenListStub},
     methods::acl::TokenList,
 };
-use proconsul_types::internal::ColdSort;
 use serde_json::{Value, json};
 
 use crate::prelude::*;
@@ -66,9 +65,9 @@ fn report<'a>(
                 && counts.last_used.max(milliseconds(token.create_time)) <= cutoff
         })
     });
-    rows.cold_sort_by_key(|(token, counts)| (std::cmp::Reverse(counts.last_used), token.accessor_id.clone()));
+    rows.sort_by_key(|(token, counts)| (std::cmp::Reverse(counts.last_used), token.accessor_id.clone()));
     let mut unknown: Vec<_> = usage.counts.unknown.iter().collect();
-    unknown.cold_sort_by_key(|sender| std::cmp::Reverse(sender.calls));
+    unknown.sort_by_key(|sender| std::cmp::Reverse(sender.calls));
     let since = usage.counts.servers.iter().map(|server| server.since).max().unwrap_or_default();
     let mut caveats = caveats(&usage.counts, cutoff);
     let matters = |gap: &&Gap| match cutoff {

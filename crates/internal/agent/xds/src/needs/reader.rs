@@ -16,7 +16,6 @@ use proconsul_structs::{
     intention::{IndexedIntentionMatches, Intention, IntentionQueryRequest},
     methods::intention::Match,
 };
-use proconsul_types::internal::ColdSort;
 use prost::Message;
 
 use super::{
@@ -175,7 +174,7 @@ impl<'a> Reader<'a> {
 
     /// Follows the leaf of a service, which has these DNS names besides its SPIFFE ID. It needs `service:write`.
     pub(crate) fn leaf(&mut self, service: &GoStr, mut dns_names: Vec<String>) -> Option<Arc<IssuedCert>> {
-        dns_names.cold_sort();
+        dns_names.sort();
         dns_names.dedup();
         let encoded = format!("{service:?} {dns_names:?}");
         self.leaf_of(service, encoded.into(), &LeafSubject::Service { name: service.clone(), dns_names })

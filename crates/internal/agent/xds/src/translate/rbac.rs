@@ -30,7 +30,6 @@ use proconsul_structs::{
     config_entry::{JwtProvider, Mesh},
     intention::{Intention, IntentionAction},
 };
-use proconsul_types::internal::ColdSort;
 
 use self::principals::{Callers, Source};
 use super::{
@@ -207,7 +206,7 @@ impl<'a> Authorization<'a> {
     /// Returns the intentions that can take effect, highest precedence first.
     fn rules(&self, callers: &Callers<'a>) -> Vec<Rule<'a>> {
         let mut ordered: Vec<&'a Intention> = self.intentions.iter().map(|intention| &**intention).collect();
-        ordered.cold_sort_by_key(|it| (Reverse(it.precedence), &it.source_peer, &it.source_name, &it.destination_name));
+        ordered.sort_by_key(|it| (Reverse(it.precedence), &it.source_peer, &it.source_name, &it.destination_name));
         let mut seen = BTreeSet::new();
         let mut wildcards: BTreeMap<&GoStr, &Intention> = BTreeMap::new();
         let mut rules: Vec<Rule<'a>> = Vec::new();

@@ -12,7 +12,6 @@ use proconsul_structs::{
         ConfigEntry, ConfigEntryKind, ResourceReference,
     },
 };
-use proconsul_types::internal::ColdSort;
 
 use super::{
     Route,
@@ -136,7 +135,7 @@ impl<'a> Gateway<'a> {
     pub(super) fn changed_binding(&self) -> Option<ConfigEntry> {
         let mut before = self.stored_binding.cloned().unwrap_or_default();
         // Go writes a map in any order.
-        before.services.iter_mut().for_each(|services| services.0.cold_sort_by(|a, b| a.0.name.cmp(&b.0.name)));
+        before.services.iter_mut().for_each(|services| services.0.sort_by(|a, b| a.0.name.cmp(&b.0.name)));
         let after = BoundApiGateway {
             kind: ConfigEntryKind::BoundApiGateway,
             name: self.entry.name().clone(),

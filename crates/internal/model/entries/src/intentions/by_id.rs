@@ -9,10 +9,7 @@ use proconsul_structs::{
     config_entry::{ConfigEntry, ServiceIntentions},
     intention::{Intention, IntentionAction, IntentionSourceType},
 };
-use proconsul_types::{
-    WireText,
-    internal::{ColdSort, fold},
-};
+use proconsul_types::{WireText, internal::fold};
 
 use super::{DEFAULT, Listed, WILDCARD, by_precedence, source_of};
 use crate::refusal::{Faults, Verdict, Within, items};
@@ -55,7 +52,7 @@ pub fn validate(intention: &Intention) -> Verdict {
 pub fn migrated(intentions: &[Shared<Intention>]) -> Result<Vec<ConfigEntry>, WireText> {
     let mut kept: Vec<_> =
         intentions.iter().filter(|it| applies(&it.source_ns) && applies(&it.destination_ns)).collect();
-    kept.cold_sort_by_key(|it| (it.destination_ns == WILDCARD, it.source_ns == WILDCARD));
+    kept.sort_by_key(|it| (it.destination_ns == WILDCARD, it.source_ns == WILDCARD));
     let (mut seen, mut entries) = (HashSet::new(), BTreeMap::new());
     for intention in kept.into_iter().filter(|it| seen.insert((&it.source_name, &it.destination_name))) {
         let name = &intention.destination_name;

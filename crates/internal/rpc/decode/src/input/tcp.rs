@@ -6,8 +6,6 @@ use std::{
     time::Duration,
 };
 
-use proconsul_types::internal::ColdSort;
-
 use super::{
     TLS,
     findings::EmptyReason,
@@ -152,7 +150,7 @@ impl Tcp {
     /// there are no findings.
     pub(super) fn finish(mut self, decoder: &mut Decoder, note: &mut dyn FnMut(String)) -> EmptyReason {
         let mut left: Vec<_> = self.open.drain().map(|(_, connection)| connection).collect();
-        left.cold_sort_by_key(|connection| connection.id);
+        left.sort_by_key(|connection| connection.id);
         for mut connection in left {
             connection.flush(decoder);
         }
@@ -221,7 +219,7 @@ impl PacketStats {
     /// Names the other ports with the most packets, and returns the first of them.
     fn others(&self) -> (String, u16) {
         let mut others: Vec<_> = self.others.iter().map(|(port, packets)| (*port, *packets)).collect();
-        others.cold_sort_by_key(|(port, packets)| (std::cmp::Reverse(*packets), *port));
+        others.sort_by_key(|(port, packets)| (std::cmp::Reverse(*packets), *port));
         let named = others.iter().take(OTHER_PORTS_NAMED).map(|(port, count)| format!("{port} ({})", packets(*count)));
         (named.collect::<Vec<_>>().join(", "), others.first().map_or(0, |(port, _)| *port))
     }

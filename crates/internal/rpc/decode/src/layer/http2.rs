@@ -4,7 +4,6 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use loona_hpack::Decoder as Hpack;
-use proconsul_types::internal::ColdSort;
 
 use crate::{
     Direction, EventKind, Http2Kind,
@@ -276,7 +275,7 @@ impl Http2 {
         self.half_end(out, Direction::ToServer);
         self.half_end(out, Direction::ToClient);
         let mut streams: Vec<_> = self.streams.drain().collect();
-        streams.cold_sort_by_key(|(id, _)| *id);
+        streams.sort_by_key(|(id, _)| *id);
         for (id, mut grpc) in streams {
             grpc.cut(&mut out.of_stream(id));
         }

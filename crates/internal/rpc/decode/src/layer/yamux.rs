@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use proconsul_types::internal::ColdSort;
 use proconsul_yamux::internal::{Flags, HEADER_BYTES, Header, Kind};
 
 use crate::{
@@ -217,7 +216,7 @@ impl Yamux {
         self.half_end(out, Direction::ToServer);
         self.half_end(out, Direction::ToClient);
         let mut streams: Vec<_> = self.streams.drain().collect();
-        streams.cold_sort_by_key(|(id, _)| *id);
+        streams.sort_by_key(|(id, _)| *id);
         for (id, mut stream) in streams {
             stream.rpc.end(&mut out.of_stream(id));
         }

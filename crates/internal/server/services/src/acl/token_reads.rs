@@ -14,7 +14,6 @@ use proconsul_structs::{
     },
     methods::acl::{TokenBatchRead, TokenList, TokenRead},
 };
-use proconsul_types::internal::ColdSort;
 
 use super::{
     AclSettings,
@@ -134,7 +133,7 @@ impl Query for List {
         };
         tokens.retain(|token| has_wanted_locality(request, token) && !is_expired(token, now));
         // The order of Consul's table.
-        tokens.cold_sort_by(|one, other| one.secret_id.reveal().cmp(other.secret_id.reveal()));
+        tokens.sort_by(|one, other| one.secret_id.reveal().cmp(other.secret_id.reveal()));
         let stubs =
             tokens.into_iter().map(|token| AclTokenListStub::from(&*shown(token.relinked(at), redacted)).into());
         Ok(found(AclTokenListResponse { tokens: Some(stubs.collect()), query_meta: AclToken::meta(at) }))

@@ -15,7 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use proconsul_backend::token_usage::{Gap, TokenCounts, UnknownTokens};
 use proconsul_budget::spend;
 use proconsul_msgpack::GoStr;
-use proconsul_types::{internal::ColdSort, metric};
+use proconsul_types::metric;
 use tokio::sync::Notify;
 
 /// Tokens whose use is kept. The eighth that was used least recently makes room then.
@@ -129,7 +129,7 @@ impl Usage {
             Some(gap) => gap.until = gap.until.max(until),
             None => gaps.push(Gap { reason: reason.into(), until }),
         }
-        gaps.cold_sort_by_key(|gap| std::cmp::Reverse(gap.until));
+        gaps.sort_by_key(|gap| std::cmp::Reverse(gap.until));
         gaps.truncate(GAPS_MAX);
     }
 

@@ -23,7 +23,6 @@ use proconsul_structs::catalog::ServiceName;
 use proconsul_structs::exported::PeeredServiceName;
 use proconsul_structs::internal::{AssignServiceManualVipsResponse, FreeVirtualIp, IpBytes, ServiceVirtualIp};
 use proconsul_structs::raft::RaftIndex;
-use proconsul_types::internal::ColdSort;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -215,7 +214,7 @@ impl Transaction<'_> {
         let now: BTreeSet<&GoStr> = own.manual.iter().flatten().collect();
         if now != wanted {
             let mut manual = request.manual_ips.clone();
-            manual.as_deref_mut().unwrap_or_default().cold_sort();
+            manual.as_deref_mut().unwrap_or_default().sort();
             let raft_index = RaftIndex { modify_index: self.index, ..own.raft_index };
             let row = VirtualIp { manual, raft_index, ..VirtualIp::clone(&own) };
             self.tables.virtual_ips.put(&key, row);

@@ -14,7 +14,6 @@ use proconsul_structs::{
     query::DcSpecificRequest,
     service::{CONSUL_SERVICE, ServiceAddress},
 };
-use proconsul_types::internal::ColdSort;
 
 use super::LocalService;
 use crate::needs::{InstanceQuery, Instances, Reader, Registration, TrustBundles, UpstreamChain};
@@ -197,11 +196,11 @@ fn exported_chain(
 
 /// Returns the addresses of the peers that this cluster dials. If two peerings lead to the same servers, the later change wins.
 fn dialled_peers(mut list: PeeringListResponse) -> BTreeMap<String, Vec<ServiceAddress>> {
-    list.peerings.cold_sort_by_key(|peering| peering.modify_index);
+    list.peerings.sort_by_key(|peering| peering.modify_index);
     let dialled = list.peerings.into_iter().filter_map(|peering| {
         let has_manual = !peering.manual_server_addresses.is_empty();
         let mut texts = if has_manual { peering.manual_server_addresses } else { peering.peer_server_addresses };
-        texts.cold_sort();
+        texts.sort();
         let addresses: Vec<_> = texts.iter().filter_map(|text| host_and_port(text)).collect();
         (!addresses.is_empty()).then_some((peering.peer_server_name, addresses))
     });

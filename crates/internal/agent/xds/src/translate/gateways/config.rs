@@ -2,7 +2,6 @@
 use proconsul_entries::loose::{self, Mode};
 use proconsul_envoy::{cluster::cluster::DiscoveryType, core::TcpKeepalive};
 use proconsul_structs::{Map, service::ServiceAddress};
-use proconsul_types::internal::ColdSort;
 use prost_types::Duration;
 
 use crate::{
@@ -70,7 +69,7 @@ fn binds(snapshot: &Snapshot, keys: &Keys<'_>, warnings: &Warnings) -> Vec<Bind>
         named
             .extend(warnings.ignoring(listed).into_iter().flatten().map(|(name, address)| (name.to_string(), address)));
     }
-    named.cold_sort_by(|left, right| left.0.cmp(&right.0));
+    named.sort_by(|left, right| left.0.cmp(&right.0));
     let mut binds = Vec::<Bind>::new();
     for (name, ServiceAddress { address, port }) in named {
         if !binds.iter().any(|bind| address == bind.host.as_str() && port == bind.port) {

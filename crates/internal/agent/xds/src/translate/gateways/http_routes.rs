@@ -19,7 +19,6 @@ use proconsul_structs::{
         ServiceRouteHttpMatch, ServiceRouteHttpMatchHeader, ServiceRouteHttpMatchQueryParam, ServiceRouteMatch,
     },
 };
-use proconsul_types::internal::ColdSort;
 
 use super::edge::{EdgePort, domains};
 use crate::{
@@ -61,7 +60,7 @@ pub(super) fn virtual_hosts(port: &EdgePort<'_>, bound: &ApiListener) -> Result<
     }
     let mut hosts = Vec::new();
     for (host, mut rules) in by_host {
-        rules.cold_sort_by_key(|(matching, _)| {
+        rules.sort_by_key(|(matching, _)| {
             Reverse((matching.path.value.len(), items(&matching.headers).len(), items(&matching.query).len()))
         });
         let (gateway, listener) = (&port.context.snapshot.service, &bound.listener.name);

@@ -5,7 +5,6 @@ use proconsul_structs::{
     GoDuration,
     operator::{AutopilotServer, AutopilotServerState, AutopilotState, NodeStatus, NodeType, RaftRole},
 };
-use proconsul_types::internal::ColdSort;
 
 use super::{History, Observation, Peer, Presence};
 
@@ -36,7 +35,7 @@ pub(super) fn state(seen: &Observation, histories: &BTreeMap<String, History>) -
         .filter_map(|peer| Some(server(peer, histories.get(&peer.id)?, peer.id == seen.leader)))
         .collect();
     let mut voters: Vec<_> = servers.iter().filter(|server| votes(server)).collect();
-    voters.cold_sort_by_key(|it| (!it.server.is_leader, !it.health.healthy, it.health.stable_since, &it.server.id));
+    voters.sort_by_key(|it| (!it.server.is_leader, !it.health.healthy, it.health.stable_since, &it.server.id));
     let spare = voters.iter().filter(|voter| voter.health.healthy).count().saturating_sub(voters.len() / 2 + 1);
     AutopilotState {
         healthy: !servers.is_empty() && servers.iter().all(|server| server.health.healthy),

@@ -15,7 +15,7 @@ use proconsul_structs::{
     query::WriteRequest,
     raft::RaftIndex,
 };
-use proconsul_types::{internal::ColdSort, metric};
+use proconsul_types::metric;
 
 use super::{older_servers, write::stored};
 use crate::{
@@ -63,7 +63,7 @@ async fn initialize(services: Arc<Services>) {
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     let mut missing = services.features.bootstrap_entries.clone();
-    missing.cold_sort_by_key(rank);
+    missing.sort_by_key(rank);
     missing.iter_mut().for_each(|entry| entry.set_raft_index(RaftIndex::default()));
     missing.retain(|entry| stored(&services, entry).is_none());
     let mut changes = missing.into_iter().map(|entry| (ConfigEntryOp::UpsertCas, entry)).collect();
@@ -157,9 +157,9 @@ fn differences(local: &[Arc<ConfigEntry>], remote: &[ConfigEntry], reached: u64)
     };
     let mut written: Vec<_> = remote.iter().filter(is_copied).collect();
     written.retain(|original| !unmatched.remove(&original.key().ok()).is_some_and(|copy| is_current(copy, original)));
-    written.cold_sort_by_key(|entry| rank(entry));
+    written.sort_by_key(|entry| rank(entry));
     let mut deleted: Vec<_> = unmatched.into_values().collect();
-    deleted.cold_sort_by_key(|entry| Reverse(rank(entry)));
+    deleted.sort_by_key(|entry| Reverse(rank(entry)));
     let deletions = deleted.into_iter().map(|entry| (ConfigEntryOp::Delete, entry.clone()));
     deletions.chain(written.into_iter().map(|entry| (ConfigEntryOp::Upsert, entry.clone()))).collect()
 }

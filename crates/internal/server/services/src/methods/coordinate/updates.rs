@@ -9,7 +9,6 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome};
 use proconsul_structs::coordinate::{Coordinate, Point};
-use proconsul_types::internal::ColdSort;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::Log;
@@ -80,7 +79,7 @@ impl CoordinateUpdates {
             .map(|((node, segment), point)| Coordinate { node, segment, coord: Some(point), ..Coordinate::default() })
             .collect();
         // Sorted, since the order of a hash map changes from run to run.
-        coordinates.cold_sort_by(|one, other| (&one.node, &one.segment).cmp(&(&other.node, &other.segment)));
+        coordinates.sort_by(|one, other| (&one.node, &one.segment).cmp(&(&other.node, &other.segment)));
         for batch in coordinates.chunks(COORDINATE_BATCH_SIZE) {
             let outcome = log.append(Entry::Coordinates(Box::new(Some(batch.to_vec())))).outcome().await;
             if let Outcome::Error(cause) = outcome? {

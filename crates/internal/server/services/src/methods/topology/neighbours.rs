@@ -17,7 +17,6 @@ use proconsul_structs::{
     service::ServiceKind,
     topology::{IntentionDecisionSummary, ServiceTopology},
 };
-use proconsul_types::internal::ColdSort;
 
 use super::{
     Survey, allowed,
@@ -137,7 +136,7 @@ impl<'a> Side<'a> {
 
     /// Returns the instances with their checks, each once, ordered by node and id.
     fn into_instances(mut self, at: &Tables, forms: &FormCache<CheckServiceNode>) -> List<CheckServiceNode> {
-        self.instances.cold_sort_by(|one, other| node_and_id(one).cmp(&node_and_id(other)));
+        self.instances.sort_by(|one, other| node_and_id(one).cmp(&node_and_id(other)));
         self.instances.dedup_by(|one, other| Arc::ptr_eq(one, other));
         list(forms.list(at, &self.instances))
     }

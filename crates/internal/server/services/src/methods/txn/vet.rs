@@ -7,10 +7,7 @@ use proconsul_structs::{
     kvs::{DirEntry, KvOp},
     txn::{OPS_MAX, RecordOp, TxnError, TxnOp},
 };
-use proconsul_types::{
-    WireText,
-    internal::{ColdSort, GoQuoted},
-};
+use proconsul_types::{WireText, internal::GoQuoted};
 
 use crate::{
     Caller,
@@ -36,7 +33,7 @@ pub(super) fn vet(caller: Caller<'_>, ops: &mut [TxnOp]) -> Option<Vec<TxnError>
         return None;
     }
     denials.extend(authorize::denied_steps(caller, ops));
-    denials.cold_sort_by_key(|denial| denial.step);
+    denials.sort_by_key(|denial| denial.step);
     denials.dedup_by_key(|denial| denial.step);
     Some(errors(denials))
 }

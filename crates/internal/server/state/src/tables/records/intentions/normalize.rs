@@ -3,7 +3,6 @@
 use proconsul_msgpack::GoStr;
 use proconsul_structs::config_entry::{ConfigEntryKind, ServiceIntentions};
 use proconsul_structs::intention::{IntentionJwtRequirement, IntentionSourceType};
-use proconsul_types::internal::ColdSort;
 
 use super::precedence;
 
@@ -29,7 +28,7 @@ pub fn normalize(entry: &mut ServiceIntentions, legacy: bool) {
         }
     }
     if let Some(sources) = &mut entry.sources {
-        sources.cold_sort_by_key(|source| std::cmp::Reverse(source.precedence));
+        sources.sort_by_key(|source| std::cmp::Reverse(source.precedence));
     }
 }
 
