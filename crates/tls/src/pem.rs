@@ -1,4 +1,6 @@
 //! Parses PEM texts as Go does: labelled blocks among other text. A broken block is skipped, and the first reason is kept.
+//!
+//! The crates `pem` and `rustls-pki-types` lose a valid block that follows one without its END line, which Go reads.
 use base64::{
     Engine,
     alphabet::STANDARD,

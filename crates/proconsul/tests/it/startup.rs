@@ -274,6 +274,27 @@ fn ready_reaches_a_systemd_whose_queue_was_full() {
     assert!(message.starts_with(b"READY=1\n"), "{}", message.escape_ascii());
 }
 
+/// The proxy is a mock on the loopback, and the target's name is never resolved.
+#[test]
+fn a_grpc_check_goes_through_the_proxy_for_https() {
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    let folder = Installation::new(r#"check { name = "a", grpc = "web.invalid:7000", interval = "1s" }"#);
+    let mut command = folder.command("agent");
+    command.env("HTTPS_PROXY", proxy.local_addr().unwrap().to_string()).env_remove("NO_PROXY").env_remove("no_proxy");
+    let _server = Running::of(&mut command);
+    proxy.set_nonblocking(true).unwrap();
+    let mut accepted = None;
+    eventually("the check connects to the proxy", || {
+        accepted = proxy.accept().ok();
+        accepted.is_some()
+    });
+    let (mut tunnel, _) = accepted.unwrap();
+    tunnel.set_nonblocking(false).unwrap();
+    let mut line = [0; 25];
+    tunnel.read_exact(&mut line).unwrap();
+    assert_eq!(&line, b"CONNECT web.invalid:7000 ");
+}
+
 #[test]
 fn a_command_supplies_the_members_to_join() {
     let first = Running::dev();

@@ -1,4 +1,6 @@
 //! The chain of sources of credentials, in the order of the AWS SDKs.
+//!
+//! reqsign's chain reads profiles with another [syntax](super::ini), and goes on to the next identity after an error.
 use std::fmt;
 
 use super::{Api, Aws, metadata, texts, xml};

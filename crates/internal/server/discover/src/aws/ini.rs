@@ -1,6 +1,6 @@
 //! The syntax of AWS's shared files, as the AWS SDK for Go reads it.
 //!
-//! General INI parsers have no nested settings, which a line's indentation makes:
+//! reqsign keeps the quotes around a value, and general INI parsers have no nested settings, which a line's indentation makes:
 //!
 //! ```text
 //! [profile  web]             # the section "profile web"
