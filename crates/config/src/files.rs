@@ -118,6 +118,8 @@ pub struct NotText {
 /// It has a zero byte, or an invalid byte anywhere but in a comment of HCL.
 pub fn decode_text(bytes: &[u8]) -> Result<String, NotText> {
     let (decoded, _, has_invalid_bytes) = encoding_rs::UTF_8.decode(bytes);
+    // In a file whose lines end in a bare CR, the first comment would hide all that follows.
+    let decoded = if decoded.contains('\n') { decoded } else { decoded.replace('\r', "\n").into() };
     let line_of = |letter| decoded.lines().position(|line| line.contains(letter)).map(|index| index + 1);
     if let Some(line) = line_of('\0') {
         let text =

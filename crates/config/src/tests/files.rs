@@ -37,6 +37,7 @@ fn a_byte_order_mark_decides_the_encoding_and_only_a_comment_may_have_an_invalid
     {
         assert_eq!(decode_text(&bytes).unwrap(), "a = \"ä\"");
     }
+    assert_eq!(decode_text(b"# a\rb = 1").unwrap(), "# a\nb = 1");
     assert!(decode_text(b"# \xe4\na = 1 /* \xe4 */ // \xe4").is_ok());
     for value in [&b"a = \"# \xe4\""[..], b"a \"\xe4\" {}", b"a = [{ b = \"\xe4\" }]", b"a = <<E\n# \xe4\nE\n"] {
         let error = decode_text(&[b"# \xe4\n", value].concat()).unwrap_err().to_string();

@@ -154,6 +154,9 @@ fn open(
         return Err(InputError::Form((*what).to_owned()));
     }
     let (form, unpacks) = (Form::of(&first), first.starts_with(GZIP) && packed);
+    if let Some(obstacle) = text::obstacle(&first).filter(|_| form == Form::Raw) {
+        return Err(InputError::Form(obstacle.to_owned()));
+    }
     let whole = Cursor::new(first).chain(source);
     match form {
         _ if unpacks => open(Box::new(MultiGzDecoder::new(whole).take(UNPACKED_BYTES_MAX)), false, options, each),

@@ -76,6 +76,17 @@ fn an_invalid_byte_in_a_dumps_column_of_text_spoils_nothing() {
 }
 
 #[test]
+fn a_dump_may_end_its_lines_in_cr_and_its_other_control_characters_are_named() {
+    let dump = include_str!("exports/tshark-x.txt");
+    check("cr", dump.replace('\n', "\r").as_bytes());
+    let unmarked = dump.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (bytes, cause) in [(unmarked, "byte-order mark"), (format!("\x1b[32m{dump}").into_bytes(), "colour codes")] {
+        let (_, read) = told(&bytes, &Options::default());
+        assert!(format!("{read:?}").contains(cause), "{read:?}");
+    }
+}
+
+#[test]
 fn an_export_may_be_indented_packed_and_in_whatever_encoding_a_shell_writes() {
     for (name, bytes) in exports() {
         let Ok(text) = String::from_utf8(bytes) else { continue };

@@ -37,6 +37,15 @@ pub(super) fn is_text(text: &str) -> bool {
     !text.bytes().any(is_control) && !text.trim_start().starts_with(char::REPLACEMENT_CHARACTER)
 }
 
+/// Names the control character that alone keeps some lines from being text.
+pub(super) fn obstacle(bytes: &[u8]) -> Option<&'static str> {
+    let rest = String::from_utf8_lossy(bytes).replace(['\0', '\x1b'], "");
+    (is_text(&rest) && rest.trim().contains('\n')).then_some(match bytes.contains(&0) {
+        true => "it is text with zero bytes, such as UTF-16 without a byte-order mark: save it as UTF-8",
+        false => "it is text with a terminal's colour codes: print it without colours",
+    })
+}
+
 pub(super) fn read(
     source: impl Read,
     options: &Options,
@@ -47,7 +56,10 @@ pub(super) fn read(
     if text.len() as u64 > TEXT_BYTES_MAX {
         return Err(InputError::Form(format!("a text of more than {TEXT_BYTES_MAX} bytes")));
     }
-    let sections = parse(&encoding_rs::UTF_8.decode(&text).0).map_err(InputError::Form)?;
+    let (decoded, ..) = encoding_rs::UTF_8.decode(&text);
+    // Lines may also end in a bare CR.
+    let lines = if decoded.contains('\n') { decoded } else { decoded.replace('\r', "\n").into() };
+    let sections = parse(&lines).map_err(InputError::Form)?;
     drop(text);
     if let [Section { pieces, .. }] = sections.as_slice()
         && let [Piece { bytes, .. }] = pieces.as_slice()
