@@ -117,7 +117,7 @@ pub fn is_of_dialect(type_name: &str) -> bool {
 struct Encoder<'o> {
     /// The caller's buffer. While it is here, the compiler knows that no written byte changes its length.
     out: Vec<u8>,
-    /// The place to which it returns.
+    /// The place to which it returns, unless a `Serialize` panics.
     target: &'o mut Vec<u8>,
     /// The position of the envelope.
     start: usize,
