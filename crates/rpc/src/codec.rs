@@ -6,7 +6,7 @@
 mod standard; // rmp-serde, within limits
 
 use proconsul_compact::{
-    Budget, ELEMENT_BYTES, Gaps, Offers, Outcome, Version, byte_strings, check_null_somes, encode_verified,
+    Budget, ELEMENT_BYTES, Gaps, Offers, Outcome, Version, byte_strings, check_some_is_kept, encode_verified,
     has_two_forms, have_same_contents, is_compact,
 };
 use proconsul_msgpack::{
@@ -176,7 +176,7 @@ impl Codec {
         let start = out.len();
         self.encode_declared(out, value)?;
         let read_back = || self.decode_declared::<T>(&out[start..], Limit::Reply(MESSAGE_BYTES_CEILING)).ok();
-        check_null_somes(value, false, read_back).inspect_err(|_| out.truncate(start))
+        check_some_is_kept(value, false, read_back).inspect_err(|_| out.truncate(start))
     }
 
     #[inline(never)]

@@ -27,7 +27,7 @@ use crate::{
     outline::{Omitted, Outline},
     reader::{Head, marks},
     ser::{Doubts, Reencode, Tuples},
-    survey::null_somes,
+    survey::null_some_count,
 };
 
 /// A value that a `serde_json::Value` takes, and hardly any other type: `[[true]]`.
@@ -79,7 +79,7 @@ fn resolve<T: Serialize + DeserializeOwned>(
         keep_needed_alternatives::<T>(out, start)?;
     }
     if doubts.has_null_some && version == Version::V1 {
-        check_null_somes(value, true, || decode_verified::<T>(&out[start..], UNLIMITED).ok())?;
+        check_some_is_kept(value, true, || decode_verified::<T>(&out[start..], UNLIMITED).ok())?;
     }
     Ok(())
 }
@@ -90,13 +90,13 @@ fn resolve<T: Serialize + DeserializeOwned>(
 /// # Errors
 /// The value that is read back has fewer of them.
 #[inline]
-pub fn check_null_somes<T: Serialize>(
+pub fn check_some_is_kept<T: Serialize>(
     value: &(impl Serialize + ?Sized),
     is_human_readable: bool,
     read_back: impl FnOnce() -> Option<T>,
 ) -> Result<(), EncodeError> {
-    let sent = null_somes(value, is_human_readable);
-    if sent > 0 && by_sender(read_back).flatten().is_some_and(|back| null_somes(&back, is_human_readable) < sent) {
+    let sent = null_some_count(value, is_human_readable);
+    if sent > 0 && by_sender(read_back).flatten().is_some_and(|back| null_some_count(&back, is_human_readable) < sent) {
         return Err(EncodeError::Custom(LOST_SOME.into()));
     }
     Ok(())
@@ -311,7 +311,7 @@ pub fn have_same_contents<T: Serialize>(one: &T, other: &T) -> bool {
     // The digest also covers the types of Consul's dialect, which have no compact form.
     let compared = || compare(&Opened::of(&other.reencode(Version::LATEST, Tuples::Plain)?).ok()?, one, None, &[]);
     crate::digest(one) == crate::digest(other)
-        || null_somes(one, true) == null_somes(other, true) && compared().is_some_and(|it| it.round_trips())
+        || null_some_count(one, true) == null_some_count(other, true) && compared().is_some_and(|it| it.round_trips())
 }
 
 fn by_result<'a, T: Serialize>() -> Check<'a, T> {

@@ -31,7 +31,7 @@ mod table; // reads the table of shapes, and remembers recent ones
 pub use de::{Budget, ELEMENT_BYTES, Offers};
 pub use error::DecodeError;
 pub use exact::{
-    check_fallback, check_null_somes, decode, decode_like, decode_verified, encode_verified, have_same_contents,
+    check_fallback, check_some_is_kept, decode, decode_like, decode_verified, encode_verified, have_same_contents,
     offers_to, settle,
 };
 pub use message::{

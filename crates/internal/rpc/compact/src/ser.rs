@@ -17,7 +17,8 @@ use self::{
     two_forms::TwoForms,
 };
 use crate::{
-    ENVELOPE_BYTES, Gaps, Version, error::BoxedError, marker as m, message::write_envelope, shared, survey::null_somes,
+    ENVELOPE_BYTES, Gaps, Version, error::BoxedError, marker as m, message::write_envelope, shared,
+    survey::null_some_count,
 };
 
 type Result<T = (), E = BoxedError> = std::result::Result<T, E>;
@@ -97,7 +98,7 @@ pub(crate) trait Reencode {
 
 impl<T: Serialize> Reencode for T {
     fn has_null_some(&self) -> bool {
-        null_somes(self, true) > 0
+        null_some_count(self, true) > 0
     }
 
     fn reencode(&self, version: Version, tuples: Tuples) -> Option<Vec<u8>> {

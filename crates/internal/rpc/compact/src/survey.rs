@@ -52,10 +52,10 @@ pub fn byte_strings<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -
 }
 
 /// Counts each `Some` whose content is written as nil, as [`byte_strings`] counts.
-pub(crate) fn null_somes<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -> usize {
+pub(crate) fn null_some_count<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -> usize {
     let mut survey = Survey::<NoHash>::new(is_human_readable);
     let _an_encoder_reports_it = survey.value(value);
-    survey.null_somes
+    survey.null_some_count
 }
 
 /// With this hasher, the compiler removes the walk over all parts without byte strings.
@@ -93,7 +93,7 @@ enum Kind {
 struct Survey<H> {
     hasher: H,
     byte_strings: ByteStrings,
-    null_somes: usize,
+    null_some_count: usize,
     is_human_readable: bool,
     has_two_forms: Cell<bool>,
     /// The type whose `Serialize` was called last.
@@ -103,7 +103,7 @@ struct Survey<H> {
 impl<H: Hasher + Default> Survey<H> {
     fn new(is_human_readable: bool) -> Self {
         let (hasher, byte_strings, has_two_forms) = Default::default();
-        Self { hasher, byte_strings, null_somes: 0, is_human_readable, has_two_forms, current: "" }
+        Self { hasher, byte_strings, null_some_count: 0, is_human_readable, has_two_forms, current: "" }
     }
 
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
@@ -190,7 +190,7 @@ impl<'s, H: Hasher + Default> Serializer for &'s mut Survey<H> {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result {
-        self.null_somes += usize::from(is_null(value));
+        self.null_some_count += usize::from(is_null(value));
         self.note(Kind::Some, ())?;
         self.value(value)
     }
