@@ -793,8 +793,6 @@ SECTIONS {
 .text._ZN76_$LT$proconsul..connect..SetConfig$u20$as$u20$clap_builder..derive..Args$GT$12augment_args17h*
 .text._ZN76_$LT$proconsul..tls..CertArguments$u20$as$u20$clap_builder..derive..Args$GT$12augment_args17h*
 .text._ZN76_$LT$proconsul..tls..Command$u20$as$u20$clap_builder..derive..Subcommand$GT$19augment_subcommands17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$16cold_sort_by_key17h*
 .text._ZN77_$LT$alloc..raw_vec..RawVec$LT$T$C$A$GT$$u20$as$u20$core..ops..drop..Drop$GT$4drop17h*
 .text._ZN77_$LT$proconsul..acl..grants..Grants$u20$as$u20$clap_builder..derive..Args$GT$12augment_args17h*
 .text._ZN77_$LT$proconsul..acl..policy..Fields$u20$as$u20$clap_builder..derive..Args$GT$12augment_args17h*
@@ -1703,8 +1701,6 @@ SECTIONS {
 .text._ZN74_$LT$proconsul_structs..check..CheckType$u20$as$u20$core..clone..Clone$GT$5clone17h*
 .text._ZN76_$LT$proconsul_structs..check..CheckType$u20$as$u20$core..cmp..PartialEq$GT$2eq17h*
 .text._ZN76_$LT$proconsul_structs..check..HealthCheck$u20$as$u20$core..clone..Clone$GT$5clone17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN77_$LT$alloc..raw_vec..RawVec$LT$T$C$A$GT$$u20$as$u20$core..ops..drop..Drop$GT$4drop17h*
 .text._ZN77_$LT$alloc..vec..Vec$LT$T$GT$$u20$as$u20$proconsul_msgpack..shape..Shaped$GT$5shape17h*
 .text._ZN78_$LT$proconsul_structs..service..NodeService$u20$as$u20$core..clone..Clone$GT$5clone17h*
@@ -2549,7 +2545,6 @@ SECTIONS {
 .text._ZN5alloc4sync16Arc$LT$T$C$A$GT$9drop_slow17h*
 .text._ZN71_$LT$core..hash..sip..Hasher$LT$S$GT$$u20$as$u20$core..hash..Hasher$GT$5write17h*
 .text._ZN75_$LT$proconsul_go_json..shared..Cache$u20$as$u20$core..default..Default$GT$7default17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN78_$LT$proconsul_msgpack..value..Value$u20$as$u20$serde_core..ser..Serialize$GT$9serialize17h*
 .text._ZN80_$LT$lock_api..rwlock..RwLock$LT$R$C$T$GT$$u20$as$u20$core..default..Default$GT$7default17h*
 .text.unlikely._ZN3std4sync9once_lock17OnceLock$LT$T$GT$10initialize17h*
@@ -3144,7 +3139,6 @@ SECTIONS {
 .text._ZN74_$LT$proconsul_structs..check..CheckType$u20$as$u20$core..clone..Clone$GT$5clone17h*
 .text._ZN76_$LT$http..header..map..HeaderMap$LT$T$GT$$u20$as$u20$core..clone..Clone$GT$5clone17h*
 .text._ZN76_$LT$proconsul_http..clients..Admission$u20$as$u20$core..ops..drop..Drop$GT$4drop17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN77_$LT$alloc..vec..Vec$LT$T$GT$$u20$as$u20$proconsul_msgpack..shape..Shaped$GT$5shape17h*
 .text._ZN77_$LT$proconsul_http..settings..Settings$u20$as$u20$core..default..Default$GT$7default17h*
 .text._ZN78_$LT$proconsul_structs..service..NodeService$u20$as$u20$core..clone..Clone$GT$5clone17h*
@@ -5008,8 +5002,6 @@ SECTIONS {
 .text._ZN71_$LT$proconsul_tls..files..Material$u20$as$u20$core..cmp..PartialEq$GT$2eq17h*
 .text._ZN72_$LT$proconsul_tls..settings..Policy$u20$as$u20$core..cmp..PartialEq$GT$2eq17h*
 .text._ZN72_$LT$proconsul_tls..settings..Settings$u20$as$u20$core..clone..Clone$GT$5clone17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN80_$LT$proconsul_tls..curves..P521$u20$as$u20$rustls..crypto..SupportedKxGroup$GT$4name17h*
 .text._ZN85_$LT$proconsul_tls..verify..Clients$u20$as$u20$rustls..verify..ClientCertVerifier$GT$22verify_tls13_signature17h*
 .text._ZN85_$LT$proconsul_tls..verify..Clients$u20$as$u20$rustls..verify..ClientCertVerifier$GT$24supported_verify_schemes17h*
@@ -5031,8 +5023,6 @@ SECTIONS {
 .text._ZN15proconsul_types4fold4same17h*
 .text._ZN15proconsul_types4uuid7is_uuid17h*
 .text._ZN15proconsul_types7backoff12RetryBackoff10next_pause17h*
-.text._ZN15proconsul_types9cold_sort13sorted_places17h*
-.text._ZN15proconsul_types9cold_sort7permute17h*
 .text._ZN4core5slice4sort6shared9smallsort12sort8_stable17h*
 .text._ZN4core5slice4sort6shared9smallsort25insertion_sort_shift_left17h*
 .text._ZN4core5slice4sort6stable14driftsort_main17h*
@@ -7320,7 +7310,6 @@ SECTIONS {
 .text._ZN70_$LT$proconsul_msgpack..value..Value$u20$as$u20$core..clone..Clone$GT$5clone17h*
 .text._ZN70_$LT$proconsul_state..watch..Watch$u20$as$u20$core..cmp..PartialEq$GT$2eq17h*
 .text._ZN73_$LT$proconsul_msgpack..go_str..GoStr$u20$as$u20$core..cmp..PartialEq$GT$2eq17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by17h*
 .text._ZN77_$LT$alloc..vec..Vec$LT$T$GT$$u20$as$u20$proconsul_msgpack..shape..Shaped$GT$5shape17h*
 .text._ZN78_$LT$proconsul_msgpack..value..Value$u20$as$u20$serde_core..ser..Serialize$GT$9serialize17h*
 .text._ZN79_$LT$proconsul_msgpack..ser..Items$u20$as$u20$serde_core..ser..SerializeMap$GT$13serialize_key17h*
@@ -7814,7 +7803,6 @@ SECTIONS {
 .text._ZN5alloc4task9raw_waker4wake17h*
 .text._ZN5bytes5bytes11static_drop17h*
 .text._ZN5bytes5bytes12static_clone17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN87_$LT$proconsul_grpc_server..driver..wakeups..CallWaker$u20$as$u20$alloc..task..Wake$GT$11wake_by_ref17h*
 .text._ZN87_$LT$proconsul_grpc_server..message_buffer..BufferedBody$u20$as$u20$http_body..Body$GT$10poll_frame17h*
 .text._ZN90_$LT$proconsul_grpc_server..driver..request_body..WholeBody$u20$as$u20$http_body..Body$GT$10poll_frame17h*
@@ -9655,7 +9643,6 @@ SECTIONS {
 .text._ZN72_$LT$flate2..gz..write..GzEncoder$LT$W$GT$$u20$as$u20$std..io..Write$GT$5write17h*
 .text._ZN72_$LT$proconsul_msgpack..value..Value$u20$as$u20$core..cmp..PartialEq$GT$2eq17h*
 .text._ZN72_$LT$proconsul_tls..settings..Settings$u20$as$u20$core..clone..Clone$GT$5clone17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN79_$LT$alloc..boxed..Box$LT$T$GT$$u20$as$u20$tokio..io..async_read..AsyncRead$GT$9poll_read17h*
 .text._ZN80_$LT$proconsul_msgpack..go_str..GoStr$u20$as$u20$serde_core..de..Deserialize$GT$11deserialize17h*
 .text._ZN81_$LT$alloc..boxed..Box$LT$T$GT$$u20$as$u20$tokio..io..async_write..AsyncWrite$GT$10poll_flush17h*
@@ -10443,7 +10430,6 @@ SECTIONS {
 .text._ZN72_$LT$proconsul_msgpack..value..Value$u20$as$u20$core..cmp..PartialEq$GT$2eq17h*
 .text._ZN73_$LT$proconsul_msgpack..go_str..GoStr$u20$as$u20$core..cmp..PartialEq$GT$2eq17h*
 .text._ZN74_$LT$proconsul_state..outcome..Outcome$u20$as$u20$core..cmp..PartialEq$GT$2eq17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN78_$LT$proconsul_msgpack..value..Value$u20$as$u20$serde_core..ser..Serialize$GT$9serialize17h*
 .text._ZN78_$LT$proconsul_services..blocking..shared..Key$u20$as$u20$core..hash..Hash$GT$4hash17h*
 .text._ZN78_$LT$proconsul_structs..acl..token..AclToken$u20$as$u20$core..clone..Clone$GT$5clone17h*
@@ -11138,7 +11124,6 @@ SECTIONS {
 .text._ZN73_$LT$proconsul_msgpack..go_str..GoStr$u20$as$u20$core..cmp..PartialEq$GT$2eq17h*
 .text._ZN74_$LT$proconsul_state..peer..PeeredName$u20$as$u20$core..cmp..PartialEq$GT$2eq17h*
 .text._ZN76_$LT$proconsul_structs..check..HealthCheck$u20$as$u20$core..clone..Clone$GT$5clone17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by28_$u7b$$u7b$closure$u7d$$u7d$17h*
 .text._ZN77_$LT$alloc..vec..Vec$LT$T$GT$$u20$as$u20$proconsul_msgpack..shape..Shaped$GT$5shape17h*
 .text._ZN78_$LT$lock_api..mutex..Mutex$LT$R$C$T$GT$$u20$as$u20$core..default..Default$GT$7default17h*
 .text._ZN78_$LT$proconsul_structs..acl..token..AclToken$u20$as$u20$core..clone..Clone$GT$5clone17h*
@@ -12032,7 +12017,6 @@ SECTIONS {
 .text._ZN73_$LT$proconsul_structs..proxy..Upstream$u20$as$u20$core..clone..Clone$GT$5clone17h*
 .text._ZN75_$LT$$u5b$T$u5d$$u20$as$u20$alloc..slice..SpecCloneIntoVec$LT$T$C$A$GT$$GT$10clone_into17h*
 .text._ZN76_$LT$proconsul_structs..query..QuerySource$u20$as$u20$core..clone..Clone$GT$5clone17h*
-.text._ZN77_$LT$$u5b$T$u5d$$u20$as$u20$proconsul_types..cold_sort..ColdSort$LT$T$GT$$GT$12cold_sort_by17h*
 .text._ZN78_$LT$proconsul_xds..needs..upstreams..UpstreamId$u20$as$u20$core..cmp..Ord$GT$3cmp17h*
 .text._ZN79_$LT$proconsul_xds..needs..snapshot..Snapshot$u20$as$u20$core..clone..Clone$GT$5clone17h*
 .text._ZN81_$LT$proconsul_structs..proxy..AccessLogsConfig$u20$as$u20$core..clone..Clone$GT$5clone17h*
