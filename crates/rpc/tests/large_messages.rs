@@ -2,7 +2,8 @@
 use std::{alloc::System, sync::LazyLock, time::Duration};
 
 use bytes::Bytes;
-use proconsul_rpc::{Client, Result, Server};
+use proconsul_rpc::{Client, Result, Server, Streaming};
+use serde::{Deserialize, Serialize};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, Stats, StatsAlloc};
 
 #[global_allocator]
@@ -13,11 +14,15 @@ const CALLS: usize = 8;
 
 static CONTENT: LazyLock<Bytes> = LazyLock::new(|| (0..3 * MIB).map(|at| (at % 251) as u8).collect());
 
+#[derive(Serialize, Deserialize)]
+struct Part(#[serde(with = "proconsul_rpc::shared_bytes")] Bytes);
+
 #[proconsul_rpc::service]
 trait Files {
     async fn put(&self, content: Bytes) -> Result<bool>;
     async fn put_text(&self, text: String) -> Result<usize>;
     async fn get(&self, bytes: usize) -> Result<Bytes>;
+    async fn parts(&self, lengths: Vec<usize>) -> Result<Streaming<Part>>;
 }
 
 impl Files for () {
@@ -31,6 +36,10 @@ impl Files for () {
 
     async fn get(&self, bytes: usize) -> Result<Bytes> {
         Ok(CONTENT.slice(..bytes))
+    }
+
+    async fn parts(&self, lengths: Vec<usize>) -> Result<Streaming<Part>> {
+        Ok(Streaming::of(lengths.into_iter().map(|length| Part(CONTENT.slice(..length)))))
     }
 }
 
@@ -49,6 +58,18 @@ fn held(Stats { bytes_allocated, bytes_deallocated, .. }: Stats) -> usize {
     bytes_allocated.saturating_sub(bytes_deallocated)
 }
 
+/// Returns the bytes that ten items of 20 kB keep allocated, after each has followed an item of 2 MiB.
+async fn kept_by_small_items(client: &FilesClient) -> Result<usize> {
+    let (mut parts, mut kept) = (client.parts([2 * MIB, 20_000].repeat(10)).await?, Vec::new());
+    while let Some(Part(part)) = parts.message().await? {
+        kept.extend((part.len() < MIB).then_some(part));
+    }
+    drop(parts);
+    let region = Region::new(ALLOCATOR);
+    drop(kept);
+    Ok(region.change().bytes_deallocated)
+}
+
 #[tokio::test]
 async fn large_messages_reuse_their_buffers_and_an_idle_connection_holds_none() -> Result<()> {
     let server = Server::builder().service(FilesServer::new(())).bind("127.0.0.1:0").await?;
@@ -63,6 +84,9 @@ async fn large_messages_reuse_their_buffers_and_an_idle_connection_holds_none() 
     let text = allocated_by(async || Ok(client.put_text("x".repeat(bytes)).await? == bytes)).await?;
     let reply = allocated_by(async || Ok(client.get(bytes).await? == *CONTENT)).await?;
     assert!(request < bytes + MIB && text < 2 * bytes + MIB && reply < bytes + MIB, "{request}, {text}, {reply}");
+
+    let kept = kept_by_small_items(&client).await?;
+    assert!((200_000..600_000).contains(&kept), "small items keep {kept} bytes");
 
     // A thread of the process frees the spare buffers, by the real clock. The output buffers of this thread stay.
     let is_idle = async {

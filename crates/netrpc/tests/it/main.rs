@@ -6,6 +6,7 @@ mod cancelled; // requests whose cancellation has arrived
 mod common; // test methods and connections
 mod describe; // descriptions of methods
 mod early_response; // servers that stop reading a request
+mod large_replies; // many at once, unpolled, or too large
 mod pressure; // back pressure
 mod readiness; // low-level services that reserve capacity
 mod session; // calls on a yamux session

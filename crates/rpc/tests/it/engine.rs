@@ -8,6 +8,7 @@ mod deployments; // servers that are added, cold, restarted or replaced
 mod dropped_calls; // callers that give up, and long polls
 mod errors; // errors that count against a server
 mod faults; // server faults, and answers that are none
+mod frozen; // writes that a frozen server has not got
 mod http2; // the gRPC transport
 mod keepalives; // when each side gives a silent peer up
 pub(crate) mod link; // a network that delays, throttles, freezes and cuts

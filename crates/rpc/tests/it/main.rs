@@ -3,6 +3,7 @@
 
 mod baggage; // a process without a tracer
 mod builders; // mistakes that the builders reject
+mod bursts; // many calls at once on one connection
 mod calls; // net/rpc calls, and what their errors say
 mod cancelling; // dropped calls, and calls that cross the end of their connection
 mod coding; // large and slow messages

@@ -12,7 +12,8 @@ use proconsul_yamux::{
     Config, Connection, ConnectionError, Control, Incoming, Side,
     internal::{Flags, Header, Kind},
 };
-use std::future::Future;
+use std::future::{Future, poll_fn};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -26,6 +27,18 @@ type Task = JoinHandle<Result<(), ConnectionError>>;
 /// Awaits a future that must not hang.
 async fn soon<F: Future>(future: F) -> F::Output {
     tokio::time::timeout(FOREVER, future).await.expect("something was never woken")
+}
+
+/// Runs a future in a task of its own, and returns its output with the number of its polls.
+fn counting_polls<F: Future<Output: Send> + Send + 'static>(future: F) -> JoinHandle<(F::Output, usize)> {
+    tokio::spawn(async move {
+        let (mut future, mut polls) = (pin!(future), 0);
+        let output = poll_fn(|cx| {
+            polls += 1;
+            future.as_mut().poll(cx)
+        });
+        (output.await, polls)
+    })
 }
 
 fn start(io: DuplexStream, side: Side, config: Config) -> (Control, Incoming, Task) {

@@ -108,3 +108,16 @@ async fn only_a_refusal_a_drain_or_an_end_before_the_first_byte_prove_a_request_
     );
     assert_eq!(server.read(&mut [0]).await.unwrap(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_with_a_response_is_not_unread_after_a_drain() {
+    let (control, mut server) = client();
+    let mut stream = sent(&control, &mut server).await;
+    send(&mut server, Kind::Data, Flags::ACK, 1, 1).await;
+    server.write_u8(7).await.unwrap();
+    send(&mut server, Kind::GoAway, DRAINED, 0, 0).await;
+    drop(server);
+    control.closed().await;
+    assert_eq!(stream.read_u8().await.unwrap(), 7);
+    assert_eq!(error_of(&mut stream).await, ErrorKind::ConnectionAborted);
+}

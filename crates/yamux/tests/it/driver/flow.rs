@@ -229,3 +229,18 @@ async fn a_reader_that_takes_the_buffer_gets_every_byte_and_opens_the_window() {
         assert!(received == bytes, "{} of {} bytes came", received.len(), bytes.len());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn acknowledgements_wake_only_as_many_openers_as_can_proceed_in_their_order() {
+    let ((client, _in, _a), (_server, incoming, _b)) = pair(1 << 20);
+    echo(incoming);
+    let openers = (0..8 * ACCEPT_BACKLOG).map(|_| {
+        let client = client.clone();
+        counting_polls(async move { client.open().await.expect("open") })
+    });
+    for (opener, number) in Vec::from_iter(openers).into_iter().zip(0..) {
+        let (stream, polls) = soon(opener).await.expect("no panic");
+        assert!(polls <= 2, "opener {number} is polled {polls} times");
+        assert_eq!(stream.id().expect("open").0, 2 * number + 1);
+    }
+}

@@ -9,22 +9,9 @@ use proconsul_yamux::{
 };
 use std::future::poll_fn;
 use std::io::IoSlice;
-use std::pin::pin;
 
 const WINDOW: usize = INITIAL_WINDOW_BYTES as usize;
 const MIB: usize = 1 << 20;
-
-/// Runs a future in a task of its own, and returns its output with the number of its polls.
-fn counting_polls<F: Future<Output: Send> + Send + 'static>(future: F) -> JoinHandle<(F::Output, usize)> {
-    tokio::spawn(async move {
-        let (mut future, mut polls) = (pin!(future), 0);
-        let output = poll_fn(|cx| {
-            polls += 1;
-            future.as_mut().poll(cx)
-        });
-        (output.await, polls)
-    })
-}
 
 /// Writes lent bytes, and returns the stream.
 async fn write_lent(mut stream: Stream, bytes: Bytes) -> std::io::Result<Stream> {
