@@ -91,32 +91,42 @@ pub struct Limits {
     /// reset. Unless this is below its default, a yamux session with a keepalive ends no sooner than the keepalive's time.
     pub write_timeout: Duration,
     /// yamux settings: streams, windows, keepalive. Unless `backlog_bytes_max` is below yamux's default, the server raises it to
-    /// what its responses need.
+    /// what its responses need. A server from [`Server::builder`], or of `proconsul-rpc`, then keeps every finished reply.
     pub yamux: Arc<proconsul_yamux::Config>,
 }
 
 /// Default of [`Limits::request_read_timeout`].
 pub const REQUEST_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The largest answer that waits for its stream's window; a stream with a larger one is reset.
+/// Bytes of responses beyond [`BACKLOG_BYTES_STOP_SERVING`] that may wait for their streams' windows on a connection of a low-level
+/// server. A stream with a further response is reset.
 pub const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Default of [`Limits::write_timeout`], which is yamux's own.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// What a connection of Consul's port keeps of unsent responses. A flood of reads must not take a server's memory.
+const CONSUL_BACKLOG_BYTES: usize = BACKLOG_BYTES_STOP_SERVING + ANSWER_BYTES_MAX;
+
 impl Default for Limits {
     fn default() -> Self {
         Self { request_read_timeout: REQUEST_READ_TIMEOUT, write_timeout: WRITE_TIMEOUT, yamux: Arc::default() }
-            .with_room_for_responses()
+            .with_backlog(CONSUL_BACKLOG_BYTES)
     }
 }
 
 impl Limits {
-    /// yamux's default bound would reset streams where the server only makes their calls wait.
-    fn with_room_for_responses(mut self) -> Self {
-        const NEEDED: usize = BACKLOG_BYTES_STOP_SERVING + ANSWER_BYTES_MAX;
-        if (proconsul_yamux::BACKLOG_BYTES_MAX..NEEDED).contains(&self.yamux.backlog_bytes_max) {
-            Arc::make_mut(&mut self.yamux).backlog_bytes_max = NEEDED;
+    /// yamux's default bound would reset streams where the server only makes their calls wait. A user's server discards no reply of a
+    /// handler that has run. Unsent replies delay the connection's new calls, so its running handlers limit that backlog.
+    fn with_room_for_responses(self, methods: &MethodTable) -> Self {
+        let is_users = methods.own_body_bytes_max.is_some() || methods.takes_any_name;
+        self.with_backlog(if is_users { usize::MAX } else { CONSUL_BACKLOG_BYTES })
+    }
+
+    /// Raises yamux's bound on backlogs to `bytes`, unless the user has lowered it.
+    fn with_backlog(mut self, bytes: usize) -> Self {
+        if (proconsul_yamux::BACKLOG_BYTES_MAX..bytes).contains(&self.yamux.backlog_bytes_max) {
+            Arc::make_mut(&mut self.yamux).backlog_bytes_max = bytes;
         }
         self
     }
@@ -133,8 +143,8 @@ impl<S> Server<S> {
         Self {
             service,
             is_always_ready: false,
+            limits: Arc::new(limits.with_room_for_responses(registry.methods())),
             registry,
-            limits: Arc::new(limits.with_room_for_responses()),
             resets: ResetObserver::default(),
             refusals: None,
             memory: None,
@@ -188,7 +198,7 @@ impl<S> Server<S> {
     /// Returns the server with other limits, for a connection that has its own.
     #[must_use]
     pub fn with_limits(self, change: impl FnOnce(&Limits) -> Limits) -> Self {
-        Self { limits: Arc::new(change(&self.limits).with_room_for_responses()), ..self }
+        Self { limits: Arc::new(change(&self.limits).with_room_for_responses(self.methods())), ..self }
     }
 
     /// Returns the methods that the listener offers.

@@ -92,6 +92,10 @@ pub struct SessionServer<IO, S, F> {
     served_newest: bool,
     /// Earliest time at which a stream of `large_pending` is served.
     large_paused_until: Instant,
+    /// Earliest time at which a backlog can have stood still for `write_timeout`.
+    next_stall: Instant,
+    /// A stream that the peer has half-closed may have a backlog.
+    has_ended_backlog: bool,
     /// Streams with an incomplete request, ordered by the time when it began. At most one entry a stream.
     slow: VecDeque<(Instant, StreamKey)>,
     /// The session closes once its output is written.
@@ -159,6 +163,8 @@ impl<S> Server<S> {
             large_pending: VecDeque::new(),
             served_newest: false,
             large_paused_until: super::now(),
+            next_stall: super::now(),
+            has_ended_backlog: false,
             slow: VecDeque::new(),
             closing: false,
             go_away: GoAway::default(),
@@ -385,11 +391,13 @@ where
         let Some(entry) = self.session.get_mut(key) else { return };
         entry.ended = true;
         entry.stream.end();
-        if !entry.begun {
+        let (is_begun, is_idle) = (entry.begun, entry.stream.pending().is_none());
+        self.note_ended_backlog(key);
+        if !is_begun {
             // Without a first byte, Consul cannot tell the stream's protocol, and ends the session.
             self.close(key);
             self.closing |= !self.turn.has_own_services();
-        } else if entry.stream.pending().is_none() {
+        } else if is_idle {
             self.serve(key, &[], now, cx);
         } else {
             self.pump(key, &[]);
@@ -490,6 +498,7 @@ where
             self.report_reset(key, ResetCause::Unread, 0, Duration::ZERO);
             self.reset(key);
         }
+        self.note_ended_backlog(key);
         self.reset_unread(now);
         self.hold_reads_while_full();
     }

@@ -153,6 +153,10 @@ where
         }
         // While the socket itself is full, every stream stalls, so a stall is no evidence against a single stream.
         let flows = self.unsent.len() == 0;
+        // This runs after each response, so a search of all streams each time would make a burst of responses quadratic.
+        if !(self.has_ended_backlog || flows && self.next_stall <= now) {
+            return;
+        }
         let limit = self.turn.server.limits.write_timeout;
         let is_given_up = |ended: bool, moved: Instant| ended || (flows && moved + limit <= now);
         let mut unread: Vec<(Instant, StreamKey)> = self
@@ -170,6 +174,20 @@ where
             self.report_reset(key, ResetCause::Unread, bytes, now.saturating_duration_since(moved));
             self.reset(key);
         }
+        (self.next_stall, self.has_ended_backlog) = (now + limit, false);
+        for (key, entry) in self.session.iter() {
+            if let Some(moved) = self.session.backlog_moved(key) {
+                self.next_stall = self.next_stall.min(moved + limit);
+                self.has_ended_backlog |= entry.ended;
+            }
+        }
+    }
+
+    /// Lets the next [search](Self::reset_unread) happen, if this stream is half-closed and has a backlog.
+    #[inline]
+    pub(super) fn note_ended_backlog(&mut self, key: StreamKey) {
+        self.has_ended_backlog |=
+            self.session.backlog_bytes(key) > 0 && self.session.get(key).is_some_and(|entry| entry.ended);
     }
 
     fn needs_room(&self) -> bool {
