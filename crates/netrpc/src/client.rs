@@ -1,10 +1,9 @@
 //! Calls methods of a server over any byte stream: a whole connection (type byte 0) or a yamux stream (byte 4).
-pub(crate) mod call_stream; // stream of a session that carries one call after another
 pub(crate) mod idle_streams; // streams that wait for their next call
 mod large_reply; // buffers of large replies
 mod multiplexed; // concurrent calls on one connection
 pub(crate) mod request; // a request with every key of its header
-mod upload; // large requests, which a server may stop reading
+mod upload; // large requests on a plain byte stream, which a server may stop reading
 
 use std::{
     future::poll_fn,
@@ -21,6 +20,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use proconsul_msgpack::{DecodeError, EncodeError, GoStr, Scan, Scanner, Value};
 use proconsul_trace::internal::ContextExt as _;
 use proconsul_types::{RequestSeq, Secret};
+use proconsul_yamux::internal::Request;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
@@ -53,6 +53,9 @@ const COPY_BYTES_MAX: usize = 4 * 1024;
 /// Appends received bytes to a buffer, and returns their number. 0 is the end of the stream.
 type Read<IO> = fn(&mut IO, &mut Context<'_>, &mut BytesMut) -> Poll<io::Result<usize>>;
 
+/// Hands a whole request to the task of a stream's connection, which sends it whether or not the call is polled.
+type Submit<IO> = fn(&mut IO, Request);
+
 /// Client side of one net/rpc stream: one call at a time. It holds no buffer while it waits for a response, nor between calls.
 ///
 /// Dropping the future of a call leaves the stream in the middle of that call. Drop the client then, which closes the stream.
@@ -61,6 +64,8 @@ type Read<IO> = fn(&mut IO, &mut Context<'_>, &mut BytesMut) -> Poll<io::Result<
 pub struct Client<IO> {
     io: IO,
     read: Read<IO>,
+    /// `None`: the call writes its request itself.
+    submit: Option<Submit<IO>>,
     seq: u64,
     input: BytesMut,
     /// A call was begun and not ended, so the position in the stream is unknown.
@@ -99,7 +104,7 @@ pub enum CallError {
         expected: u64,
     },
     /// The answer is larger than [`REPLY_BYTES_MAX`], or its header than [`HEADER_BYTES_MAX`].
-    #[error("the response is larger than {0} bytes")]
+    #[error("the response is larger than {0} bytes: ask for less, or let the server send it in parts")]
     TooLarge(usize),
     /// An earlier call on this stream was cancelled or failed half way.
     #[error("an earlier call on this stream did not finish; open another stream")]
@@ -112,6 +117,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         Self {
             io,
             read: poll_copy,
+            submit: None,
             seq: 0,
             input: BytesMut::new(),
             broken: false,
@@ -125,11 +131,6 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
     #[must_use]
     pub fn with_token(self, token: Option<Arc<Secret>>) -> Self {
         Self { token, ..self }
-    }
-
-    /// Reads with `read`, for a stream that can hand over its own buffer.
-    fn reading_with(self, read: Read<IO>) -> Self {
-        Self { read, ..self }
     }
 
     /// Calls `method` and decodes its reply.
@@ -183,18 +184,22 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         self.broken = true;
         let token_use = self.support.plan(&mut self.kept_token, parts.token);
         let is_sent = {
-            let copied = parts.body.whole().filter(|body| body.len() <= COPY_BYTES_MAX || !self.io.is_write_vectored());
+            let takes_parts = self.submit.is_some() || self.io.is_write_vectored();
+            let copied = parts.body.whole().filter(|body| body.len() <= COPY_BYTES_MAX || !takes_parts);
             let token = parts.token.or(self.token.as_ref());
             let token = token.filter(|_| token_use != TokenUse::Same).map(|token| token.reveal().as_bytes());
             let header_bytes = HEADER_ROOM_BYTES + token.map_or(0, <[u8]>::len);
             let mut request = Vec::with_capacity(header_bytes + copied.map_or(0, <[u8]>::len));
             parts.write_header(&mut request, seq, token, token_use);
             request.extend_from_slice(copied.unwrap_or_default());
-            if copied.is_some_and(|body| body.len() <= COPY_BYTES_MAX) {
+            let rest = if copied.is_some() { RequestBody::Plain(&[]) } else { parts.body };
+            if let Some(submit) = self.submit {
+                submit(&mut self.io, rest.owned_behind(request, parts.continuation));
+                true
+            } else if copied.is_some_and(|body| body.len() <= COPY_BYTES_MAX) {
                 self.io.write_all(&request).await?;
                 true
             } else {
-                let rest = if copied.is_some() { RequestBody::Plain(&[]) } else { parts.body };
                 // Boxed, because this future is the memory of a forwarded blocking query.
                 Box::pin(self.upload(&request, rest, parts.continuation)).await?
             }
@@ -260,7 +265,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
                 Scan::Complete { used } => return Ok(self.input.split_to(scanned + used).freeze()),
                 Scan::More => scanned = self.input.len(),
             }
-            if scanned > limit {
+            if scanner.announced_bytes().saturating_add(scanned as u64) > limit as u64 {
                 return Err(CallError::TooLarge(limit));
             }
             large_reply::make_room(&mut self.input, proconsul_yamux::INITIAL_WINDOW_BYTES as usize);

@@ -14,9 +14,8 @@ pub use crate::{
 #[cfg(feature = "tokio")]
 pub use crate::{
     client::{
-        call_stream::CallStream,
         idle_streams::{IdleStreams, StreamLease},
-        request::{RequestBody, RequestParts, Responded},
+        request::{RequestBody, RequestParts, Responded, submitting_client},
     },
     server::{
         connection::ConnectionExt,

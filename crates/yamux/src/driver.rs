@@ -6,6 +6,7 @@
 mod batch;
 pub(crate) mod control;
 mod read_buffer;
+pub(crate) mod request;
 mod rest;
 mod shared;
 pub(crate) mod stream;
@@ -37,10 +38,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
 /// Bytes waiting to be written to a connection at which the streams' writers have to wait. Streams take turns within
-/// them: each adds as much to a write as the connection takes in a short time, which is 16 KiB on a narrow link. The large
-/// requests of a net/rpc client get as many bytes again.
+/// them: each adds as much to a write as the connection takes in a short time, which is 16 KiB on a narrow link. The
+/// requests of a net/rpc client get as many bytes again for their first frames, and for their further frames.
 pub const OUTPUT_WRITERS_MAX: usize = 256 * 1024;
-/// Bytes waiting to be written to a connection at which nothing is read from it. The room above [`OUTPUT_WRITERS_MAX`] is for
+/// Bytes waiting to be written to a connection at which nothing is read from it. The room above the streams' data is for
 /// answers to pings, refusals and window updates.
 pub const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
@@ -88,6 +89,7 @@ impl Connection {
             io,
             shared: shared.clone(),
             writing: Batch::default(),
+            is_blocked: false,
             stall: Stall::default(),
             sleep: None,
             ending: None,
@@ -105,6 +107,8 @@ pub struct Driver<IO> {
     io: IO,
     shared: Shared,
     writing: Batch,
+    /// The connection has left a part of the last batch. That part waits in the shared state, where requests can be withdrawn from it.
+    is_blocked: bool,
     stall: Stall,
     sleep: Option<(Instant, Pin<Box<Sleep>>)>,
     ending: Option<Ending>,
@@ -167,15 +171,16 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
                 total += count;
             }
             let reads_on = read.is_ready() && total <= BYTES_PER_POLL && reads < READS_PER_POLL;
-            let has_output = status.waiting > 0 || status.has_writers || status.can_continue;
+            let has_output = status.waiting > 0 || status.has_writers || status.can_frame || self.is_blocked;
             if has_output && !(reads_on && order == Order::ReadFirst) {
-                total += if status.can_continue { OUTPUT_WRITERS_MAX } else { 0 };
+                let frames_requests = status.can_frame;
                 status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
+                total += if frames_requests { status.request_bytes } else { 0 };
             }
             if status.is_closing {
                 return Err(None);
             }
-            if read.is_pending() && !status.can_continue {
+            if read.is_pending() && !status.can_frame {
                 return self.poll_timers(cx, status);
             }
             if total > BYTES_PER_POLL {
@@ -255,8 +260,12 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
 
     /// Writes the output that waits now, as far as the connection takes it.
     fn poll_output(&mut self, cx: &mut Context<'_>) -> io::Result<Status> {
-        let was_blocked = !self.writing.is_empty();
-        let mut total = if was_blocked { self.writing.write(&mut self.io, cx)? } else { 0 };
+        let (was_blocked, mut total) = (std::mem::take(&mut self.is_blocked), 0);
+        if was_blocked {
+            // After a failed write, the batch stays here, because nobody knows how much of it has left.
+            self.writing = std::mem::take(&mut self.shared.lock().blocked_batch);
+            total = self.writing.write(&mut self.io, cx)?;
+        }
         if self.writing.is_empty() {
             self.shared.lock().take_output(&mut self.writing);
             total += self.writing.write(&mut self.io, cx)?;
@@ -268,6 +277,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         }
         let mut inner = self.shared.lock();
         inner.writing = self.writing.len();
+        if inner.writing > 0 {
+            self.is_blocked = true;
+            inner.blocked_batch = std::mem::take(&mut self.writing);
+        }
         if was_blocked || inner.writing > 0 {
             self.stall.after_write(total, inner.writing, now());
         }
@@ -275,6 +288,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         let unwritten = if inner.writing > 0 { inner.output_waiting() } else { 0 };
         inner.session.after_write(total, unwritten, now);
         inner.wake_writers();
+        inner.wake_openers();
         let status = inner.status();
         if status.waiting + total >= OUTPUT_BYTES_MAX && status.waiting < OUTPUT_BYTES_MAX {
             cx.waker().wake_by_ref(); // reading was paused
@@ -298,7 +312,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             }
             self.shared.lock().handle_timeout(now).map_err(|error| Some(error.into()))?;
             status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
-            if status.can_continue {
+            if status.can_frame {
                 cx.waker().wake_by_ref();
             }
         }
@@ -306,7 +320,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
 
     /// Returns the time at which the session ends unless the connection takes more bytes.
     fn stall_deadline(&self) -> Option<Instant> {
-        if self.writing.is_empty() {
+        if !self.is_blocked {
             return None;
         }
         let session = &self.shared.lock().session;
@@ -396,7 +410,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         let error = self.ending.as_ref().and_then(|ending| ending.error.as_ref());
         match error {
             Some(ConnectionError::Io(_) | ConnectionError::Session(SessionError::WriteTimeout)) => true,
-            Some(ConnectionError::Session(SessionError::KeepaliveTimeout)) => !self.writing.is_empty(),
+            Some(ConnectionError::Session(SessionError::KeepaliveTimeout)) => self.is_blocked,
             _ => false,
         }
     }

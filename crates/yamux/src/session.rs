@@ -40,6 +40,12 @@ pub struct StreamKey {
     generation: NonZeroU32,
 }
 
+#[cfg(feature = "tokio")]
+impl StreamKey {
+    /// The key of no stream: a session has fewer slots.
+    pub(crate) const NONE: Self = Self { slot: u32::MAX, generation: NonZeroU32::MAX };
+}
+
 /// ID of a ping that this side sent, repeated in [`Event::Pong`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PingId(pub u32);

@@ -3,19 +3,22 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use proconsul_types::Secret;
-use proconsul_yamux::Control;
+use proconsul_yamux::{
+    Control, Stream,
+    internal::{ControlExt as _, ExchangeExt as _},
+};
 
-use super::{Client, call_stream::CallStream};
+use super::{Client, large_reply, request::submitting_client};
 
 /// The idle streams of a session.
 #[derive(Debug, Default)]
-pub struct IdleStreams(Mutex<Vec<Client<CallStream>>>);
+pub struct IdleStreams(Mutex<Vec<Client<Stream>>>);
 
 /// The stream of one call. Dropping it cancels the call, which tells the server at once.
 #[derive(Debug)]
 pub struct StreamLease<'s> {
     idle: &'s IdleStreams,
-    stream: Option<Client<CallStream>>,
+    stream: Option<Client<Stream>>,
 }
 
 impl IdleStreams {
@@ -38,19 +41,17 @@ impl IdleStreams {
 impl StreamLease<'_> {
     /// Returns the call's client. If no stream was idle, it gets a new stream of `session`, which sends `token`.
     #[inline]
-    pub fn client(&mut self, session: &Control, token: Option<&Arc<Secret>>) -> &mut Client<CallStream> {
+    pub fn client(&mut self, session: &Control, token: Option<&Arc<Secret>>) -> &mut Client<Stream> {
         self.stream.get_or_insert_with(|| {
-            let stream = CallStream::unary(session.clone());
-            Client::new(stream).reading_with(CallStream::poll_read_all).with_token(token.cloned())
+            let client = submitting_client(session.unopened_stream(true), Stream::begin);
+            Client { read: large_reply::poll_read, ..client }.with_token(token.cloned())
         })
     }
 
     /// Ends a call that has its response. Its stream is kept if fewer than `idle_max` are, and is otherwise finished.
     #[inline]
     pub fn release(mut self, idle_max: usize) {
-        // A stream with half a request stays in the lease, whose drop cancels it.
-        let Some(mut stream) = self.stream.take_if(|stream| !stream.broken) else { return };
-        stream.get_mut().ended();
+        let Some(stream) = self.stream.take() else { return };
         let mut idle = self.idle.0.lock();
         if idle.len() < idle_max {
             idle.push(stream);

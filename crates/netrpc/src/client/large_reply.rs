@@ -1,9 +1,18 @@
 //! The buffers of large replies in the compact form, whose envelope declares their length.
+use std::{
+    io,
+    task::{Context, Poll},
+};
+
 use bytes::{Bytes, BytesMut};
 use proconsul_budget::{LARGE_REQUEST_BYTES, spare::Recycled};
 use proconsul_compact::{declared_length, is_compact};
+use proconsul_yamux::{
+    Stream,
+    internal::{ExchangeExt as _, ReplyBuffer},
+};
 
-use super::REPLY_BYTES_MAX;
+use super::{REPLY_BYTES_MAX, RESPONSE_HEADER_BYTES_MAX};
 use crate::{
     declared_buffer::reserve_declared,
     header::{read_confirming_response, read_usual_response},
@@ -12,12 +21,25 @@ use crate::{
 /// Factor by which a new buffer may be larger than the bytes that have arrived, beyond one window.
 const GROWTH_FACTOR: usize = 4;
 
-/// The [`ReplyBuffer`](proconsul_yamux::internal::ReplyBuffer) of a response whose header or body begins with the bytes that have `arrived`.
+/// The [`Read`](super::Read) of a yamux stream, which hands over its own buffer, and receives a response while the call is not polled.
+pub(super) fn poll_read(stream: &mut Stream, cx: &mut Context<'_>, into: &mut BytesMut) -> Poll<io::Result<usize>> {
+    // One byte beyond the limit lets the client see that a reply is too large.
+    let bytes_max = (RESPONSE_HEADER_BYTES_MAX + REPLY_BYTES_MAX + 1).saturating_sub(into.len()) as u32;
+    // A client's buffer is empty only before a header or a body.
+    let reply_buffer = into.is_empty().then_some(make_room as ReplyBuffer);
+    stream.poll_read_reply(cx, into, bytes_max, reply_buffer)
+}
+
+/// The [`ReplyBuffer`] of a response whose header or body begins with the bytes that have `arrived`.
 pub(super) fn make_room(arrived: &mut BytesMut, window: usize) -> Option<u32> {
     let header = read_usual_response(arrived).or_else(|| read_confirming_response(arrived));
     let header_bytes = header.map_or(0, |(_, length)| length);
-    let declared = declared_length(&arrived[header_bytes..]);
-    let length = header_bytes + declared.filter(|bytes| (LARGE_REQUEST_BYTES..=REPLY_BYTES_MAX).contains(bytes))?;
+    let declared = declared_length(&arrived[header_bytes..]).filter(|bytes| *bytes >= LARGE_REQUEST_BYTES)?;
+    if declared > REPLY_BYTES_MAX {
+        // These bytes are all that the client needs to refuse the reply.
+        return arrived.len().try_into().ok();
+    }
+    let length = header_bytes + declared;
     let step = GROWTH_FACTOR * arrived.len() + window;
     if arrived.capacity() < if length <= step { length } else { arrived.len() + window } {
         let mut buffer = Vec::from(std::mem::take(arrived));

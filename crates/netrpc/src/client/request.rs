@@ -5,6 +5,7 @@ use bytes::{Buf, Bytes};
 use proconsul_msgpack::GoStr;
 use proconsul_trace::internal::ContextExt as _;
 use proconsul_types::{RequestSeq, Secret};
+use proconsul_yamux::internal::Request;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::{CallError, Client};
@@ -14,6 +15,11 @@ use crate::{
     header::{TokenUse, Written, write_header_with_additions},
     metadata::Metadata,
 };
+
+/// Creates the client of a yamux stream. `submit` hands a whole request to the task of that stream's connection.
+pub fn submitting_client<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, submit: fn(&mut IO, Request)) -> Client<IO> {
+    Client { submit: Some(submit), ..Client::new(io) }
+}
 
 /// A whole response.
 #[derive(Debug)]
@@ -128,7 +134,24 @@ impl<'a> RequestBody<'a> {
         }
     }
 
-    /// Writes `header`, and then the body from where it is. Each shared part ends a write, so that a yamux stream can borrow it.
+    /// Returns `header` and the body as a request that outlives their borrows. Shared parts are not copied.
+    #[inline]
+    pub(super) fn owned_behind(self, header: Vec<u8>, continuation: &[Payload]) -> Request {
+        let mut request = Request::new(header);
+        match self {
+            Self::Plain([]) => {}
+            Self::Plain(body) => request.push(Bytes::copy_from_slice(body)),
+            Self::Payload(payload) => {
+                for Payload { start, tail, .. } in std::iter::once(payload).chain(continuation) {
+                    request.push(Bytes::copy_from_slice(start));
+                    request.push(tail.clone().unwrap_or_default());
+                }
+            }
+        }
+        request
+    }
+
+    /// Writes `header`, and then the body from where it is.
     pub(super) async fn write_behind(
         self,
         mut header: &[u8],

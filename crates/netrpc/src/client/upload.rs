@@ -12,22 +12,19 @@ use super::{Client, RESPONSE_HEADER_BYTES_MAX};
 /// A writer that reads the response whenever a write cannot proceed, and fails once the server has closed the stream.
 ///
 /// A Consul server that cannot decode an argument responds with an error, and closes the stream without reading the
-/// rest. Its yamux then grants no more window, so a client that only writes would not see that error.
+/// rest, so a client that only writes would not see that error.
 pub(super) struct Upload<'c, IO> {
     client: &'c mut Client<IO>,
-    /// A byte has been written. Before that, a yamux stream may not be open.
-    has_begun: bool,
 }
 
 impl<'c, IO> Upload<'c, IO> {
     pub(super) fn new(client: &'c mut Client<IO>) -> Self {
-        Self { client, has_begun: false }
+        Self { client }
     }
 
     fn after_write(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         match written {
-            Poll::Ready(Ok(_)) => self.has_begun = true,
-            _ if !self.has_begun => {}
+            Poll::Ready(Ok(_)) => {}
             Poll::Ready(Err(_)) => drop(self.read_ahead(cx)),
             Poll::Pending => self.read_ahead(cx)?,
         }

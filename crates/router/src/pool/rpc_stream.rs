@@ -7,16 +7,17 @@ use std::{
     task::{Context, Poll},
 };
 
-use proconsul_netrpc::internal::CallStream;
+use proconsul_netrpc::{Client, internal::submitting_client};
+use proconsul_yamux::{Stream, internal::ExchangeExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::table::Pooled;
 use crate::{Cause, liveness::InFlight};
 
-/// A yamux stream for one long call, which its first write opens. Its session stays open, and its server watched, until it is dropped.
+/// A yamux stream for one long call, which its request opens. Its session stays open, and its server watched, until it is dropped.
 /// Dropping it cancels the call.
 pub struct RpcStream {
-    stream: CallStream,
+    stream: Stream,
     compact: Option<proconsul_compact::Version>,
     _in_flight: InFlight,
     _session: Arc<Pooled>,
@@ -33,6 +34,11 @@ impl RpcStream {
             _in_flight: in_flight,
             _session: pooled,
         })
+    }
+
+    /// Returns the client that sends the call's request. [`Client::into_parts`] returns the stream after the response.
+    pub fn into_client(self) -> Client<Self> {
+        submitting_client(self, |this, request| this.stream.begin(request))
     }
 
     /// Returns the version of the compact form of values on which the server has agreed.

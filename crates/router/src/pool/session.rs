@@ -15,11 +15,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_netrpc::{
     client::{self, Client},
-    internal::{CallStream, RequestBody, RequestParts},
+    internal::{RequestBody, RequestParts},
 };
 use proconsul_types::Secret;
 use proconsul_yamux::{
-    Config, Connection, ConnectionError, Control, OpenError, PingError, SessionError, Side, WRITE_TIMEOUT,
+    Config, Connection, ConnectionError, Control, OpenError, PingError, SessionError, Side, Stream, WRITE_TIMEOUT,
     internal::ControlExt as _,
 };
 use tokio::{
@@ -192,8 +192,8 @@ impl RpcSession {
         self.control.takes_streams()
     }
 
-    pub(super) fn new_stream(&self) -> CallStream {
-        CallStream::new(self.control.clone())
+    pub(super) fn new_stream(&self) -> Stream {
+        self.control.unopened_stream(false)
     }
 
     /// Returns the version of the compact form of values on which the server has agreed, in the pong of its greeting.
@@ -229,11 +229,6 @@ impl RpcSession {
         request.passes_baggage = self.passes_baggage.load(Relaxed);
         let mut progress = self.calls.begin();
         let client = progress.stream.client(&self.control, self.token.as_ref());
-        if let RequestBody::Payload(payload) = request.body {
-            for part in std::iter::once(payload).chain(request.continuation) {
-                part.tail.iter().for_each(|tail| client.get_mut().lend(tail));
-            }
-        }
         match request.send_on(client).await {
             Ok(response) if response.error.is_empty() => {
                 // Go's decoder can take the end of a mistyped body for the next request, which would be another caller's.

@@ -10,7 +10,6 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, StreamExt, stream};
-use proconsul_netrpc::client::Client as BareClient;
 use proconsul_router::{
     Cause, Code,
     internal::{CallExtras, OpenCall, RpcStream},
@@ -60,7 +59,7 @@ impl Opened {
         // On the wire, zero is no limit.
         request.timeout =
             deadline.map(|end| end.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
-        let mut client = BareClient::new(stream);
+        let mut client = stream.into_client();
         let response = request.send_on(&mut client).await?;
         let reply = extras.reply_of(response)?;
         let (io, read_ahead) = client.into_parts();

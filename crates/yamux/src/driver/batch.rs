@@ -1,10 +1,9 @@
 //! Output that the driver has taken from the session, until the connection has it.
 
-use crate::frame::{Flags, HEADER_BYTES, Header};
-use crate::stream::StreamId;
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::AsyncWrite;
@@ -14,7 +13,7 @@ const KEPT_BYTES: usize = 4 * 1024;
 /// Number of parts in one vectored write.
 const PARTS_PER_WRITE: usize = 32;
 
-/// Output in several buffers: the payloads that streams have [lent](super::stream::ExchangeExt::lend), and the bytes before each.
+/// Output in several buffers: the large pieces of requests, and the bytes before each.
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     queue: VecDeque<Bytes>,
@@ -35,27 +34,6 @@ impl Parts {
         }
     }
 
-    /// Removes all frames of a stream from the parts, and from the `frames` behind them. Nothing of them may have been written. Returns true
-    /// if the stream's SYN was among those frames.
-    pub(super) fn withdraw(&mut self, frames: &mut Vec<u8>, stream: StreamId) -> bool {
-        let mut filter = FrameFilter { stream, payload_left: 0, keeps_frame: true, had_syn: false };
-        for part in std::mem::take(self).queue {
-            if filter.payload_left >= part.len() {
-                // A lent payload stays shared.
-                filter.payload_left -= part.len();
-                if filter.keeps_frame {
-                    self.push(part);
-                }
-            } else {
-                let mut kept = part.to_vec();
-                filter.retain(&mut kept);
-                self.push(kept.into());
-            }
-        }
-        filter.retain(frames);
-        filter.had_syn
-    }
-
     /// Removes up to `count` bytes from the front, and returns the rest of `count`.
     #[inline]
     fn advance(&mut self, mut count: usize) -> usize {
@@ -70,38 +48,6 @@ impl Parts {
             self.queue.pop_front();
         }
         count
-    }
-}
-
-/// Drops the frames of one stream from a sequence of buffers. A payload may go on in the next buffer, but a header is never split.
-struct FrameFilter {
-    stream: StreamId,
-    /// Bytes of the current frame that are in later buffers.
-    payload_left: usize,
-    keeps_frame: bool,
-    had_syn: bool,
-}
-
-impl FrameFilter {
-    fn retain(&mut self, frames: &mut Vec<u8>) {
-        let mut read = 0;
-        let mut kept = 0;
-        while let Some(header) = frames[read..].first_chunk::<HEADER_BYTES>()
-            && let Ok(header) = Header::decode(header)
-        {
-            let frame_end = read + HEADER_BYTES + header.payload_bytes();
-            let end = frame_end.min(frames.len());
-            self.payload_left = frame_end - end;
-            self.keeps_frame = header.stream != self.stream.0;
-            if self.keeps_frame {
-                frames.copy_within(read..end, kept);
-                kept += end - read;
-            } else {
-                self.had_syn |= header.flags.contains(Flags::SYN);
-            }
-            read = end;
-        }
-        frames.truncate(kept);
     }
 }
 
@@ -123,6 +69,18 @@ impl Batch {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Removes a range of the unwritten bytes.
+    pub(super) fn remove(&mut self, range: Range<usize>) {
+        let Self { parts, frames, written } = std::mem::take(self);
+        let mut position = 0;
+        for part in parts.queue.into_iter().chain([Bytes::from(frames).slice(written..)]) {
+            let [start, end] = [range.start, range.end].map(|at| at.saturating_sub(position).min(part.len()));
+            position += part.len();
+            self.parts.push(part.slice(..start));
+            self.parts.push(part.slice(end..));
+        }
     }
 
     /// Writes until the batch is empty or the connection is full, and returns the number of bytes.
@@ -163,20 +121,21 @@ mod tests {
 
     use super::*;
 
-    /// Returns a data frame with one byte.
-    fn frame(stream: u8) -> Vec<u8> {
-        vec![0, 0, 0, 0, 0, 0, 0, stream, 0, 0, 0, 1, b'x']
-    }
-
     #[test]
-    fn the_frames_behind_many_withdrawn_ones_are_written() {
-        let mut batch = Batch::default();
-        (0..2 * PARTS_PER_WRITE).for_each(|_| batch.parts.push(frame(1).into()));
-        batch.parts.push(frame(3).into());
-        batch.parts.withdraw(&mut batch.frames, StreamId(1));
-
-        let mut written = Vec::new();
-        batch.write(&mut written, &mut Context::from_waker(Waker::noop())).unwrap();
-        assert_eq!(written, frame(3));
+    fn any_range_can_be_removed_from_a_batch_that_is_partly_written() {
+        let mut cx = Context::from_waker(Waker::noop());
+        let all = Vec::from_iter(0..12);
+        for (written, start, end) in (0..12 * 12 * 13).map(|case| (case % 12, case / 12 % 12, case / 144)) {
+            if written > start || start > end {
+                continue;
+            }
+            let mut batch = Batch { frames: all[7..].to_vec(), ..Batch::default() };
+            [0..3, 3..7].into_iter().for_each(|part| batch.parts.push(all[part].to_vec().into()));
+            batch.written = batch.parts.advance(written);
+            batch.remove(start - written..end - written);
+            let mut rest = Vec::new();
+            batch.write(&mut rest, &mut cx).unwrap();
+            assert_eq!(rest, [&all[written..start], &all[end..]].concat());
+        }
     }
 }

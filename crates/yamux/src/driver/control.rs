@@ -3,9 +3,7 @@
 use super::shared::Shared;
 use super::{now, stream::Stream};
 use crate::{error::OpenError, session::additions::AdditionsExt as _};
-use bytes::Bytes;
 use std::future::poll_fn;
-use std::io::{self, IoSlice};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -39,7 +37,7 @@ impl Control {
     /// # Errors
     /// See [`OpenError`]; [`OpenError::Unacknowledged`] is not among them.
     pub async fn open(&self) -> Result<Stream, OpenError> {
-        let id = poll_fn(|cx| self.shared.lock().poll_open(cx, false, now())).await?;
+        let id = poll_fn(|cx| self.shared.lock().poll_open(cx, now())).await?;
         Ok(Stream::new(self.shared.clone(), id))
     }
 
@@ -108,19 +106,9 @@ impl Control {
 
 /// The methods of a [`Control`] for net/rpc's client.
 pub trait ControlExt {
-    /// Opens a stream together with its first write, which works like [`poll_begin`](super::stream::ExchangeExt::poll_begin). `parts` must not be empty, and `lent` is for
-    /// [`lend`](super::stream::ExchangeExt::lend). Returns the stream and the number of written bytes.
-    /// `is_unary`: each reply is read whole, and so gets the connection's remembered window in advance.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::NotConnected`], with an [`OpenError`].
-    fn poll_open_exchange(
-        &self,
-        cx: &mut Context<'_>,
-        parts: &[IoSlice<'_>],
-        lent: Option<&Bytes>,
-        is_unary: bool,
-    ) -> Poll<io::Result<(Stream, usize)>>;
+    /// Returns a stream that its [first request](super::stream::ExchangeExt::begin) opens, so that a call that is dropped earlier leaves
+    /// no trace. `is_unary`: each reply is read whole, and so gets the connection's remembered window in advance.
+    fn unopened_stream(&self, is_unary: bool) -> Stream;
 
     /// See the session's [`offer_extension`](crate::session::additions::AdditionsExt::offer_extension).
     fn offer_extension(&self, version: u8);
@@ -136,15 +124,9 @@ pub trait ControlExt {
 }
 
 impl ControlExt for Control {
-    fn poll_open_exchange(
-        &self,
-        cx: &mut Context<'_>,
-        parts: &[IoSlice<'_>],
-        lent: Option<&Bytes>,
-        is_unary: bool,
-    ) -> Poll<io::Result<(Stream, usize)>> {
-        let opened = self.shared.lock().poll_open_exchange(cx, parts, lent, is_unary, now());
-        opened.map_ok(|(id, written)| (Stream::new(self.shared.clone(), id), written))
+    fn unopened_stream(&self, is_unary: bool) -> Stream {
+        let id = self.shared.lock().add_unopened(is_unary);
+        Stream::new(self.shared.clone(), id)
     }
 
     fn offer_extension(&self, version: u8) {

@@ -1,13 +1,13 @@
 //! State shared by the driver, the control and the streams of one connection.
 
 mod driving; // operations of the driver: input, timeouts, end
-mod exchanges; // requests that are withdrawn, cancelled, or known to be unread
-mod loans; // large writes, which are not copied
-mod replies; // large replies, which are received whole
+mod exchanges; // requests that are cancelled, or known to be unread
+mod replies; // replies, which arrive whether or not their reader is polled
+mod requests; // requests, which the driver sends by itself
 mod streams; // operations of a stream's handle: read, write, close
-mod wakers; // tasks that wait for the same event
+mod wakers; // tasks that wait for the same resource
 
-use super::batch::Parts;
+use super::batch::{Batch, Parts};
 use crate::deadlines::Deadlines;
 use crate::error::OpenError;
 use crate::session::{NextRead, PingId, Session, StreamKey};
@@ -17,6 +17,7 @@ use crate::{
 };
 use bytes::BytesMut;
 pub use replies::ReplyBuffer;
+pub(super) use requests::ExchangeId;
 use slab::Slab;
 use std::collections::VecDeque;
 use std::io;
@@ -25,7 +26,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// Size from which a write is large: it waits for its turn at a full output, and its lent bytes are not copied.
+/// Size from which a write is large: it waits for its turn at a full output.
 const LARGE_WRITE_BYTES: usize = 16 * 1024;
 
 /// Index of a [`Cell`]. The session stores it for each stream; `None` once the stream's handle is gone.
@@ -43,16 +44,19 @@ impl Shared {
             accepting: Accepting::default(),
             driver: None,
             is_driver_woken: false,
-            openers: wakers::WakerSet::default(),
+            openers: wakers::WakerQueue::default(),
+            has_woken_openers: false,
             output_waiters: Vec::new(),
-            continued_writers: VecDeque::new(),
+            requests: requests::Requests::default(),
             pongs: Vec::new(),
             end_waiters: Vec::new(),
             parts: Parts::default(),
             is_vectored,
             last_output_bytes: 0,
             writing: 0,
-            continued_bytes: 0,
+            blocked_batch: Batch::default(),
+            request_bytes: 0,
+            batch_number: 0,
             exchanges: exchanges::Exchanges::default(),
             blocked: Deadlines::default(),
             phase: Phase::Running,
@@ -85,13 +89,15 @@ enum Phase {
 pub(super) struct Status {
     /// Bytes that wait to be written to the connection.
     pub(super) waiting: usize,
-    /// Streams wait for room in the output.
+    /// Tasks wait for room in the output, or can open a stream now.
     pub(super) has_writers: bool,
-    /// The driver can [continue](loans) a write.
-    pub(super) can_continue: bool,
+    /// The driver can frame [requests].
+    pub(super) can_frame: bool,
+    /// Bytes of requests in the last batch.
+    pub(super) request_bytes: usize,
     pub(super) next_read: Option<NextRead>,
     pub(super) is_closing: bool,
-    /// The output has the beginning of an exchange.
+    /// The next batch will have the beginning of an exchange.
     pub(super) begins_exchange: bool,
     pub(super) timeout: Option<Instant>,
 }
@@ -105,6 +111,7 @@ struct Accepting {
 /// State of a stream that its handle uses.
 #[derive(Debug)]
 struct Cell {
+    /// [`StreamKey::NONE`] until the first request opens the stream.
     key: StreamKey,
     /// Received data that was not read yet.
     input: BytesMut,
@@ -115,12 +122,8 @@ struct Cell {
     /// This side has reset the stream at its open timeout or its close timeout.
     is_overdue: bool,
     exchange: exchanges::Exchange,
-    /// See [`super::stream::ExchangeExt::lend`]. Few streams have a loan, and the others pay for one pointer.
-    loans: Option<Box<loans::Loans>>,
-    /// The reader waits for a [reply](replies).
-    reply_buffer: Option<ReplyBuffer>,
-    /// Length of the reply with which `input` begins, if that is received whole. Its bytes are credited as they arrive.
-    reply_bytes: u32,
+    reply: replies::Reply,
+    turn: streams::Turn,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -134,9 +137,8 @@ impl Cell {
             is_reset: false,
             is_overdue: false,
             exchange: exchanges::Exchange::default(),
-            loans: None,
-            reply_buffer: None,
-            reply_bytes: 0,
+            reply: replies::Reply::default(),
+            turn: streams::Turn::default(),
             reader: None,
             writer: None,
         }
@@ -149,6 +151,7 @@ impl Cell {
 
     fn mark_reset(&mut self) {
         self.is_reset = true;
+        self.exchange.request = super::request::Request::default();
         wake(&mut self.reader);
         wake(&mut self.writer);
     }
@@ -164,12 +167,13 @@ pub(super) struct Inner {
     driver: Option<Waker>,
     /// The driver has been woken since its last poll began.
     is_driver_woken: bool,
-    /// Tasks that wait to open a stream, or to begin an exchange.
-    openers: wakers::WakerSet,
+    /// Tasks that wait to open a stream.
+    openers: wakers::WakerQueue,
+    /// The driver's current poll has woken some of them.
+    has_woken_openers: bool,
     /// Streams whose writers wait for output to be written, oldest first, with the bytes that each would write.
     output_waiters: Vec<(CellId, usize)>,
-    /// Streams whose writes the driver [continues](loans), in the order of their turns.
-    continued_writers: VecDeque<CellId>,
+    requests: requests::Requests,
     pongs: Vec<(PingId, oneshot::Sender<Duration>)>,
     end_waiters: Vec<Waker>,
     /// Output that comes before the session's output.
@@ -180,8 +184,12 @@ pub(super) struct Inner {
     last_output_bytes: usize,
     /// Bytes that the driver took from the session's output and has not written yet.
     pub(super) writing: usize,
-    /// Bytes of continued writes with which that output ends.
-    continued_bytes: usize,
+    /// Those bytes, between two of the driver's attempts to write them.
+    pub(super) blocked_batch: Batch,
+    /// Bytes of requests with which the driver's batch ends.
+    request_bytes: usize,
+    /// Number of the batch that the driver takes next.
+    batch_number: u64,
     exchanges: exchanges::Exchanges,
     /// Dropped streams whose peers have used up their windows, with the times of their resets.
     blocked: Deadlines,
@@ -198,11 +206,6 @@ fn over() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, "the yamux session is over")
 }
 
-/// Error of an exchange whose request the peer has not read.
-pub(super) fn unread(cause: OpenError) -> io::Error {
-    io::Error::new(io::ErrorKind::NotConnected, cause)
-}
-
 fn was_reset() -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionReset, "the yamux stream was reset")
 }
@@ -211,12 +214,7 @@ fn was_reset() -> io::Error {
 impl Inner {
     /// Opens a stream. Pending while the limit of unacknowledged streams is reached, while nothing could be written to
     /// it, or while the session is [in doubt](Self::check_pause).
-    pub(super) fn poll_open(
-        &mut self,
-        cx: &mut Context<'_>,
-        is_unary: bool,
-        now: Instant,
-    ) -> Poll<Result<CellId, OpenError>> {
+    pub(super) fn poll_open(&mut self, cx: &mut Context<'_>, now: Instant) -> Poll<Result<CellId, OpenError>> {
         if !self.is_running() {
             return Poll::Ready(Err(OpenError::Over));
         }
@@ -224,7 +222,7 @@ impl Inner {
             self.openers.register(cx.waker());
             return Poll::Pending;
         }
-        match self.session.open_as(now, None, is_unary) {
+        match self.session.open(now, None) {
             Ok(key) => {
                 self.wake_driver();
                 Poll::Ready(Ok(self.add_cell(key)))

@@ -1,9 +1,9 @@
 //! A stream as `AsyncRead` and `AsyncWrite`.
 
-use super::now;
-use super::shared::{CellId, ReplyBuffer, Shared};
+use super::shared::{CellId, ExchangeId, ReplyBuffer, Shared};
+use super::{now, request::Request};
 use crate::stream::StreamId;
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -22,11 +22,18 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub struct Stream {
     shared: Shared,
     cell: CellId,
+    /// The number of the stream's next exchange.
+    next_number: u64,
 }
 
 impl Stream {
     pub(super) fn new(shared: Shared, cell: CellId) -> Self {
-        Self { shared, cell }
+        let next_number = shared.lock().next_exchange_number();
+        Self { shared, cell, next_number }
+    }
+
+    fn next_exchange(&self) -> ExchangeId {
+        ExchangeId { cell: self.cell, number: self.next_number }
     }
 
     /// Returns the stream's ID on the wire; `None` once both sides have closed it.
@@ -43,57 +50,61 @@ impl Stream {
 
 /// The methods of a [`Stream`] that carries one request and its reply after another.
 pub trait ExchangeExt {
-    /// Writes as `poll_write_vectored` does, unless the peer has sent a go-away or the session is over: for a stream that is used for one
-    /// exchange after another. What this has written was sent before the answer to any ping behind a go-away.
+    /// Hands a request to the driver, which sends it whether or not anybody polls the stream. The request must not be empty, and nothing
+    /// else may be written to the stream until the response begins. A request that has not begun when a go-away arrives is never sent.
     ///
-    /// # Errors
-    /// [`io::ErrorKind::NotConnected`]: nothing was written for that reason; otherwise as `poll_write`. Later reads and writes fail with
-    /// that kind too, if the peer has certainly not acted on this exchange: the session ended before the first byte had left, or a proconsul
-    /// server has finished a graceful stop without a response.
-    fn poll_begin(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>>;
+    /// Reads fail with [`io::ErrorKind::NotConnected`] and an [`OpenError`](crate::OpenError) if the peer has certainly not acted on the
+    /// request: its first byte has not left, the peer has refused the stream, or a proconsul server has finished a graceful stop without
+    /// a response.
+    fn begin(&mut self, request: Request);
+
+    /// Returns a handle for the request of the next call of [`begin`](Self::begin).
+    fn next_request(&self) -> RequestHandle;
 
     /// Appends all received bytes to `into`, and returns their number. An empty `into` is replaced by the stream's own buffer, which
     /// saves a copy. It reports the end of the stream and errors as `poll_read` does.
     ///
-    /// With a `reply_buffer`, the next byte begins a reply. If it accepts that reply, the stream is ready only when all of the reply
-    /// has arrived, or the stream has ended.
+    /// After a pending read, the driver receives up to `bytes_max` bytes without waiting for the reader. With a `reply_buffer`, the next
+    /// byte begins a reply. If that function finds the reply's length, the stream is ready only when all of the reply has arrived, or
+    /// the stream has ended.
     fn poll_read_reply(
         &mut self,
         cx: &mut Context<'_>,
         into: &mut BytesMut,
+        bytes_max: u32,
         reply_buffer: Option<ReplyBuffer>,
     ) -> Poll<io::Result<usize>>;
-
-    /// Lets the next writes share `bytes` instead of copying them, if their last part is the rest of `bytes`. The loan ends when such a
-    /// write takes all its parts. A stream may have several loans. Such a write may go on while it is pending, so repeat it until it
-    /// is ready, or give the stream up.
-    fn lend(&mut self, bytes: &Bytes);
 
     /// Returns true if an idle stream may carry another exchange. It may not if it has bytes or an end to read, or if an earlier reply has
     /// left it a larger window than the next reply should begin with: yamux cannot take a window back.
     fn is_reusable(&self) -> bool;
 
-    /// As [`reset`](Stream::reset), for an exchange whose caller has gone. Bytes that have not left are withdrawn, and a Consul server gets the
+    /// As [`reset`](Stream::reset), for an exchange whose caller has gone. A request that has not begun to leave is withdrawn, and a Consul server gets the
     /// reset only when that cannot end its session.
     fn cancel(&mut self);
 }
 
 impl ExchangeExt for Stream {
-    fn poll_begin(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        self.shared.lock().poll_begin(self.cell, cx, parts, now())
+    fn begin(&mut self, request: Request) {
+        self.next_number = self.shared.lock().begin(self.next_exchange(), request);
+    }
+
+    fn next_request(&self) -> RequestHandle {
+        RequestHandle { shared: self.shared.clone(), id: self.next_exchange() }
     }
 
     fn poll_read_reply(
         &mut self,
         cx: &mut Context<'_>,
         into: &mut BytesMut,
+        bytes_max: u32,
         reply_buffer: Option<ReplyBuffer>,
     ) -> Poll<io::Result<usize>> {
         let mut received = BytesMut::new();
         let mut inner = self.shared.lock();
         let polled = inner.poll_input(self.cell, cx, |input| received = std::mem::take(input));
-        if let (Poll::Pending, Some(reply_buffer)) = (&polled, reply_buffer) {
-            inner.await_reply(self.cell, reply_buffer);
+        if polled.is_pending() {
+            inner.await_reply(self.cell, bytes_max, reply_buffer);
         }
         drop(inner);
         if into.is_empty() {
@@ -104,16 +115,32 @@ impl ExchangeExt for Stream {
         polled
     }
 
-    fn lend(&mut self, bytes: &Bytes) {
-        self.shared.lock().lend(self.cell, bytes);
-    }
-
     fn is_reusable(&self) -> bool {
         self.shared.lock().is_reusable(self.cell)
     }
 
     fn cancel(&mut self) {
         self.shared.lock().cancel(self.cell, now());
+    }
+}
+
+/// Refers to the request of one exchange, for as long as its stream exists and has begun no other.
+#[derive(Debug)]
+pub struct RequestHandle {
+    shared: Shared,
+    id: ExchangeId,
+}
+
+impl RequestHandle {
+    /// Returns true if the request has been handed to the driver, and the connection has taken no byte of it so far.
+    pub fn is_unsent(&self) -> bool {
+        self.shared.lock().is_unsent(self.id)
+    }
+
+    /// Ends the exchange and returns true, if no byte of the request has left. Otherwise, or if the driver is writing it at this moment,
+    /// the exchange goes on.
+    pub fn withdraw(&self) -> bool {
+        self.shared.lock().withdraw(self.id)
     }
 }
 

@@ -37,6 +37,12 @@ impl<T> Session<T> {
         Ok(key)
     }
 
+    /// Returns the number of streams that may be opened before the peer acknowledges another.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn opens_left(&self) -> usize {
+        self.config.accept_backlog.saturating_sub(self.unacked) as usize
+    }
+
     fn next_stream_id(&mut self) -> Result<StreamId, OpenError> {
         match self.over {
             Some(SessionError::GoAway(_)) => return Err(OpenError::RemoteGoAway),

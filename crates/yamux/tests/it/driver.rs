@@ -3,14 +3,14 @@
 mod endings; // closes, failures, timeouts
 mod exchanges; // requests that are withdrawn, cancelled or unread
 mod flow; // data, half-close, windows, wake-ups
-mod large_messages; // writes and replies that the driver completes by itself
+mod large_messages; // requests and replies that the driver completes by itself
 mod oracle; // the `yamux` crate on the other end
-mod output; // gathered writes, lent buffers, a full connection
+mod output; // gathered writes, shared buffers, a full connection
 mod stalls; // outages, narrow links, pauses of the process
 
 use proconsul_yamux::{
     Config, Connection, ConnectionError, Control, Incoming, Side,
-    internal::{Flags, Header, Kind},
+    internal::{ControlExt as _, ExchangeExt as _, Flags, Header, Kind, Request},
 };
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -56,6 +56,14 @@ fn pair(capacity: usize) -> ((Control, Incoming, Task), (Control, Incoming, Task
 fn by_hand(capacity: usize) -> (DuplexStream, (Control, Incoming, Task)) {
     let (here, there) = tokio::io::duplex(capacity);
     (here, start(there, Side::Server, Config::default()))
+}
+
+/// Begins an exchange on a new stream, whose request is `head` and then `body`.
+fn begin(control: &Control, head: &[u8], body: bytes::Bytes) -> proconsul_yamux::Stream {
+    let (mut stream, mut request) = (control.unopened_stream(true), Request::new(head.to_vec()));
+    request.push(body);
+    stream.begin(request);
+    stream
 }
 
 fn frame(kind: Kind, flags: Flags, stream: u32, length: u32) -> [u8; 12] {

@@ -1,7 +1,7 @@
 //! Operations of the driver on the shared state: input, timeouts, end.
 
 use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, Phase, Status, wake};
-use crate::error::SessionError;
+use crate::error::{OpenError, SessionError};
 use crate::session::{Event, StreamKey, earliest};
 use crate::{
     driver::{OUTPUT_WRITERS_MAX, batch::Batch},
@@ -12,7 +12,7 @@ use std::time::Instant;
 
 impl Inner {
     pub(in crate::driver) fn begin_poll(&mut self, waker: &Waker) -> Status {
-        self.is_driver_woken = false;
+        (self.is_driver_woken, self.has_woken_openers) = (false, false);
         match &mut self.driver {
             Some(known) => known.clone_from(waker),
             none => *none = Some(waker.clone()),
@@ -21,36 +21,45 @@ impl Inner {
     }
 
     pub(in crate::driver) fn status(&self) -> Status {
+        let begins_exchange = self.can_begin();
         Status {
             waiting: self.output_waiting(),
-            has_writers: !self.output_waiters.is_empty(),
-            can_continue: self.writing == 0 && !self.continued_writers.is_empty(),
+            has_writers: !self.output_waiters.is_empty() || self.openers_to_wake() > 0,
+            can_frame: self.writing == 0 && (begins_exchange || self.can_continue()),
+            request_bytes: self.request_bytes,
             next_read: self.session.next_read(),
             // An end of input need not follow the peer's last frame: a standard output, for example, stays open.
             is_closing: self.is_closing() || self.session.is_remote_drained(),
-            begins_exchange: self.exchanges.has_begun(),
+            begins_exchange,
             timeout: earliest(self.session.poll_timeout(), earliest(self.exchanges.timeout(), self.blocked.next())),
         }
     }
 
     /// Returns the number of bytes that wait to be written to the connection.
     pub(in crate::driver) fn output_waiting(&self) -> usize {
-        self.writing + self.parts.len() + self.session.output_len()
+        self.writing + self.output_len()
+    }
+
+    /// Returns the number of bytes in the batch that the driver takes next.
+    pub(super) fn output_len(&self) -> usize {
+        self.parts.len() + self.session.output_len()
     }
 
     /// Returns the number of bytes that streams may add to the output.
     pub(super) fn room(&self) -> usize {
-        OUTPUT_WRITERS_MAX.saturating_sub(self.output_waiting() - self.continued_bytes.min(self.writing))
+        OUTPUT_WRITERS_MAX.saturating_sub(self.output_waiting() - self.request_bytes.min(self.writing))
     }
 
     /// Moves all output into `batch`, which is empty.
     pub(in crate::driver) fn take_output(&mut self, batch: &mut Batch) {
-        self.continued_bytes = self.continue_writes();
+        let before = self.output_len();
+        self.frame_requests();
+        self.request_bytes = self.output_len() - before;
         std::mem::swap(&mut self.parts, &mut batch.parts);
         self.session.swap_output(&mut batch.frames);
         self.last_output_bytes = batch.frames.len();
         self.writing = batch.len();
-        self.exchanges.end_batch();
+        self.batch_number += 1;
     }
 
     pub(in crate::driver) fn is_closing(&self) -> bool {
@@ -90,12 +99,11 @@ impl Inner {
         }
         if self.session.streams() < streams {
             for (_, cell) in &mut self.cells {
-                if self.session.state(cell.key).is_none() {
+                if cell.key != StreamKey::NONE && self.session.state(cell.key).is_none() {
                     cell.is_overdue |= !cell.is_reset && !cell.is_finished;
                     cell.mark_reset();
                 }
             }
-            self.wake_openers();
         }
         Ok(())
     }
@@ -103,15 +111,13 @@ impl Inner {
     fn on_event(&mut self, event: Event<'_>, now: Instant, readers: &mut Vec<Waker>) {
         match event {
             Event::Opened(key) => self.on_opened(key),
-            Event::Acked(key) => {
-                self.on_accepted(key, now);
-                self.wake_openers();
-            }
+            Event::Acked(key) => self.on_accepted(key, now),
             Event::GoAway(_) => {
                 if self.session.is_remote_drained() {
                     self.on_drained();
                 }
-                self.wake_openers();
+                self.fail_queued(OpenError::RemoteGoAway);
+                self.openers.wake_first(usize::MAX);
             }
             Event::Data { stream, bytes, more } => {
                 self.on_response(stream);
@@ -128,10 +134,9 @@ impl Inner {
             }
             Event::Finished(stream) => {
                 self.on_response(stream);
-                if let Some(cell) = self.cell_of(stream) {
-                    cell.finish_input();
+                if let Some(&Some(id)) = self.session.get(stream) {
+                    self.on_finished(id);
                 }
-                self.wake_openers();
             }
             Event::Reset(stream) => {
                 if let Some(cell) = self.cell_of(stream) {
@@ -139,7 +144,6 @@ impl Inner {
                     cell.mark_reset();
                 }
                 self.session.release(stream);
-                self.wake_openers();
             }
             Event::Pong { id, rtt } => {
                 self.on_pong(rtt, now);
@@ -175,8 +179,24 @@ impl Inner {
         self.cells.get_mut(id)
     }
 
-    pub(super) fn wake_openers(&mut self) {
-        self.openers.wake_all();
+    /// Returns how many of the tasks that wait to open a stream could do so now.
+    fn openers_to_wake(&self) -> usize {
+        let must_wait = self.openers.is_empty() || self.exchanges.is_in_doubt() || self.room() == 0;
+        if must_wait { 0 } else { self.session.opens_left() }
+    }
+
+    /// Wakes as many of those tasks as can proceed.
+    pub(in crate::driver) fn wake_openers(&mut self) {
+        if let count @ 1.. = self.openers_to_wake() {
+            // The places of woken tasks look free until those have run, which is after this poll of the driver.
+            if !std::mem::replace(&mut self.has_woken_openers, true) {
+                self.openers.wake_first(count);
+            }
+            if !self.openers.is_empty() {
+                // A woken task may never open its stream. The driver's next poll gives the unused places to the others.
+                self.wake_driver();
+            }
+        }
     }
 
     /// Wakes all small writers, and as many large writers as the output has room for. A stream that has had its turn
@@ -189,7 +209,7 @@ impl Inner {
         let (turn_bytes, waiters) = (self.session.frame_bytes_max(), self.output_waiters.len());
         self.output_waiters.retain(|&(id, bytes)| {
             let Some(cell) = self.cells.get_mut(id) else { return false };
-            let turn = self.exchanges.rest_of_turn(&cell.exchange, turn_bytes);
+            let turn = turn_bytes.saturating_sub(cell.turn.bytes_in(self.batch_number));
             if turn == 0 || room == 0 && bytes >= LARGE_WRITE_BYTES {
                 return true;
             }
@@ -201,7 +221,6 @@ impl Inner {
             // A woken writer may never write. The driver's next poll gives the unused room to the others.
             self.wake_driver();
         }
-        self.wake_openers();
     }
 
     /// Ends the session: from now on, streams can only read buffered data.
@@ -210,15 +229,14 @@ impl Inner {
             return;
         }
         self.phase = Phase::Over;
-        self.withdraw_queued();
+        self.withdraw_all();
         for (_, cell) in &mut self.cells {
             cell.mark_reset();
         }
         self.output_waiters.clear();
-        self.continued_writers.clear();
         self.pongs.clear();
         wake(&mut self.accepting.waker);
-        self.wake_openers();
+        self.openers.wake_first(usize::MAX);
     }
 
     /// Marks the connection as closed, and wakes those that wait for its end.

@@ -1,36 +1,28 @@
 //! Exchanges: a request and its response on a stream. What became of the request matters to its caller.
 //!
 //! ```text
-//!  begun ──▶ queued in the output ──▶ taken by the driver ──▶ accepted by the peer ──▶ response
-//!            │ cancel: withdrawn      │ cancel: CANCEL now,     │ cancel: RST
-//!            │ end: unread            │   and RST later         │ the peer is drained: unread
-//!                                     │ RST of the peer: unread
+//!  queued ──▶ in the driver's batch ──▶ taken by the connection ──▶ accepted by the peer ──▶ response
+//!  │ cancel: withdrawn               │ cancel: CANCEL now,        │ cancel: RST
+//!  │ end: unread                     │   and RST later            │ the peer is drained: unread
+//!                                    │ RST of the peer: unread
 //! ```
 //!
 //! A Consul server accepts one stream after the other: it sends ACK, and then reads the stream's first byte. If that read fails, it closes
 //! the whole connection, and HashiCorp's yamux fails a read after RST even if data has arrived. So SYN never leaves without data, and RST
 //! waits until that first byte has been read. That is certain once the peer has responded, or has accepted a later stream.
 
-use super::{CellId, Inner, unread};
+use super::{CellId, ExchangeId, Inner};
+use crate::driver::request::Request;
 use crate::error::OpenError;
 use crate::session::StreamKey;
-use bytes::Bytes;
-use std::io::{self, IoSlice};
-use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 /// Time after its ACK by which a peer is taken to have read a stream's first byte.
 const FIRST_READ_MAX: Duration = Duration::from_secs(1);
 
-/// Number of the batch of output that the driver takes next.
-type BatchNumber = u64;
-
 /// State of a connection's exchanges.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Exchanges {
-    batch: BatchNumber,
-    /// That batch has the beginning of an exchange.
-    has_begun: bool,
     /// The stream that the peer has accepted last, and the time from which it may be reset.
     accepted_last: Option<(StreamKey, Instant)>,
     /// Cancelled streams whose RST waits. All but one of them are unacknowledged, so the accept backlog bounds their number.
@@ -39,49 +31,38 @@ pub(super) struct Exchanges {
     doubted_at: Option<Instant>,
 }
 
-/// State of one stream's exchange. 0 stands for no batch.
+/// State of a stream's latest exchange.
 #[derive(Debug, Default)]
 pub(super) struct Exchange {
-    begun_in: BatchNumber,
-    written_in: BatchNumber,
-    /// Bytes that the stream has added to that batch.
-    written_bytes: u32,
-    /// This side has opened the stream, and the peer has sent neither ACK nor data.
-    is_unaccepted: bool,
-    /// The reason why the peer has certainly not read the request.
-    pub(super) unread: Option<OpenError>,
+    /// See [`ExchangeId`].
+    pub(super) number: u64,
+    pub(super) progress: Progress,
+    /// The bytes that are not framed yet.
+    pub(super) request: Request,
+    /// The request is among those that the driver continues.
+    pub(super) awaits_turn: bool,
+    /// See [`ControlExt::unopened_stream`](crate::internal::ControlExt::unopened_stream).
+    pub(super) is_unary: bool,
 }
 
-impl Default for Exchanges {
-    fn default() -> Self {
-        Self { batch: 1, has_begun: false, accepted_last: None, cancelled: Vec::new(), doubted_at: None }
-    }
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// The stream has had no request, or the peer has begun to respond to it.
+    #[default]
+    Idle,
+    /// No byte of the request is framed.
+    Queued,
+    /// The request has opened the stream, and the peer has sent nothing on it.
+    Unaccepted,
+    /// The request has begun on a stream that the peer has accepted.
+    Accepted,
+    /// The peer has certainly not read the request, for this reason.
+    Unread(OpenError),
 }
 
 impl Exchanges {
-    pub(super) fn has_begun(&self) -> bool {
-        self.has_begun
-    }
-
-    pub(super) fn note_write(&self, exchange: &mut Exchange, bytes: usize) {
-        // A turn is far shorter than 4 GiB.
-        exchange.written_bytes = (self.bytes_in_batch(exchange) + bytes) as u32;
-        exchange.written_in = self.batch;
-    }
-
-    /// Returns what is left of a stream's turn of `turn_bytes` in the next batch.
-    pub(super) fn rest_of_turn(&self, exchange: &Exchange, turn_bytes: usize) -> usize {
-        turn_bytes.saturating_sub(self.bytes_in_batch(exchange))
-    }
-
-    fn bytes_in_batch(&self, exchange: &Exchange) -> usize {
-        if exchange.written_in == self.batch { exchange.written_bytes as usize } else { 0 }
-    }
-
-    /// Notes that the driver has taken the output.
-    pub(super) fn end_batch(&mut self) {
-        self.batch += 1;
-        self.has_begun = false;
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.doubted_at.is_some()
     }
 
     /// Returns the time at which a waiting RST is due.
@@ -92,54 +73,10 @@ impl Exchanges {
 
 /// Operations of handles.
 impl Inner {
-    /// Opens a stream, and begins an exchange on it in the same batch of output.
-    pub(in crate::driver) fn poll_open_exchange(
-        &mut self,
-        cx: &mut Context<'_>,
-        parts: &[IoSlice<'_>],
-        lent: Option<&Bytes>,
-        is_unary: bool,
-        now: Instant,
-    ) -> Poll<io::Result<(CellId, usize)>> {
-        let id = ready!(self.poll_open(cx, is_unary, now)).map_err(unread)?;
-        if let Some(lent) = lent {
-            self.lend(id, lent);
-        }
-        // The SYN may have taken the last room in the output. A new stream has its whole window, so this write takes a byte or more.
-        let written = self.write(id, parts, self.room().min(self.rest_of_turn(id)).max(1));
-        let exchange = &mut self.cells[id].exchange;
-        exchange.is_unaccepted = true;
-        exchange.begun_in = self.exchanges.batch;
-        self.exchanges.has_begun = true;
-        Poll::Ready(Ok((id, written)))
-    }
-
-    /// Begins another exchange on a stream.
-    pub(in crate::driver) fn poll_begin(
-        &mut self,
-        id: CellId,
-        cx: &mut Context<'_>,
-        parts: &[IoSlice<'_>],
-        now: Instant,
-    ) -> Poll<io::Result<usize>> {
-        if !self.takes_streams() {
-            return Poll::Ready(Err(unread(OpenError::RemoteGoAway)));
-        }
-        self.session.advance(now);
-        if self.check_pause(now) {
-            self.openers.register(cx.waker());
-            return Poll::Pending;
-        }
-        let written = ready!(self.poll_write(id, cx, parts))?;
-        self.session.expect_reply(self.cells[id].key);
-        self.cells[id].exchange.begun_in = self.exchanges.batch;
-        self.exchanges.has_begun = true;
-        Poll::Ready(Ok(written))
-    }
-
     pub(in crate::driver) fn is_reusable(&self, id: CellId) -> bool {
         self.cells.get(id).is_some_and(|cell| {
-            cell.input.is_empty() && !cell.is_finished && !cell.is_reset && !self.session.has_excess_window(cell.key)
+            let is_idle = cell.input.is_empty() && cell.exchange.request.is_empty();
+            is_idle && !cell.is_finished && !cell.is_reset && !self.session.has_excess_window(cell.key)
         })
     }
 
@@ -151,7 +88,7 @@ impl Inner {
         if self.session.has_missed_keepalive(now) {
             self.doubt(now);
         }
-        self.exchanges.doubted_at.is_some()
+        self.exchanges.is_in_doubt()
     }
 
     pub(super) fn doubt(&mut self, now: Instant) {
@@ -162,31 +99,35 @@ impl Inner {
         }
     }
 
-    /// Gives a stream up. Its output that the driver has not taken is never sent.
+    /// Gives a stream up. A request of which the connection has taken no byte is never sent.
     pub(in crate::driver) fn cancel(&mut self, id: CellId, now: Instant) {
-        let is_running = self.is_running();
-        let Some(cell) = self.cells.get_mut(id).filter(|cell| !cell.is_reset) else { return };
+        let Some(cell) = self.cells.get(id).filter(|cell| !cell.is_reset) else { return };
+        if !self.withdraw(ExchangeId { cell: id, number: cell.exchange.number }) {
+            self.abort(id, now);
+        }
+    }
+
+    /// Ends an exchange whose request will never reach the peer's application.
+    pub(super) fn fail_unread(&mut self, id: CellId, cause: OpenError) {
+        self.cells[id].exchange.progress = Progress::Unread(cause);
+        self.abort(id, crate::driver::now());
+    }
+
+    /// Ends a stream here at once, and at the peer as soon as that is safe.
+    fn abort(&mut self, id: CellId, now: Instant) {
+        let cell = &mut self.cells[id];
+        let key = cell.key;
         cell.mark_reset();
-        if !is_running {
+        if !self.is_running() || self.session.state(key).is_none() {
             return;
         }
-        let key = cell.key;
-        if cell.exchange.written_in == self.exchanges.batch && self.withdraw(key) {
-            self.session.forget(key);
-        } else if self.may_reset(key, now) {
+        if self.may_reset(key, now) {
             self.session.reset(key);
         } else {
             self.session.announce_cancel(key);
             self.exchanges.cancelled.push(key);
         }
-        self.wake_openers();
-        self.wake_writers();
         self.wake_driver();
-    }
-
-    /// Removes a stream's frames from the output. Returns true if its SYN was among them.
-    fn withdraw(&mut self, key: StreamKey) -> bool {
-        self.session.stream_id(key).is_some_and(|id| self.parts.withdraw(self.session.output_mut(), id))
     }
 
     fn may_reset(&self, key: StreamKey, now: Instant) -> bool {
@@ -200,21 +141,29 @@ impl Inner {
     pub(super) fn on_accepted(&mut self, key: StreamKey, now: Instant) {
         self.exchanges.accepted_last = Some((key, now + FIRST_READ_MAX));
         if let Some(cell) = self.cell_of(key) {
-            cell.exchange.is_unaccepted = false;
+            cell.exchange.on_accepted();
         }
     }
 
     /// Ends the doubt about the session, unless the pong is for an earlier ping.
     pub(super) fn on_pong(&mut self, round_trip: Duration, now: Instant) {
-        if self.exchanges.doubted_at.take_if(|at| *at + round_trip <= now).is_some() {
-            self.wake_openers();
-        }
+        self.exchanges.doubted_at.take_if(|at| *at + round_trip <= now);
     }
 
     /// Notes that the peer has sent data or FIN on a stream.
     #[inline]
     pub(super) fn on_response(&mut self, key: StreamKey) {
         self.exchanges.accepted_last.take_if(|(last, _)| *last == key);
+    }
+
+    /// Handles the peer's FIN. A request that is still queued for that stream has to take another.
+    pub(super) fn on_finished(&mut self, id: CellId) {
+        let Some(cell) = self.cells.get_mut(id) else { return };
+        cell.exchange.on_accepted();
+        cell.finish_input();
+        if cell.exchange.progress == Progress::Queued {
+            self.fail_unread(id, OpenError::RemoteGoAway);
+        }
     }
 
     /// Sends the RSTs that have become safe.
@@ -232,42 +181,42 @@ impl Inner {
             waits
         });
         self.exchanges.cancelled = cancelled;
-        self.wake_openers();
     }
 
     /// Fails the exchanges without a response, after the peer has said that it is drained.
     pub(super) fn on_drained(&mut self) {
-        for (_, cell) in self.cells.iter_mut().filter(|(_, cell)| !cell.is_reset && cell.exchange.begun_in != 0) {
-            cell.exchange.unread = Some(OpenError::RemoteGoAway);
-            cell.mark_reset();
-        }
-    }
-
-    /// Withdraws the exchanges that are still in the output when the session ends.
-    pub(super) fn withdraw_queued(&mut self) {
-        let batch = self.exchanges.batch;
-        let queued = self.cells.iter_mut().filter(|(_, cell)| !cell.is_reset && cell.exchange.begun_in == batch);
-        let keys = queued.map(|(_, cell)| {
-            cell.exchange.unread = Some(OpenError::Over);
-            cell.key
-        });
-        for key in keys.collect::<Vec<_>>() {
-            self.withdraw(key);
+        for (_, cell) in self.cells.iter_mut().filter(|(_, cell)| !cell.is_reset && !cell.is_finished) {
+            if matches!(cell.exchange.progress, Progress::Unaccepted | Progress::Accepted) {
+                cell.exchange.progress = Progress::Unread(OpenError::RemoteGoAway);
+                cell.mark_reset();
+            }
         }
     }
 }
 
 impl Exchange {
-    /// Notes that the peer has sent data, which only an accepted stream can have.
+    pub(super) fn is_queued(&self, id: ExchangeId) -> bool {
+        self.number == id.number && self.progress == Progress::Queued
+    }
+
+    fn on_accepted(&mut self) {
+        if self.progress == Progress::Unaccepted {
+            self.progress = Progress::Accepted;
+        }
+    }
+
+    /// Notes that the peer has sent data. From now on, nothing makes the request count as unread.
     #[inline]
     pub(super) fn on_data(&mut self) {
-        self.is_unaccepted = false;
+        if matches!(self.progress, Progress::Unaccepted | Progress::Accepted) {
+            self.progress = Progress::Idle;
+        }
     }
 
     /// Notes a RST of the peer. In place of an ACK, it refuses the stream.
     pub(super) fn on_reset(&mut self) {
-        if self.is_unaccepted {
-            self.unread = Some(OpenError::RemoteGoAway);
+        if matches!(self.progress, Progress::Queued | Progress::Unaccepted) {
+            self.progress = Progress::Unread(OpenError::RemoteGoAway);
         }
     }
 }

@@ -1,8 +1,10 @@
-//! Large replies, which the driver receives whole before it wakes their reader.
+//! Replies, which arrive whether or not their reader is polled.
 //!
-//! A reader that takes each piece as it arrives is woken for every read of the connection, and copies every byte once more. And if its
-//! future is not polled for a while, the peer has to keep the reply, or give it up. So a reader may leave a [`ReplyBuffer`], which makes
-//! room for the reply. The reader would take all of it into memory anyway, so the driver opens the window by itself as the bytes arrive.
+//! If the window of a reply opened only as it is read, a future that is not polled for a while would make the peer keep the reply, or give
+//! it up. The reader will take all of it into memory anyway, so the driver opens the window by itself as the bytes arrive.
+//!
+//! A reader that takes each piece as it arrives is also woken for every read of the connection, and copies every byte once more. So a
+//! reader may leave a [`ReplyBuffer`], which finds the reply's length and makes room for it. The reader is then woken only at the end.
 
 use super::{Cell, CellId, Inner};
 use crate::frame::HEADER_BYTES;
@@ -15,7 +17,8 @@ use bytes::BytesMut;
 use std::task::Waker;
 
 /// Gets the bytes of a reply that have arrived, and the stream's window. If the reply is to be received whole, it returns the reply's
-/// length, and makes room for its rest or at least for that window. It is called again when that room is used up.
+/// length, and makes room for its rest or at least for that window. It is called again when that room is used up, and after `None` when
+/// more bytes have arrived.
 pub type ReplyBuffer = fn(&mut BytesMut, usize) -> Option<u32>;
 
 /// Length from which a whole frame may be the beginning of a large reply.
@@ -24,50 +27,85 @@ const FIRST_FRAME_BYTES_MIN: usize = 16 * 1024;
 /// Bytes of a reply that a [`ReplyBuffer`] gets to see, beyond those of earlier frames.
 const SHOWN_BYTES: usize = 512;
 
+/// The reply for which a stream's reader waits. The stream's input begins with it, or with its rest.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Reply {
+    /// Bytes that are received without the reader. 0: the reader does not wait for a reply.
+    bytes_max: u32,
+    buffer: Option<ReplyBuffer>,
+    /// The length that `buffer` has found, or 0.
+    length: u32,
+    /// Bytes at the start of the input that have been credited to the stream's window.
+    credited: u32,
+}
+
+impl Reply {
+    /// Notes that the reader has taken `count` bytes, and returns how many of them have been credited already.
+    #[inline]
+    pub(super) fn on_read(&mut self, count: usize) -> usize {
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
+        let credited = count.min(self.credited);
+        *self =
+            Self { length: self.length.saturating_sub(count), credited: self.credited - credited, ..Self::default() };
+        credited as usize
+    }
+}
+
 impl Cell {
-    /// Returns true while the driver receives a reply into its buffer.
+    /// Returns true while the driver receives a reply of a known length into its buffer.
     #[inline]
     pub(super) fn is_within_reply(&self) -> bool {
-        self.input.len() < self.reply_bytes as usize && !self.is_finished && !self.is_reset
+        self.input.len() < self.reply.length as usize && !self.is_finished && !self.is_reset
     }
 
-    /// Appends data to the input. `more`: its frame goes on. Returns the number of bytes that a reply's buffer has taken.
+    /// Appends data to the input. `more`: its frame goes on.
     #[inline]
-    fn receive(&mut self, mut bytes: &[u8], more: bool, window: impl FnOnce() -> usize) -> usize {
-        let in_reply = |cell: &Self| cell.input.len().min(cell.reply_bytes as usize);
-        let before = in_reply(self);
-        match self.reply_buffer {
-            Some(make_room) if self.reply_bytes == 0 && (more || bytes.len() >= FIRST_FRAME_BYTES_MIN) => {
+    fn receive(&mut self, mut bytes: &[u8], more: bool, window: impl FnOnce() -> usize) {
+        match self.reply.buffer {
+            Some(make_room) if self.reply.length == 0 && (more || bytes.len() >= FIRST_FRAME_BYTES_MIN) => {
                 let shown;
                 (shown, bytes) = bytes.split_at(bytes.len().min(SHOWN_BYTES));
                 self.input.extend_from_slice(shown);
-                self.reply_bytes = make_room(&mut self.input, window()).unwrap_or(0);
-                self.reply_buffer.take_if(|_| self.reply_bytes == 0);
+                self.reply.length = make_room(&mut self.input, window()).unwrap_or(0);
             }
             Some(make_room) if self.is_within_reply() && self.input.capacity() - self.input.len() < bytes.len() => {
                 make_room(&mut self.input, window());
             }
             _ => {}
         }
-        if more && self.reply_bytes == 0 && self.input.len() < FIRST_FRAME_BYTES_MIN {
+        if more && self.reply.length == 0 && self.input.len() < FIRST_FRAME_BYTES_MIN {
             // The rest of the frame often fits then, and this part is not copied again.
             self.input.reserve(2 * bytes.len());
         }
         self.input.extend_from_slice(bytes);
-        in_reply(self) - before
     }
 
-    fn credit_reply<T>(&self, session: &mut Session<T>, bytes: usize) {
-        session.expect_rest(self.key, (self.reply_bytes as usize).saturating_sub(self.input.len()));
-        session.consumed_adaptively(self.key, bytes, 0, || (now(), usize::MAX));
+    /// Opens the window for the bytes of the reply that have arrived. A small reply needs no more window, and is credited when it is read.
+    #[inline]
+    fn credit_reply<T>(&mut self, session: &mut Session<T>) {
+        let (arrived, Reply { bytes_max, length, credited, .. }) = (self.input.len(), self.reply);
+        let limit = match length {
+            0 if arrived < FIRST_FRAME_BYTES_MIN => return,
+            0 => bytes_max,
+            _ => length,
+        };
+        let due = arrived.min(limit as usize).saturating_sub(credited as usize);
+        if due == 0 {
+            return;
+        }
+        self.reply.credited += due as u32;
+        if length > 0 {
+            session.expect_rest(self.key, (length as usize).saturating_sub(arrived));
+        }
+        session.consumed_adaptively(self.key, due, 0, || (now(), usize::MAX));
     }
 }
 
 impl Inner {
-    /// Leaves a [`ReplyBuffer`] for a stream whose next byte begins a reply.
-    pub(in crate::driver) fn await_reply(&mut self, id: CellId, reply_buffer: ReplyBuffer) {
-        if let Some(cell) = self.cells.get_mut(id).filter(|cell| cell.reply_bytes == 0) {
-            cell.reply_buffer = Some(reply_buffer);
+    /// Notes that a stream's reader waits for a reply. With a `buffer`, the stream's next byte begins that reply.
+    pub(in crate::driver) fn await_reply(&mut self, id: CellId, bytes_max: u32, buffer: Option<ReplyBuffer>) {
+        if let Some(cell) = self.cells.get_mut(id).filter(|cell| cell.reply.length == 0) {
+            (cell.reply.bytes_max, cell.reply.buffer) = (bytes_max, buffer);
         }
     }
 
@@ -77,10 +115,8 @@ impl Inner {
         let (session, cell) = (&mut self.session, self.cells.get_mut(id)?);
         let key = cell.key;
         cell.exchange.on_data();
-        let in_reply = cell.receive(bytes, more, || session.outstanding(key));
-        if in_reply > 0 {
-            cell.credit_reply(session, in_reply);
-        }
+        cell.receive(bytes, more, || session.outstanding(key));
+        cell.credit_reply(session);
         if cell.is_within_reply() { None } else { cell.reader.take() }
     }
 
@@ -88,7 +124,7 @@ impl Inner {
     pub(in crate::driver) fn take_reply(&mut self, key: StreamKey, bytes: usize) -> Option<BytesMut> {
         let cell = self.cell_of(key).filter(|cell| cell.is_within_reply())?;
         let end = cell.input.len() + bytes;
-        (end <= cell.input.capacity().min(cell.reply_bytes as usize + HEADER_BYTES))
+        (end <= cell.input.capacity().min(cell.reply.length as usize + HEADER_BYTES))
             .then(|| std::mem::take(&mut cell.input))
     }
 
@@ -108,7 +144,7 @@ impl Inner {
         reply.truncate(end);
         if let Some(cell) = self.session.get(key).copied().flatten().and_then(|id| self.cells.get_mut(id)) {
             cell.input = reply;
-            cell.credit_reply(&mut self.session, in_place);
+            cell.credit_reply(&mut self.session);
         }
         read - in_place
     }

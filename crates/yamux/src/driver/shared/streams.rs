@@ -1,13 +1,14 @@
 //! Operations of a stream's handle on the shared state: read, write, close.
 
-use super::{Cell, CellId, Inner, over, unread, was_reset};
+use super::exchanges::Progress;
+use super::{Cell, CellId, Inner, over, was_reset};
 use crate::frame::HEADER_BYTES;
 use crate::session::StreamKey;
 use crate::{
     driver::{OUTPUT_WRITERS_MAX, now},
     session::{growth::GrowthExt as _, send::BatchingExt as _},
 };
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
 use std::io::{self, IoSlice};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -19,14 +20,38 @@ const RESET_DELAY: Duration = Duration::from_millis(500);
 
 const OVERDUE: &str = "the yamux stream was reset, because the peer did not acknowledge or close it in time";
 
+/// The bytes that a stream's writes have added to the batch with this number.
+#[derive(Debug, Default)]
+pub(super) struct Turn {
+    batch_number: u64,
+    bytes: usize,
+}
+
+impl Turn {
+    pub(super) fn bytes_in(&self, batch_number: u64) -> usize {
+        if self.batch_number == batch_number { self.bytes } else { 0 }
+    }
+}
+
 impl Cell {
     /// Returns the error of a stream that was reset, or whose session is over.
     fn error(&self, is_over: bool) -> io::Error {
-        match self.exchange.unread {
-            Some(cause) => unread(cause),
-            None if self.is_overdue => io::Error::new(io::ErrorKind::ConnectionReset, OVERDUE),
-            None if is_over => over(),
-            None => was_reset(),
+        match self.exchange.progress {
+            Progress::Unread(cause) => io::Error::new(io::ErrorKind::NotConnected, cause),
+            _ if self.is_overdue => io::Error::new(io::ErrorKind::ConnectionReset, OVERDUE),
+            _ if is_over => over(),
+            _ => was_reset(),
+        }
+    }
+
+    /// Returns what a reader gets at the peer's FIN.
+    fn end_of_input(&self) -> io::Result<usize> {
+        match self.exchange.progress {
+            Progress::Unread(_) => Err(self.error(false)),
+            Progress::Accepted if !self.exchange.request.is_empty() => {
+                Err(io::Error::new(io::ErrorKind::BrokenPipe, "the server closed it during the request"))
+            }
+            _ => Ok(0),
         }
     }
 }
@@ -65,7 +90,7 @@ impl Inner {
         if cell.input.is_empty() || cell.is_within_reply() {
             // A reset after the peer's FIN does not turn the end of the data into an error.
             return match cell {
-                Cell { is_finished: true, .. } => Poll::Ready(Ok(0)),
+                Cell { is_finished: true, .. } => Poll::Ready(cell.end_of_input()),
                 Cell { is_reset: true, .. } => Poll::Ready(Err(cell.error(is_over))),
                 Cell { reader, .. } => {
                     *reader = Some(cx.waker().clone());
@@ -79,8 +104,7 @@ impl Inner {
         if cell.input.is_empty() {
             cell.input = BytesMut::new(); // an idle stream holds no buffer
         }
-        let (key, credited) = (cell.key, count.min(cell.reply_bytes as usize));
-        (cell.reply_buffer, cell.reply_bytes) = (None, cell.reply_bytes - credited as u32);
+        let (key, credited) = (cell.key, cell.reply.on_read(count));
         let before = self.session.output_len();
         self.session.consumed_adaptively(key, count - credited, 0, || (now(), usize::MAX));
         if credited > 0 {
@@ -107,70 +131,37 @@ impl Inner {
         if length == 0 {
             return Poll::Ready(Ok(0));
         }
-        if let Some(written) = self.cells[id].take_continued(parts) {
-            return Poll::Ready(Ok(written));
-        }
-        let room = self.room().min(self.rest_of_turn(id));
-        let count = self.write(id, parts, room);
-        if count > 0 {
+        let (in_batch, window) =
+            (self.cells[id].turn.bytes_in(self.batch_number), self.session.send_window(key) as usize);
+        let room = self.room().min(self.session.frame_bytes_max().saturating_sub(in_batch));
+        if let count @ 1.. = length.min(room).min(window) {
+            self.write_frame(key, parts, count);
+            self.cells[id].turn = Turn { batch_number: self.batch_number, bytes: in_batch + count };
+            self.wake_driver();
             return Poll::Ready(Ok(count));
         }
         self.cells[id].writer = Some(cx.waker().clone());
-        if self.continue_later(id, parts) {
-            self.wake_driver();
-        } else if room == 0 && self.output_waiters.iter().all(|(waiting, _)| *waiting != id) {
-            self.output_waiters.push((id, length.min(self.session.send_window(key) as usize)));
+        if room == 0 && self.output_waiters.iter().all(|(waiting, _)| *waiting != id) {
+            self.output_waiters.push((id, length.min(window)));
         }
         Poll::Pending
     }
 
-    /// Makes a frame of up to `room` bytes, as far as the window of a writable stream allows. Returns the number of bytes.
-    pub(super) fn write(&mut self, id: CellId, parts: &[IoSlice<'_>], room: usize) -> usize {
-        let key = self.cells[id].key;
-        let length = length_of(parts);
-        let window = self.session.send_window(key) as usize;
-        let count = length.min(room).min(window);
-        if count == 0 {
-            return 0;
-        }
-        match self.cells[id].lent_part(parts, count) {
-            Some(lent) => self.write_frame_with(key, &parts[..parts.len() - 1], lent),
-            None => self.write_frame(key, parts, count),
-        }
-        let cell = &mut self.cells[id];
-        self.exchanges.note_write(&mut cell.exchange, count);
-        if count == length {
-            cell.end_loan(parts);
-        }
-        self.wake_driver();
-        count
-    }
-
-    /// Returns the bytes that a stream may still add to the batch that the driver takes next.
-    pub(super) fn rest_of_turn(&self, id: CellId) -> usize {
-        self.exchanges.rest_of_turn(&self.cells[id].exchange, self.session.frame_bytes_max())
-    }
-
-    /// Makes one frame of `copied` and `lent`. The stream's window has room for them.
-    pub(super) fn write_frame_with(&mut self, key: StreamKey, copied: &[IoSlice<'_>], lent: Bytes) {
-        self.session.announce_data(key, copied.iter().map(|part| part.len()).sum::<usize>() + lent.len());
+    /// Makes room for so many more bytes in the output.
+    pub(super) fn reserve_output(&mut self, bytes: usize) {
         let output = self.session.output_mut();
-        copied.iter().for_each(|part| output.extend_from_slice(part));
-        self.parts.push(Bytes::copy_from_slice(output));
-        output.clear();
-        self.parts.push(lent);
-    }
-
-    /// Puts the first `count` bytes of `parts` into one frame. The stream's window has room for them.
-    pub(super) fn write_frame(&mut self, key: StreamKey, parts: &[IoSlice<'_>], mut count: usize) {
-        let output = self.session.output_mut();
-        if output.capacity() - output.len() < HEADER_BYTES + count {
+        if output.capacity() - output.len() < bytes {
             // Each step of growth copies all earlier frames. So the output grows at once to its last length or, if it is large
             // already, to its limit.
             let is_large = output.len() >= OUTPUT_WRITERS_MAX / 8;
             let expected = if is_large { OUTPUT_WRITERS_MAX } else { self.last_output_bytes.min(OUTPUT_WRITERS_MAX) };
-            output.reserve(HEADER_BYTES + count.max(expected.saturating_sub(output.len())));
+            output.reserve(bytes.max((HEADER_BYTES + expected).saturating_sub(output.len())));
         }
+    }
+
+    /// Puts the first `count` bytes of `parts` into one frame. The stream's window has room for them.
+    fn write_frame(&mut self, key: StreamKey, parts: &[IoSlice<'_>], mut count: usize) {
+        self.reserve_output(HEADER_BYTES + count);
         let frame = self.session.begin_data(key);
         for part in parts {
             let part = &part[..part.len().min(count)];
@@ -180,7 +171,7 @@ impl Inner {
         self.session.end_data(frame);
     }
 
-    pub(super) fn writable_key(&self, id: CellId) -> io::Result<StreamKey> {
+    fn writable_key(&self, id: CellId) -> io::Result<StreamKey> {
         let cell = self.cells.get(id).ok_or_else(over)?;
         if cell.is_reset || !self.is_running() {
             Err(cell.error(!self.is_running()))
@@ -200,7 +191,6 @@ impl Inner {
         let key = cell.key;
         self.session.advance(now);
         self.session.finish(key);
-        self.wake_openers();
         self.wake_driver();
         Ok(())
     }
@@ -211,7 +201,6 @@ impl Inner {
         let key = cell.key;
         if self.is_running() {
             self.session.reset(key);
-            self.wake_openers();
             self.wake_driver();
         }
     }
@@ -219,9 +208,11 @@ impl Inner {
     /// Drops a stream's handle. The stream is finished if it was not, and stays until the peer finishes too or the close timeout
     /// ends. Its unread and later data is discarded, and gives the peer no new window.
     pub(in crate::driver) fn drop_handle(&mut self, id: CellId, now: Instant) {
+        if self.cells.get(id).is_some_and(|cell| !cell.exchange.request.is_empty()) {
+            self.cancel(id, now);
+        }
         let Some(cell) = self.cells.try_remove(id) else { return };
         self.output_waiters.retain(|(waiting, _)| *waiting != id);
-        self.continued_writers.retain(|waiting| *waiting != id);
         if let Some(place) = self.session.get_mut(cell.key) {
             *place = None;
         }
@@ -229,7 +220,6 @@ impl Inner {
             self.session.advance(now);
             self.session.finish(cell.key);
             self.reset_if_blocked(cell.key, now);
-            self.wake_openers();
             self.wake_driver();
         }
     }

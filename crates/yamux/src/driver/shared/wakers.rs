@@ -1,30 +1,42 @@
-//! Tasks that wait for the same event.
+//! Tasks that wait for the same resource.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::task::Waker;
 
 /// Wakers in the order of their arrival, at most one for each task.
 ///
-/// In a burst of calls, thousands of tasks wait to open a stream, and most of them register again after each round
-/// trip. Registering must therefore not search the list.
+/// Thousands of tasks may wait to open a stream, so registering must not search the queue.
 #[derive(Debug, Default)]
-pub(super) struct WakerSet {
-    wakers: Vec<Waker>,
+pub(super) struct WakerQueue {
+    wakers: VecDeque<Waker>,
     /// The addresses that [`Waker::will_wake`] compares. They cannot be reused while `wakers` holds their waker.
     addresses: HashSet<(usize, usize)>,
 }
 
-impl WakerSet {
+impl WakerQueue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.wakers.is_empty()
+    }
+
     pub(super) fn register(&mut self, waker: &Waker) {
         let waker = waker.clone();
-        if self.addresses.insert((waker.data().addr(), std::ptr::from_ref(waker.vtable()).addr())) {
-            self.wakers.push(waker);
+        if self.addresses.insert(addresses_of(&waker)) {
+            self.wakers.push_back(waker);
         }
     }
 
-    pub(super) fn wake_all(&mut self) {
-        if !self.wakers.is_empty() {
-            std::mem::take(self).wakers.into_iter().for_each(Waker::wake);
+    /// Wakes up to `count` of the tasks that have waited longest.
+    pub(super) fn wake_first(&mut self, count: usize) {
+        for waker in self.wakers.drain(..count.min(self.wakers.len())) {
+            self.addresses.remove(&addresses_of(&waker));
+            waker.wake();
+        }
+        if self.is_empty() {
+            *self = Self::default();
         }
     }
+}
+
+fn addresses_of(waker: &Waker) -> (usize, usize) {
+    (waker.data().addr(), std::ptr::from_ref(waker.vtable()).addr())
 }

@@ -1,16 +1,16 @@
 //! What becomes of a request whose caller goes, or whose connection ends.
 
-use super::{content, header, next, send, soon, start};
+use super::{begin, content, header, next, send, soon, start};
 use bytes::Bytes;
+use futures_util::FutureExt;
 use proconsul_yamux::{
     Config, Control, Side, Stream,
-    internal::{ControlExt as _, ExchangeExt as _, Flags, Kind},
+    internal::{ControlExt as _, ExchangeExt as _, Flags, Kind, Request},
 };
-use std::future::poll_fn;
-use std::io::{ErrorKind, IoSlice};
+use std::io::ErrorKind;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 const CANCEL: Flags = Flags(0x0200);
 const DRAINED: Flags = Flags(0x0400);
@@ -21,15 +21,9 @@ fn client() -> (Control, DuplexStream) {
     (start(here, Side::Client, Config::default()).0, there)
 }
 
-/// Begins an exchange whose request is a byte, and then `lent`.
-async fn begin(control: &Control, lent: &Bytes) -> Stream {
-    let parts = [IoSlice::new(b"x"), IoSlice::new(lent)];
-    poll_fn(|cx| control.poll_open_exchange(cx, &parts, Some(lent), true)).await.unwrap().0
-}
-
 /// Begins an exchange, and reads its two frames.
 async fn sent(control: &Control, server: &mut DuplexStream) -> Stream {
-    let stream = begin(control, &Bytes::new()).await;
+    let stream = begin(control, b"x", Bytes::new());
     assert_eq!((next(server).await.flags, next(server).await.kind), (Flags::SYN, Kind::Data));
     stream
 }
@@ -40,17 +34,26 @@ async fn error_of(stream: &mut Stream) -> ErrorKind {
 
 #[tokio::test(start_paused = true)]
 async fn a_request_that_has_not_left_is_withdrawn_from_among_the_others() {
-    for cancelled in 0..16 {
-        let (control, mut server) = client();
+    for (cancelled, is_in_batch) in (0..16).flat_map(|cancelled| [(cancelled, false), (cancelled, true)]) {
+        // The connection takes only the first frame of the batch, which is a ping.
+        let (here, mut server) = tokio::io::duplex(12);
+        let control = start(here, Side::Client, Config::default()).0;
+        assert!(control.ping().now_or_never().is_none());
         let lengths = [20_000, 10, 30_000, 0];
         let mut streams = Vec::new();
         for (seed, length) in (0..).zip(lengths) {
-            streams.push(begin(&control, &content(seed, length).into()).await);
+            streams.push(begin(&control, b"x", content(seed, length).into()));
+        }
+        if is_in_batch {
+            sleep(Duration::from_millis(1)).await;
+            assert!(streams.iter().all(|stream| stream.id().is_some()));
         }
         let is_cancelled = |number: usize| cancelled >> number & 1 == 1;
         streams.iter_mut().enumerate().filter(|(number, _)| is_cancelled(*number)).for_each(|(_, it)| it.cancel());
+        assert_eq!(next(&mut server).await.kind, Kind::Ping);
         for (number, length) in lengths.into_iter().enumerate().filter(|(number, _)| !is_cancelled(*number)) {
-            assert_eq!(next(&mut server).await, header(Kind::WindowUpdate, Flags::SYN, 2 * number as u32 + 1, 0));
+            let syn = next(&mut server).await;
+            assert_eq!(syn, header(Kind::WindowUpdate, Flags::SYN, streams[number].id().unwrap().0, 0));
             let mut frame = vec![0; 13 + length];
             server.read_exact(&mut frame).await.unwrap();
             assert!(frame[13..] == content(number as u32, length));
@@ -100,7 +103,7 @@ async fn only_a_refusal_a_drain_or_an_end_before_the_first_byte_prove_a_request_
     }
 
     let mut left = sent(&control, &mut server).await;
-    let mut queued = begin(&control, &Bytes::new()).await;
+    let mut queued = begin(&control, b"x", Bytes::new());
     server.shutdown().await.unwrap();
     assert_eq!(
         [error_of(&mut left).await, error_of(&mut queued).await],
@@ -120,4 +123,51 @@ async fn a_request_with_a_response_is_not_unread_after_a_drain() {
     control.closed().await;
     assert_eq!(stream.read_u8().await.unwrap(), 7);
     assert_eq!(error_of(&mut stream).await, ErrorKind::ConnectionAborted);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_can_be_withdrawn_until_the_connection_has_taken_its_first_byte() {
+    // Each request takes 25 bytes: SYN, the header of its data, and that byte.
+    for (capacity, sent) in [(24, 1), (25, 1), (26, 2), (51, 3)] {
+        let (here, mut server) = tokio::io::duplex(capacity);
+        let (control, _, _task) = start(here, Side::Client, Config::default());
+        let exchanges = [0, 1, 2, 3].map(|byte| {
+            let mut stream = control.unopened_stream(true);
+            let handle = stream.next_request();
+            stream.begin(Request::new(vec![byte]));
+            (stream, handle)
+        });
+        sleep(Duration::from_millis(1)).await;
+        let expected = [0, 1, 2, 3].map(|number| number >= sent);
+        assert_eq!(exchanges.each_ref().map(|(_, handle)| handle.is_unsent()), expected);
+        assert_eq!(exchanges.each_ref().map(|(_, handle)| handle.withdraw()), expected);
+        server.read_exact(&mut vec![0; 25 * sent]).await.unwrap();
+        assert_eq!((next(&mut server).await.kind, control.streams()), (Kind::Ping, sent));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_handle_of_an_earlier_request_does_not_withdraw_a_later_one() {
+    let (control, mut server) = client();
+    let mut stream = control.unopened_stream(true);
+    let earlier = stream.next_request();
+    stream.begin(Request::new(vec![1]));
+    server.read_exact(&mut [0; 25]).await.unwrap();
+    stream.begin(Request::new(vec![2]));
+    assert!(!earlier.withdraw());
+    assert_eq!(next(&mut server).await, header(Kind::Data, Flags::NONE, 1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_on_an_idle_stream_overtakes_those_that_wait_for_an_acknowledgement() {
+    let (here, mut server) = tokio::io::duplex(1 << 20);
+    let (control, _, _task) = start(here, Side::Client, Config { accept_backlog: 1, ..Config::default() });
+    let mut idle = sent(&control, &mut server).await;
+    send(&mut server, Kind::WindowUpdate, Flags::ACK, 1, 0).await;
+    let _unacknowledged = sent(&control, &mut server).await;
+    let mut waiting = begin(&control, b"x", Bytes::new());
+    idle.begin(Request::new(vec![2]));
+    assert_eq!(next(&mut server).await, header(Kind::Data, Flags::NONE, 1, 1));
+    send(&mut server, Kind::GoAway, Flags::NONE, 0, 0).await;
+    assert_eq!(error_of(&mut waiting).await, ErrorKind::NotConnected);
 }

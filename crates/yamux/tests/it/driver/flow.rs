@@ -1,7 +1,7 @@
 //! Data, half-close, windows and wake-ups.
 
 use super::*;
-use proconsul_yamux::{ACCEPT_BACKLOG, INITIAL_WINDOW_BYTES, Stream, internal::ExchangeExt as _};
+use proconsul_yamux::{ACCEPT_BACKLOG, INITIAL_WINDOW_BYTES, Stream};
 use std::io::ErrorKind;
 
 async fn round_trip(mut stream: Stream, bytes: Vec<u8>) {
@@ -223,7 +223,7 @@ async fn a_reader_that_takes_the_buffer_gets_every_byte_and_opens_the_window() {
         };
         let mut received = bytes::BytesMut::new();
         let read = async {
-            while std::future::poll_fn(|cx| reader.poll_read_reply(cx, &mut received, None)).await.expect("read") > 0 {}
+            while poll_fn(|cx| reader.poll_read_reply(cx, &mut received, 0, None)).await.expect("read") > 0 {}
         };
         soon(async { tokio::join!(write, read) }).await;
         assert!(received == bytes, "{} of {} bytes came", received.len(), bytes.len());

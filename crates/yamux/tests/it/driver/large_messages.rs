@@ -1,21 +1,15 @@
-//! Large writes that the driver continues, and large replies that it receives whole.
+//! Large requests that the driver continues, and large replies that it receives whole.
 
 use super::*;
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
-use proconsul_yamux::{
-    Event, INITIAL_WINDOW_BYTES, Session, Stream,
-    internal::{ControlExt as _, ExchangeExt as _, GrowthExt as _},
-};
-use std::future::poll_fn;
-use std::io::IoSlice;
+use proconsul_yamux::{Event, INITIAL_WINDOW_BYTES, Session, Stream, internal::GrowthExt as _};
 
 const WINDOW: usize = INITIAL_WINDOW_BYTES as usize;
 const MIB: usize = 1 << 20;
 
-/// Writes lent bytes, and returns the stream.
-async fn write_lent(mut stream: Stream, bytes: Bytes) -> std::io::Result<Stream> {
-    stream.lend(&bytes);
+/// Writes all bytes, and returns the stream.
+async fn write(mut stream: Stream, bytes: Bytes) -> std::io::Result<Stream> {
     stream.write_all(&bytes).await.map(|()| stream)
 }
 
@@ -32,26 +26,25 @@ fn buffer_for(arrived: &mut BytesMut, window: usize) -> Option<u32> {
 
 /// Opens a stream for replies, and returns it with its other end.
 async fn unary_stream(client: &Control, incoming: &mut Incoming) -> (Stream, Stream) {
-    let request = [IoSlice::new(b"?")];
-    let (caller, _) = soon(poll_fn(|cx| client.poll_open_exchange(cx, &request, None, true))).await.expect("open");
+    let caller = begin(client, b"?", Bytes::new());
     (caller, soon(incoming.accept()).await.expect("a stream"))
 }
 
 /// Returns what one read of a reply gives, and the stream.
 async fn read_reply(mut stream: Stream) -> (BytesMut, Stream) {
     let mut reply = BytesMut::new();
-    poll_fn(|cx| stream.poll_read_reply(cx, &mut reply, Some(buffer_for))).await.expect("read");
+    poll_fn(|cx| stream.poll_read_reply(cx, &mut reply, u32::MAX, Some(buffer_for))).await.expect("read");
     (reply, stream)
 }
 
 #[tokio::test(start_paused = true)]
-async fn lent_writes_arrive_whole_and_wake_their_writers_only_at_the_end() {
+async fn requests_arrive_whole_without_a_poll_of_their_streams() {
     for capacity in [4093, 100_000, 4 * MIB] {
         let ((client, _in, _a), (_server, mut incoming, _b)) = pair(capacity);
         let mut transfers = Vec::new();
         for length in [3 * MIB + 5, MIB, WINDOW + 1] {
             let bytes = Bytes::from(message(length));
-            let writer = counting_polls(write_lent(client.open().await.expect("open"), bytes.clone()));
+            let writer = begin(&client, b"", bytes.clone());
             let mut reader = soon(incoming.accept()).await.expect("a stream");
             let reader = tokio::spawn(async move {
                 let mut read = vec![0; length];
@@ -59,25 +52,23 @@ async fn lent_writes_arrive_whole_and_wake_their_writers_only_at_the_end() {
             });
             transfers.push((bytes, writer, reader));
         }
-        for (bytes, writer, reader) in transfers {
+        for (bytes, _writer, reader) in transfers {
             assert!(soon(reader).await.unwrap().expect("read") == bytes, "by {capacity}");
-            let (stream, polls) = soon(writer).await.unwrap();
-            // The first frame may have waited for its turn.
-            assert!(stream.is_ok() && polls <= 4, "{polls} polls by {capacity}");
-            assert!(bytes.is_unique(), "the loan is over");
+            assert!(bytes.is_unique(), "the stream keeps nothing");
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_continued_write_leaves_room_for_a_small_one_and_ends_with_its_stream() {
+async fn a_large_request_leaves_room_for_a_small_one_and_ends_with_its_stream() {
     let (mut peer, (server, _in, _task)) = by_hand(1024);
     let (mut large, mut small) = (server.open().await.expect("open"), server.open().await.expect("open"));
     let [large_id, small_id] = [&large, &small].map(|stream| stream.id().expect("open").0);
     send(&mut peer, Kind::WindowUpdate, Flags::ACK, large_id, 8 * MIB as u32).await;
     let bytes = Bytes::from(vec![1; 8 * MIB]);
-    large.lend(&bytes);
-    assert!(large.write_all(&bytes).now_or_never().is_none());
+    let mut request = Request::new(Vec::new());
+    request.push(bytes.clone());
+    large.begin(request);
 
     // The peer stops reading within a frame that the driver has added.
     let mut read = 0;
@@ -106,8 +97,7 @@ async fn interleaved_replies_arrive_whole_in_one_read_each() {
             calls.push((Bytes::from(message(length)), counting_polls(read_reply(caller)), callee));
         }
         tokio::task::yield_now().await;
-        let send =
-            |(sent, reader, callee): (Bytes, _, _)| (tokio::spawn(write_lent(callee, sent.clone())), sent, reader);
+        let send = |(sent, reader, callee): (Bytes, _, _)| (tokio::spawn(write(callee, sent.clone())), sent, reader);
         for (_writer, sent, reader) in calls.into_iter().map(send).collect::<Vec<_>>() {
             let ((reply, stream), polls) = soon(reader).await.unwrap();
             assert!(
@@ -145,9 +135,23 @@ async fn bytes_behind_a_reply_get_no_more_than_a_window() {
     let ((client, _in, _a), (_server, mut incoming, _b)) = pair(4 * MIB);
     let (mut caller, mut callee) = unary_stream(&client, &mut incoming).await;
     let mut reply = BytesMut::new();
-    assert!(poll_fn(|cx| caller.poll_read_reply(cx, &mut reply, Some(buffer_for))).now_or_never().is_none());
+    assert!(poll_fn(|cx| caller.poll_read_reply(cx, &mut reply, u32::MAX, Some(buffer_for))).now_or_never().is_none());
     let endless = [message(MIB), vec![0; 8 * MIB]].concat();
     assert!(tokio::time::timeout(Duration::from_secs(1), callee.write_all(&endless)).await.is_err());
+    let (reply, _) = read_reply(caller).await;
+    assert!((MIB..=MIB + WINDOW).contains(&reply.len()), "{}", reply.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_of_unknown_length_arrives_unread_up_to_its_limit() {
+    let (here, there) = tokio::io::duplex(4 * MIB);
+    let (client, _in, _a) =
+        start(here, Side::Client, Config { window_bytes: INITIAL_WINDOW_BYTES, ..Config::default() });
+    let (_server, mut incoming, _b) = start(there, Side::Server, Config::default());
+    let (mut caller, mut callee) = unary_stream(&client, &mut incoming).await;
+    let mut reply = BytesMut::new();
+    assert!(poll_fn(|cx| caller.poll_read_reply(cx, &mut reply, MIB as u32, None)).now_or_never().is_none());
+    assert!(tokio::time::timeout(Duration::from_secs(1), callee.write_all(&vec![0; 8 * MIB])).await.is_err());
     let (reply, _) = read_reply(caller).await;
     assert!((MIB..=MIB + WINDOW).contains(&reply.len()), "{}", reply.len());
 }

@@ -1,9 +1,9 @@
-//! Gathered writes, lent buffers, and a full connection.
+//! Gathered writes, shared buffers, and a full connection.
 
 use super::*;
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use futures_util::FutureExt;
-use proconsul_yamux::{KEEPALIVE_INTERVAL, OUTPUT_WRITERS_MAX, Stream, WRITE_TIMEOUT, internal::ExchangeExt as _};
+use proconsul_yamux::{KEEPALIVE_INTERVAL, OUTPUT_WRITERS_MAX, Stream, WRITE_TIMEOUT};
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -88,7 +88,7 @@ async fn a_keepalive_ping_may_wait_behind_output_for_as_long_as_the_peer_reads()
 }
 
 #[tokio::test(start_paused = true)]
-async fn lent_and_copied_bytes_arrive_in_order_over_pipes_of_any_width() {
+async fn shared_and_copied_bytes_arrive_in_order_over_pipes_of_any_width() {
     let all = Bytes::from(content(3, 300_000));
     for capacity in [1021, 50_000, 1 << 20] {
         let ((client, _in, _a), (_server, incoming, _b)) = pair(capacity);
@@ -96,10 +96,11 @@ async fn lent_and_copied_bytes_arrive_in_order_over_pipes_of_any_width() {
         let exchange = async |length: usize| {
             let [mut stream] = open(&client).await;
             let body = all.slice(all.len() - length..);
-            // The second loan is not what is written.
-            for lent in [body.clone(), all.slice(..20_000), body.clone()] {
-                stream.lend(&lent);
-                stream.write_all_buf(&mut Buf::chain(&b"head"[..], &body[..])).await.expect("written");
+            for cut in [0, length / 5, length] {
+                let mut request = Request::new(b"head".to_vec());
+                request.push(body.slice(..cut));
+                request.push(body.slice(cut..));
+                stream.begin(request);
                 let mut back = vec![0; 4 + length];
                 stream.read_exact(&mut back).await.expect("the echo");
                 assert!(back == [b"head", &body[..]].concat(), "{length} bytes by {capacity}");
@@ -110,19 +111,16 @@ async fn lent_and_copied_bytes_arrive_in_order_over_pipes_of_any_width() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lent_buffer_counts_as_output_and_is_kept_only_until_it_is_written() {
+async fn a_shared_buffer_is_kept_only_until_it_is_written() {
     let (mut peer, (server, _in, _task)) = by_hand(64);
-    let [mut first, mut second] = open(&server).await;
-    let shared = Bytes::from(vec![1; 100_000]);
-    first.lend(&shared);
-    first.write_all(&shared).await.expect("room");
-    let too_large = Bytes::from(vec![0; 64 << 20]);
-    second.lend(&too_large);
-    assert!(second.write(&too_large).await.expect("room") <= OUTPUT_WRITERS_MAX - shared.len());
+    let (shared, too_large) = (Bytes::from(vec![1; 100_000]), Bytes::from(vec![0; 64 << 20]));
+    let (_first, second) = (begin(&server, b"", shared.clone()), begin(&server, b"", too_large.clone()));
+    soon(peer.read_exact(&mut vec![0; 99_000])).await.expect("most of the first frame");
+    assert!(!shared.is_unique());
+    soon(peer.read_exact(&mut vec![0; 2000])).await.expect("its rest");
+    // The second request has begun to leave, so its frame stays in the output.
     drop(second);
-    assert!(!shared.is_unique() && too_large.is_unique());
-    soon(peer.read_exact(&mut vec![0; 101_000])).await.expect("the first frame");
-    assert!(shared.is_unique());
+    assert!(shared.is_unique() && too_large.is_unique());
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,8 +2,7 @@
 
 use super::*;
 use futures_util::FutureExt;
-use proconsul_yamux::{KEEPALIVE_INTERVAL, SessionError, Stream, WRITE_TIMEOUT, internal::ExchangeExt as _};
-use std::future::poll_fn;
+use proconsul_yamux::{KEEPALIVE_INTERVAL, SessionError, Stream, WRITE_TIMEOUT};
 use std::io::ErrorKind;
 use tokio::time::{Instant, advance, sleep};
 
@@ -173,7 +172,7 @@ async fn a_small_write_waits_behind_few_frames_on_a_narrow_link() {
 
 /// Pauses a client with one used stream for longer than the default keepalive's time. Then the client's next exchange waits,
 /// and the server has got only pings. Returns the ID of the last.
-async fn paused_client(timeout: u32, has_input: bool) -> (DuplexStream, JoinHandle<std::io::Result<usize>>, u32) {
+async fn paused_client(timeout: u32, has_input: bool) -> (DuplexStream, JoinHandle<std::io::Result<u8>>, u32) {
     let (here, mut peer) = tokio::io::duplex(4096);
     let (client, _incoming, mut driver) = Connection::new(here, Side::Client, with_timeout(timeout));
     let mut stream: Stream = client.open().await.expect("open");
@@ -188,8 +187,8 @@ async fn paused_client(timeout: u32, has_input: bool) -> (DuplexStream, JoinHand
         assert!((&mut driver).now_or_never().is_none());
     }
     assert!(client.open().now_or_never().is_none(), "no stream is opened either");
-    let call =
-        tokio::spawn(async move { poll_fn(|cx| stream.poll_begin(cx, &[std::io::IoSlice::new(b"request")])).await });
+    stream.begin(Request::new(b"request".to_vec()));
+    let call = tokio::spawn(async move { stream.read_u8().await });
     tokio::spawn(driver);
     sleep(SECOND).await;
     let mut ping = None;
@@ -213,9 +212,8 @@ async fn after_a_pause_no_request_is_written_to_a_session_that_the_peer_has_clos
 #[tokio::test(start_paused = true)]
 async fn after_a_pause_a_session_goes_on_if_the_peer_still_has_it() {
     for has_input in [false, true] {
-        let (mut peer, call, ping) = paused_client(10, has_input).await;
+        let (mut peer, _call, ping) = paused_client(10, has_input).await;
         send(&mut peer, Kind::Ping, Flags::ACK, 0, ping).await;
-        assert_eq!(soon(call).await.expect("no panic").expect("begun"), 7);
         assert_eq!(next(&mut peer).await, header(Kind::Data, Flags::NONE, 1, 7));
     }
 }

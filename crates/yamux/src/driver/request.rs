@@ -1,0 +1,79 @@
+//! The bytes of a request that the driver has not framed yet.
+
+use super::batch::Parts;
+use bytes::Bytes;
+use std::collections::VecDeque;
+
+/// Size from which a piece of a request is written from where it is, and not copied into the output.
+const SHARED_BYTES_MIN: usize = 16 * 1024;
+
+/// Factor by which a buffer may be larger than the piece that a frame shares. A piece keeps its whole buffer alive until it is
+/// written, also after a reset of its stream. So a smaller piece is copied.
+const BUFFER_PER_PIECE_MAX: usize = 256;
+
+/// A whole request, which a stream [hands to the driver](super::stream::ExchangeExt::begin).
+#[derive(Debug, Default)]
+pub struct Request {
+    head: Vec<u8>,
+    /// The rest of each further part, with the part's original length.
+    parts: VecDeque<(Bytes, usize)>,
+    bytes: usize,
+}
+
+impl Request {
+    /// Creates a request that begins with `head`, which is short enough to be copied.
+    #[inline]
+    pub fn new(head: Vec<u8>) -> Self {
+        Self { bytes: head.len(), head, parts: VecDeque::new() }
+    }
+
+    /// Appends a part. A large part is not copied, if the connection has vectored writes.
+    pub fn push(&mut self, part: Bytes) {
+        if let length @ 1.. = part.len() {
+            self.bytes += length;
+            self.parts.push_back((part, length));
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes == 0
+    }
+
+    pub(super) fn head_len(&self) -> usize {
+        self.head.len()
+    }
+
+    /// Moves the first `count` bytes behind `output`. With `shared`, which precedes the output, large pieces are not copied.
+    pub(super) fn pop_into(&mut self, mut count: usize, output: &mut Vec<u8>, mut shared: Option<&mut Parts>) {
+        self.bytes -= count;
+        let of_head = count.min(self.head.len());
+        output.extend(self.head.drain(..of_head).as_slice());
+        count -= of_head;
+        while count > 0
+            && let Some((part, buffer_bytes)) = self.parts.front_mut()
+        {
+            let piece = part.split_to(count.min(part.len()));
+            count -= piece.len();
+            let is_worth_sharing = piece.len() >= SHARED_BYTES_MIN.max(*buffer_bytes / BUFFER_PER_PIECE_MAX);
+            match &mut shared {
+                Some(shared) if is_worth_sharing => {
+                    shared.push(Bytes::copy_from_slice(output));
+                    output.clear();
+                    shared.push(piece);
+                }
+                _ => output.extend_from_slice(&piece),
+            }
+            if part.is_empty() {
+                self.parts.pop_front();
+            }
+        }
+        if self.is_empty() {
+            // A blocking query waits for minutes, and holds no buffer meanwhile.
+            *self = Self::default();
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! Requests that the driver sends by itself.
+//!
+//! A caller hands its whole request over, and is next woken by the response. So a call goes on while its future is not polled, and a
+//! burst of calls costs no wake-ups while it waits for acknowledgements, for room in the output, or for window. Each time that the driver
+//! takes the output, it appends two groups of frames to those of the streams' own writes:
+//!
+//! 1. The first frames of the queued requests, in the order of their arrival. A new stream is opened only now.
+//! 2. One further frame of each request that has begun, in turn.
+//!
+//! Each group has [`OUTPUT_WRITERS_MAX`] bytes of its own, so a small call never waits for the end of a large one.
+
+use super::exchanges::Progress;
+use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, wake};
+use crate::driver::{OUTPUT_WRITERS_MAX, now, request::Request};
+use crate::error::OpenError;
+use crate::frame::HEADER_BYTES;
+use crate::session::{StreamKey, send::BatchingExt as _};
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::time::Instant;
+
+/// Length up to which a queue may keep entries of cancelled requests, and capacity that an empty queue keeps.
+const QUEUE_SLACK: usize = 64;
+
+/// Names one exchange. A connection never repeats the number, so the ID of an exchange that has ended refers to nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::driver) struct ExchangeId {
+    pub(in crate::driver) cell: CellId,
+    pub(in crate::driver) number: u64,
+}
+
+/// The requests of a connection that are not completely written. Each is an entry of a caller that waits.
+#[derive(Debug, Default)]
+pub(super) struct Requests {
+    last_number: u64,
+    /// Queued requests that need a new stream, each with its place in the order of both queues.
+    opening: VecDeque<(u64, ExchangeId)>,
+    /// Queued requests on idle streams. They overtake the requests that wait for an acknowledgement.
+    reusing: VecDeque<(u64, ExchangeId)>,
+    /// Requests that have begun and have window, in the order of their turns.
+    continuing: VecDeque<ExchangeId>,
+    /// The requests that begin in the driver's batch, each with the place of its frames there.
+    begun: Vec<(ExchangeId, Range<usize>)>,
+    /// Length of that batch, with its written bytes.
+    batch_bytes: usize,
+}
+
+/// Operations of handles.
+impl Inner {
+    pub(in crate::driver) fn next_exchange_number(&mut self) -> u64 {
+        self.requests.last_number += 1;
+        self.requests.last_number
+    }
+
+    /// Adds a stream that its first request will open.
+    pub(in crate::driver) fn add_unopened(&mut self, is_unary: bool) -> CellId {
+        let mut cell = Cell::new(StreamKey::NONE);
+        cell.exchange.is_unary = is_unary;
+        self.cells.insert(cell)
+    }
+
+    /// Queues a request. Returns the number for the stream's next exchange.
+    pub(in crate::driver) fn begin(&mut self, id: ExchangeId, request: Request) -> u64 {
+        let place = self.next_exchange_number();
+        let (is_running, takes_streams) = (self.is_running(), self.takes_streams());
+        let cell = &mut self.cells[id.cell];
+        cell.exchange.number = id.number;
+        cell.exchange.progress = Progress::Queued;
+        if !takes_streams || cell.is_reset || cell.is_finished {
+            self.fail_unread(id.cell, if is_running { OpenError::RemoteGoAway } else { OpenError::Over });
+            return place;
+        }
+        cell.exchange.request = request;
+        let queue = if cell.key == StreamKey::NONE { &mut self.requests.opening } else { &mut self.requests.reusing };
+        // A search at each cancellation would make the end of a burst quadratic.
+        if queue.len() > 2 * self.cells.len() + QUEUE_SLACK {
+            queue.retain(|(_, id)| self.cells.get(id.cell).is_some_and(|cell| cell.exchange.is_queued(*id)));
+        }
+        queue.push_back((place, id));
+        self.wake_driver();
+        place
+    }
+
+    /// Returns true if the connection has taken no byte of the request, as far as its last write shows.
+    pub(in crate::driver) fn is_unsent(&self, id: ExchangeId) -> bool {
+        let Some(cell) = self.cells.get(id.cell).filter(|cell| cell.exchange.number == id.number) else { return false };
+        match cell.exchange.progress {
+            Progress::Queued | Progress::Unread(_) => true,
+            Progress::Idle => false,
+            Progress::Unaccepted | Progress::Accepted => !cell.is_reset && self.unwritten_beginning(id).is_some(),
+        }
+    }
+
+    /// Ends an exchange if the connection has taken no byte of its request, which then never leaves. Returns true if so.
+    pub(in crate::driver) fn withdraw(&mut self, id: ExchangeId) -> bool {
+        if !self.is_unsent(id) {
+            return false;
+        }
+        let progress = self.cells[id.cell].exchange.progress;
+        if progress == Progress::Queued
+            || !matches!(progress, Progress::Unread(_)) && self.remove_from_blocked_batch(id)
+        {
+            self.fail_unread(id.cell, OpenError::Over);
+        }
+        matches!(self.cells[id.cell].exchange.progress, Progress::Unread(_))
+    }
+
+    /// Returns the request's position in [`Requests::begun`], if it begins in the unwritten rest of the driver's batch.
+    fn unwritten_beginning(&self, id: ExchangeId) -> Option<usize> {
+        // OpenSSL's streams, which have no vectored writes, encrypt and later send bytes of a write that they report as pending.
+        if self.writing == 0 || !self.is_vectored {
+            return None;
+        }
+        let written = self.requests.batch_bytes - self.writing;
+        self.requests.begun.iter().position(|(begun, frames)| *begun == id && frames.start >= written)
+    }
+
+    /// Cuts a request's frames out of the batch that waits for the connection. Fails while the driver is writing that batch.
+    fn remove_from_blocked_batch(&mut self, id: ExchangeId) -> bool {
+        let Some(position) = self.unwritten_beginning(id).filter(|_| !self.blocked_batch.is_empty()) else {
+            return false;
+        };
+        let Requests { begun, batch_bytes, .. } = &mut self.requests;
+        let ((_, frames), written) = (begun.remove(position), *batch_bytes - self.writing);
+        self.blocked_batch.remove(frames.start - written..frames.end - written);
+        for (_, later) in &mut begun[position..] {
+            *later = later.start - frames.len()..later.end - frames.len();
+        }
+        *batch_bytes -= frames.len();
+        self.writing -= frames.len();
+        let cell = &mut self.cells[id.cell];
+        if cell.exchange.progress == Progress::Unaccepted {
+            // The SYN was among those frames, so the peer needs no RST.
+            self.session.forget(std::mem::replace(&mut cell.key, StreamKey::NONE));
+        }
+        self.wake_driver();
+        true
+    }
+}
+
+/// Operations of the driver.
+impl Inner {
+    /// Returns true if a queued request may begin in the next batch.
+    pub(super) fn can_begin(&self) -> bool {
+        let Requests { opening, reusing, .. } = &self.requests;
+        (!reusing.is_empty() || !opening.is_empty() && self.session.opens_left() > 0)
+            && self.is_running()
+            && !self.exchanges.is_in_doubt()
+    }
+
+    pub(super) fn can_continue(&self) -> bool {
+        !self.requests.continuing.is_empty()
+    }
+
+    /// Appends the frames of requests to the output that the driver is about to take.
+    pub(super) fn frame_requests(&mut self) {
+        // The frames of a request that begins now must stay in one piece, so that they can be withdrawn.
+        let turns = self.requests.continuing.len();
+        self.requests.begun.clear();
+        if self.can_begin() {
+            self.begin_queued(now());
+        }
+        let limit = self.output_len() + OUTPUT_WRITERS_MAX;
+        for _ in 0..turns {
+            if let room @ 1.. = limit.saturating_sub(self.output_len())
+                && let Some(id) = self.requests.continuing.pop_front()
+                && let Some(cell) = self.cells.get_mut(id.cell).filter(|cell| cell.exchange.number == id.number)
+            {
+                cell.exchange.awaits_turn = false;
+                self.frame_request(id, room);
+            }
+        }
+        self.requests.batch_bytes = self.output_len();
+    }
+
+    fn begin_queued(&mut self, now: Instant) {
+        if self.check_pause(now) {
+            return;
+        }
+        self.session.advance(now);
+        let limit = self.output_len() + OUTPUT_WRITERS_MAX + LARGE_WRITE_BYTES;
+        while let room @ 1.. = limit.saturating_sub(self.output_len()) {
+            let Requests { opening, reusing, .. } = &mut self.requests;
+            // New streams leave some room, so that a caller with an idle stream need not wait behind a whole burst of large requests.
+            let may_open = room > LARGE_WRITE_BYTES && self.session.opens_left() > 0;
+            let is_older = |(place, _): &(u64, _)| reusing.front().is_none_or(|(other, _)| place < other);
+            let queue = if may_open && opening.front().is_some_and(is_older) { opening } else { reusing };
+            let Some((_, id)) = queue.pop_front() else { break };
+            if queue.is_empty() {
+                queue.shrink_to(QUEUE_SLACK);
+            }
+            if self.cells.get(id.cell).is_some_and(|cell| cell.exchange.is_queued(id)) {
+                self.begin_request(id, room, now);
+            }
+        }
+    }
+
+    /// Frames the beginning of a request. A new stream's SYN goes right before it, and so never leaves without data.
+    fn begin_request(&mut self, id: ExchangeId, mut room: usize, now: Instant) {
+        let start = self.output_len();
+        self.reserve_output(2 * HEADER_BYTES + self.cells[id.cell].exchange.request.head_len());
+        let cell = &mut self.cells[id.cell];
+        if cell.key == StreamKey::NONE {
+            match self.session.open_as(now, Some(id.cell), cell.exchange.is_unary) {
+                Ok(key) => cell.key = key,
+                Err(error) => return self.fail_unread(id.cell, error),
+            }
+            cell.exchange.progress = Progress::Unaccepted;
+            room -= LARGE_WRITE_BYTES;
+        } else {
+            self.session.expect_reply(cell.key);
+            cell.exchange.progress = Progress::Accepted;
+        }
+        self.frame_request(id, room);
+        let frames = start..self.output_len();
+        self.requests.begun.push((id, frames));
+    }
+
+    /// Frames up to `room` bytes of a request, and queues it for its next turn. Without window, it waits for [`Self::on_writable`].
+    fn frame_request(&mut self, id: ExchangeId, room: usize) {
+        let cell = &mut self.cells[id.cell];
+        let window = self.session.send_window(cell.key) as usize;
+        let count = cell.exchange.request.len().min(room).min(window).min(self.session.frame_bytes_max());
+        if count == 0 {
+            return;
+        }
+        self.session.announce_data(cell.key, count);
+        cell.exchange.request.pop_into(count, self.session.output_mut(), self.is_vectored.then_some(&mut self.parts));
+        if !cell.exchange.request.is_empty() && count < window {
+            cell.exchange.awaits_turn = true;
+            self.requests.continuing.push_back(id);
+        }
+    }
+
+    /// Lets a stream go on that has window again.
+    pub(super) fn on_writable(&mut self, id: CellId) {
+        let Some(Cell { exchange, writer, .. }) = self.cells.get_mut(id) else { return };
+        wake(writer);
+        let has_rest = !exchange.request.is_empty() && exchange.progress != Progress::Queued;
+        if has_rest && !std::mem::replace(&mut exchange.awaits_turn, true) {
+            self.requests.continuing.push_back(ExchangeId { cell: id, number: exchange.number });
+        }
+    }
+
+    /// Fails the queued requests, because the peer takes no more.
+    pub(super) fn fail_queued(&mut self, cause: OpenError) {
+        let Requests { opening, reusing, .. } = &mut self.requests;
+        for (_, id) in std::mem::take(reusing).into_iter().chain(std::mem::take(opening)) {
+            if self.cells.get(id.cell).is_some_and(|cell| cell.exchange.is_queued(id)) {
+                self.fail_unread(id.cell, cause);
+            }
+        }
+    }
+
+    /// Withdraws every request of which the connection has taken no byte, when the session ends.
+    pub(super) fn withdraw_all(&mut self) {
+        self.fail_queued(OpenError::Over);
+        self.requests.continuing.clear();
+        for (id, _) in self.requests.begun.clone() {
+            self.withdraw(id);
+        }
+    }
+}
