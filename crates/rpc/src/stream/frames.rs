@@ -5,6 +5,7 @@
 use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
+use proconsul_compact::SHARED_BYTES_MIN;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The reply with which a server opens a stream: `{"Stream": 1}`. Frames follow it in both directions.
@@ -92,13 +93,15 @@ pub(crate) fn end_item(frame: &mut [u8], max: usize) -> Result<(), FrameError> {
 pub struct Frames<R> {
     io: R,
     buffer: BytesMut,
+    /// Size of the allocation of `buffer`, whose own capacity leaves out the frames that were taken from it.
+    allocated: usize,
     item_bytes_max: usize,
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
     /// Reads `buffer`, and then `io`.
     pub fn new(io: R, buffer: BytesMut, item_bytes_max: usize) -> Self {
-        Self { io, buffer, item_bytes_max }
+        Self { io, allocated: buffer.capacity(), buffer, item_bytes_max }
     }
 
     /// Passes the next item to `read`, if it is small and has arrived already. Every other frame needs [`next`](Self::next).
@@ -137,6 +140,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     /// Makes room for bytes that the source is known to have, so that they are read at once.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.buffer.reserve(bytes);
+        self.allocated = self.allocated.max(self.buffer.capacity());
     }
 
     /// Waits for the next frame. Dropping the future loses nothing.
@@ -145,10 +149,19 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         self.fill(HEAD_BYTES + bytes).await?;
         let kind = self.buffer[0];
         self.buffer.advance(HEAD_BYTES);
-        let payload = self.buffer.split_to(bytes).freeze();
-        if bytes > READ_BYTES && self.buffer.len() < bytes {
+        // A shared field of an item keeps its whole allocation alive. So the item takes the buffer only if that is no larger than growth
+        // by doubling has to make it for this item alone.
+        let takes_buffer = bytes >= SHARED_BYTES_MIN && self.allocated <= 2 * (HEAD_BYTES + bytes + READ_BYTES);
+        let payload = if takes_buffer {
+            self.buffer.split_to(bytes).freeze()
+        } else {
+            Bytes::copy_from_slice(&self.buffer[..bytes])
+        };
+        self.buffer.advance(if takes_buffer { 0 } else { bytes });
+        if takes_buffer || bytes > READ_BYTES && self.buffer.len() < bytes {
             // The rest would keep the allocation of a large item while the stream is idle.
             self.buffer = BytesMut::from(&self.buffer[..]);
+            self.allocated = self.buffer.capacity();
         }
         Ok(match kind {
             0 => Frame::Item(payload),
@@ -160,7 +173,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
 
     async fn fill(&mut self, bytes: usize) -> Result<(), FrameError> {
         while self.buffer.len() < bytes {
-            self.buffer.reserve(READ_BYTES);
+            self.reserve(READ_BYTES);
             match self.io.read_buf(&mut self.buffer).await {
                 Ok(1..) => {}
                 ended => return Err(FrameError::Cut(ended.err())),
