@@ -32,8 +32,8 @@ pub use crate::{
     liveness::SILENCE,
     policy::{CallRules, NOT_SERVING_KEY, PolicyExt, consul::SILENCE_WAIT},
     pool::{
-        CLIENT_IDLE_STREAMS_MAX, CallExtras, INSECURE_METHODS, PoolExt, Retransmissions, RpcStream, TLS_ALERT,
-        TcpConnectExt, TimeLimits, call_alone, waits_for_news,
+        CLIENT_IDLE_STREAMS_MAX, CallExtras, INSECURE_METHODS, PoolExt, QueuedRequest, Retransmissions, RpcStream,
+        TLS_ALERT, TcpConnectExt, TimeLimits, call_alone, waits_for_news,
     },
     router::{
         CALL_BACKOFF, CallObserver, Observe, OpenCall,

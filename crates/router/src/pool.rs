@@ -7,6 +7,7 @@ mod gateways; // connections through mesh gateways
 mod opened; // connections outside of sessions
 mod options; // settings and bounds
 mod progress; // what a transport reports during an attempt
+pub(crate) mod queued; // a request that may still wait in its connection
 mod retransmissions; // stops the late delivery of writes that were given up
 mod rpc_stream; // streams that outlive their attempt
 mod session; // session over yamux and net/rpc
@@ -52,10 +53,11 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-pub use self::{connect::CallExtras, rpc_stream::RpcStream};
+pub use self::{connect::CallExtras, queued::QueuedRequest, rpc_stream::RpcStream};
 pub(crate) use self::{
     options::REAP_INTERVAL,
     progress::{Progress, Unrouted},
+    queued::Queued,
 };
 use crate::{Cause, ErrorChain, Peer, liveness::now};
 
@@ -211,6 +213,11 @@ impl Pool {
 
     pub(crate) fn has_session(&self, with: &Peer) -> bool {
         self.0.table.lock().session(with).is_some()
+    }
+
+    /// Returns true if some session takes calls, and its server responds.
+    pub(crate) fn has_responsive_session(&self) -> bool {
+        self.0.table.lock().has_responsive_session()
     }
 
     /// Returns true if ordered writes stay on a session with this server that other calls have left for its silence.

@@ -23,6 +23,7 @@ mod open_span; // a span whose final status is still to come
 mod options; // settings
 mod record; // what the end of an attempt says about its server
 mod steering; // what moves a call to another server
+mod unsent; // a request that still waits in its connection
 mod write_order; // keeps a write from overtaking an earlier one
 
 use std::{

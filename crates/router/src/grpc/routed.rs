@@ -145,6 +145,10 @@ impl Exchange for GrpcCall<'_> {
         self.request.body.is_whole()
     }
 
+    fn withdrawn(&self) {
+        self.request.count_unsent();
+    }
+
     /// A hedged request of a subscription would win before its first event could show whether its server lags.
     fn can_hedge(&self) -> bool {
         self.may_move && self.request.body.is_complete() && !self.is_subscription

@@ -168,7 +168,7 @@ impl HealthCall {
             &request.parts,
             0,
         )?;
-        let (head, reader) = request.exchange(&self.shared, block, &mut None, || ()).await.map_err(failed)?;
+        let (head, reader) = request.exchange(&self.shared, block, &mut None, None, || ()).await.map_err(failed)?;
         request.reject_page(&head).map_err(failed)?;
         Ok(head.map(|()| Body::new(AnswerBody::new(reader, None, request.deadline))))
     }

@@ -24,7 +24,11 @@ use super::{
     trace_headers::InheritedBaggage,
     upload,
 };
-use crate::{Cause, cause::Fact, pool::Progress};
+use crate::{
+    Cause,
+    cause::Fact,
+    pool::{Progress, Queued, QueuedRequest},
+};
 
 /// Header of attempts after the first: the number of attempts before.
 const PREVIOUS_KEY: HeaderName = HeaderName::from_static("grpc-previous-rpc-attempts");
@@ -105,9 +109,14 @@ impl GrpcRequest {
         let head = changed.as_deref().unwrap_or(&self.parts);
         let result = self.send(head, server.get(progress).await?, server, progress).await;
         if let Err(Cause::Grpc(Fact::Unsent, _)) = result {
-            self.sent.fetch_sub(1, Relaxed);
+            self.count_unsent();
         }
         result
+    }
+
+    /// Leaves an attempt out of the number that later attempts report, because no server has received it.
+    pub(crate) fn count_unsent(&self) {
+        self.sent.fetch_sub(1, Relaxed);
     }
 
     async fn send(
@@ -138,7 +147,7 @@ impl GrpcRequest {
             (Arc::clone(&connection), shared.liveness.begin_answered())
         };
         let mut timer = ResponseTimer::start(self.response_timeout, progress.route());
-        let (mut head, mut reader) = self.exchange(shared, block, &mut timer, hold).await?;
+        let (mut head, mut reader) = self.exchange(shared, block, &mut timer, progress.queued(), hold).await?;
         in_flight.answered();
         // The mark becomes a fact of this attempt, and is no longer in the metadata that a handler may forward.
         if answer::take_not_run_mark(head.headers_mut())
@@ -170,12 +179,14 @@ impl GrpcRequest {
         shared: &Arc<Shared>,
         block: Vec<u8>,
         timer: &mut Option<Box<ResponseTimer>>,
+        queued: Option<&QueuedRequest>,
         hold: impl FnOnce() -> T,
     ) -> Result<(Response<()>, ResponseReader), Cause> {
         let body = self.body.attempt().timed_by(timer.as_deref());
         let (writer, mut reader) = shared
             .open(block, !body.is_end_stream())
             .map_err(|failure| Cause::Grpc(Fact::Unsent, Status::unavailable(failure.to_string())))?;
+        queued.inspect(|queued| queued.set(Queued::Http2(Arc::<Shared>::clone(shared), reader.id)));
         upload::start(writer, body, self.deadline, hold);
         let head = ResponseTimer::head(timer, reader.head()).await?;
         let (http_status, headers) = head.map_err(|error| match self.body.error() {

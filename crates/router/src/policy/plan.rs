@@ -235,6 +235,11 @@ impl CallPlan<'_> {
         !matches!(self.kind, CallKind::Write | CallKind::OrderedWrite)
     }
 
+    /// Returns true if the call goes to a user's service, and not to Consul.
+    pub(crate) fn is_for_service(&self) -> bool {
+        self.policy.caller == Caller::Service
+    }
+
     /// Returns true for a write that its server forwards to all datacenters, as a change of the keyring is.
     pub(crate) fn goes_to_all_datacenters(&self) -> bool {
         self.persistence == Persistence::HoldAsRead && !self.is_repeatable()

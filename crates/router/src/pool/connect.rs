@@ -11,7 +11,10 @@ use proconsul_netrpc::{
 };
 use proconsul_types::{Secret, WireText};
 
-use crate::{Cause, Io, Peer, RpcSession, pool::Retransmissions};
+use crate::{
+    Cause, Io, Peer, RpcSession,
+    pool::{QueuedRequest, Retransmissions},
+};
 
 /// Makes connections to servers. [`TcpConnect`](crate::TcpConnect) is the usual one; simulations have their own.
 pub trait Connect: Send + Sync + 'static {
@@ -35,7 +38,12 @@ pub trait Session: Send + Sync + 'static {
 
     /// Makes one attempt for a router. Unlike [`call`](Self::call), it keeps waiting when the server is suspected.
     #[doc(hidden)]
-    fn send<'a>(&'a self, call: Call<'a>, _extras: Option<&'a CallExtras<'a>>) -> BoxFuture<'a, Result<Bytes, Cause>> {
+    fn send<'a>(
+        &'a self,
+        call: Call<'a>,
+        _extras: Option<&'a CallExtras<'a>>,
+        _queued: &'a QueuedRequest,
+    ) -> BoxFuture<'a, Result<Bytes, Cause>> {
         self.call(call)
     }
 

@@ -33,6 +33,12 @@ pub(crate) trait Progress: Sync {
         Ok(())
     }
 
+    /// Returns the place for the request, if the caller may want to withdraw it.
+    #[cfg(feature = "grpc")]
+    fn queued(&self) -> Option<&super::QueuedRequest> {
+        None
+    }
+
     /// Returns true if the caller has other servers, so that the health of this one matters.
     #[cfg(feature = "grpc")]
     fn has_choice(&self) -> bool {

@@ -11,7 +11,7 @@ use proconsul_netrpc::{Client, internal::submitting_client};
 use proconsul_yamux::{Stream, internal::ExchangeExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::table::Pooled;
+use super::{Queued, QueuedRequest, table::Pooled};
 use crate::{Cause, liveness::InFlight};
 
 /// A yamux stream for one long call, which its request opens. Its session stays open, and its server watched, until it is dropped.
@@ -24,16 +24,12 @@ pub struct RpcStream {
 }
 
 impl RpcStream {
-    pub(crate) fn open(pooled: Arc<Pooled>) -> Result<Self, Cause> {
+    pub(crate) fn open(pooled: Arc<Pooled>, queued: &QueuedRequest) -> Result<Self, Cause> {
         let unsupported = || Cause::Stream(Arc::new(io::ErrorKind::Unsupported.into()));
         let session = pooled.session.as_rpc_session().ok_or_else(unsupported)?;
-        let in_flight = session.liveness().begin();
-        Ok(Self {
-            stream: session.new_stream(),
-            compact: session.compact_version(),
-            _in_flight: in_flight,
-            _session: pooled,
-        })
+        let (in_flight, stream) = (session.liveness().begin(), session.new_stream());
+        queued.set(Queued::NetRpc(stream.next_request()));
+        Ok(Self { stream, compact: session.compact_version(), _in_flight: in_flight, _session: pooled })
     }
 
     /// Returns the client that sends the call's request. [`Client::into_parts`] returns the stream after the response.

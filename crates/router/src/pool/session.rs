@@ -20,7 +20,7 @@ use proconsul_netrpc::{
 use proconsul_types::Secret;
 use proconsul_yamux::{
     Config, Connection, ConnectionError, Control, OpenError, PingError, SessionError, Side, Stream, WRITE_TIMEOUT,
-    internal::ControlExt as _,
+    internal::{ControlExt as _, ExchangeExt as _},
 };
 use tokio::{
     sync::{oneshot, watch},
@@ -30,6 +30,7 @@ use tokio::{
 use super::{
     calls::Calls,
     connect::{Call, CallExtras, Session},
+    queued::{Queued, QueuedRequest},
     wrong_port,
 };
 use crate::{
@@ -159,11 +160,11 @@ impl RpcSession {
     pub async fn call(&self, call: Call<'_>) -> Result<Bytes, Cause> {
         // The future is created where it is awaited. A variable would take its size a second time.
         if !call.repeatable {
-            return self.send(call, None).await;
+            return self.send(call, None, None).await;
         }
         tokio::select! {
             biased;
-            answer = self.send(call, None) => answer,
+            answer = self.send(call, None, None) => answer,
             silence = self.liveness().until(Standing::silence) => {
                 self.is_given_up.store(true, Relaxed);
                 Err(Cause::Frozen(silence))
@@ -220,7 +221,12 @@ impl RpcSession {
         Ok(())
     }
 
-    async fn send(&self, call: Call<'_>, extras: Option<&CallExtras<'_>>) -> Result<Bytes, Cause> {
+    async fn send(
+        &self,
+        call: Call<'_>,
+        extras: Option<&CallExtras<'_>>,
+        queued: Option<&QueuedRequest>,
+    ) -> Result<Bytes, Cause> {
         let mut request = match extras {
             Some(extras) => extras.request(call.method, call.body, self.compact_version())?,
             None => RequestParts::new(call.method, RequestBody::Plain(call.body)),
@@ -229,6 +235,9 @@ impl RpcSession {
         request.passes_baggage = self.passes_baggage.load(Relaxed);
         let mut progress = self.calls.begin();
         let client = progress.stream.client(&self.control, self.token.as_ref());
+        if let Some(queued) = queued {
+            queued.set(Queued::NetRpc(client.get_mut().next_request()));
+        }
         match request.send_on(client).await {
             Ok(response) if response.error.is_empty() => {
                 // Go's decoder can take the end of a mistyped body for the next request, which would be another caller's.
@@ -344,8 +353,13 @@ impl Session for RpcSession {
         Box::pin(self.call(call))
     }
 
-    fn send<'a>(&'a self, call: Call<'a>, extras: Option<&'a CallExtras<'a>>) -> BoxFuture<'a, Result<Bytes, Cause>> {
-        Box::pin(self.send(call, extras))
+    fn send<'a>(
+        &'a self,
+        call: Call<'a>,
+        extras: Option<&'a CallExtras<'a>>,
+        queued: &'a QueuedRequest,
+    ) -> BoxFuture<'a, Result<Bytes, Cause>> {
+        Box::pin(self.send(call, extras, Some(queued)))
     }
 
     fn as_rpc_session(&self) -> Option<&RpcSession> {

@@ -20,7 +20,7 @@ use crate::{
     attempts::FailedAttempt,
     liveness::{Liveness, SILENCE, Standing, now},
     policy::{CallKind, CallPlan, Classification},
-    pool::Progress,
+    pool::{Progress, QueuedRequest},
 };
 
 /// An attempt in flight. Dropping it tells the directory that the caller gave up.
@@ -46,6 +46,7 @@ pub(crate) struct Attempt<'c> {
     pub(crate) pick: Pick,
     pub(super) deadline: Option<Instant>,
     pub(super) stage: Mutex<Stage>,
+    pub(super) queued: QueuedRequest,
     /// The attempt began beside another attempt of its call.
     pub(super) is_hedge: bool,
     /// The attempt has waited for a dial.
@@ -94,6 +95,7 @@ impl<'c> Attempt<'c> {
             deadline,
             is_hedge,
             stage: Mutex::new(Stage::Starting),
+            queued: QueuedRequest::default(),
             has_dialled,
             has_waited,
             has_ended,
@@ -156,7 +158,7 @@ impl<'c> Attempt<'c> {
                     });
                     ready!(first_check.poll_unpin(cx));
                 }
-                supervisor.get_or_insert_with(|| self.supervise().boxed()).poll_unpin(cx).map(Err)
+                supervisor.get_or_insert_with(|| self.supervise_request(exchange)).poll_unpin(cx).map(Err)
             });
             let mut span = exchange.span(&self.pick.server);
             // Consul's errors have classes of their own, such as `no_leader`, which say more than a status code.
@@ -248,6 +250,11 @@ impl Progress for Attempt<'_> {
         WriteOrder::of(self).inspect(|order| order.sent());
         *self.stage.lock() = Stage::Sent(liveness.cloned());
         Ok(())
+    }
+
+    #[cfg(feature = "grpc")]
+    fn queued(&self) -> Option<&QueuedRequest> {
+        Some(&self.queued)
     }
 
     #[cfg(feature = "grpc")]

@@ -25,6 +25,9 @@ pub(crate) trait Exchange: Sync {
         true
     }
 
+    /// Learns that an attempt's request was taken back before any of it had left.
+    fn withdrawn(&self) {}
+
     /// Returns true if two attempts can send the request at the same time.
     fn can_hedge(&self) -> bool {
         true
@@ -93,7 +96,7 @@ impl Exchange for NetRpcCall<'_> {
             return Box::pin(pool.call_insecure(attempt.server(), call(), attempt)).await;
         }
         let lease = pool.lease(attempt.server(), attempt).await?;
-        let result = lease.pooled.session.send(call(), self.extras).await;
+        let result = lease.pooled.session.send(call(), self.extras, &attempt.queued).await;
         let reply = result.inspect_err(|cause| pool.failed(attempt.server(), &lease, cause))?;
         attempt.check_current(&reply).map(|()| reply)
     }
@@ -123,7 +126,8 @@ where
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
         let lease = attempt.pool().lease(attempt.server(), attempt).await?;
-        let result = (self.begin)(RpcStream::open(Arc::clone(&lease.pooled))?, attempt.time_left()).await;
+        let result =
+            (self.begin)(RpcStream::open(Arc::clone(&lease.pooled), &attempt.queued)?, attempt.time_left()).await;
         let stream = result.inspect_err(|cause| attempt.pool().failed(attempt.server(), &lease, cause))?;
         let open = OpenCall::new(self.router, attempt, MethodName::NetRpc(self.method)).on_session(&lease.pooled);
         Ok((stream, Some(open)))

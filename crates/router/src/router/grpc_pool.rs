@@ -45,6 +45,10 @@ impl GrpcPool {
         self.0.lock().values().any(|connections| connections.is_connected())
     }
 
+    pub(crate) fn has_responsive_connection(&self) -> bool {
+        self.0.lock().values().any(|connections| connections.is_responsive())
+    }
+
     /// Returns true if streams wait on a silent connection. Their server may respond on others, as after a NAT has forgotten this one.
     pub(crate) fn has_stalled_streams(&self) -> bool {
         self.0.lock().values().any(|connections| connections.has_stalled_streams())

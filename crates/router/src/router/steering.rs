@@ -3,6 +3,7 @@
 //! | the attempt | and | so | see |
 //! |---|---|---|---|
 //! | is unsent | its dial is overdue, or its connection is silent | it goes to a server that is not suspected | `steer_away` |
+//! | of a user's service waits in its connection | that connection is silent | it goes to a healthy server that is connected | `unsent.rs` |
 //! | is unsent | its server is in the pause after a failed dial | it goes to a healthy server that it has not tried | `wait_for_dial` |
 //! | is unsent | its server has left the list, or reports that it is not serving | it goes to another server | `check_listed`, `leave_unless_none_serves` |
 //! | is sent, and repeatable | its connection is silent | it goes on, and a hedged request starts beside it | `check`, `can_hedge` |

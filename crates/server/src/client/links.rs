@@ -18,7 +18,7 @@ use proconsul_admin::view::{ConnState, ConnView, TlsView};
 use proconsul_mux::{Route, driver::dial::DialError, internal::row_of};
 use proconsul_router::{
     Call, Cause, Connect, Io, Peer, RpcSession, Session, TcpConnect,
-    internal::{CallExtras, Retransmissions},
+    internal::{CallExtras, QueuedRequest, Retransmissions},
 };
 use proconsul_tls::Tls;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -128,18 +128,23 @@ impl Drop for InFlight<'_> {
 
 impl Session for Counted<Arc<dyn Session>> {
     fn call<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
-        self.send(call, None)
+        Box::pin(async move { self.send(call, None, &QueuedRequest::default()).await })
     }
 
     fn as_rpc_session(&self) -> Option<&RpcSession> {
         self.inner.as_rpc_session()
     }
 
-    fn send<'a>(&'a self, call: Call<'a>, extras: Option<&'a CallExtras<'a>>) -> BoxFuture<'a, Result<Bytes, Cause>> {
+    fn send<'a>(
+        &'a self,
+        call: Call<'a>,
+        extras: Option<&'a CallExtras<'a>>,
+        queued: &'a QueuedRequest,
+    ) -> BoxFuture<'a, Result<Bytes, Cause>> {
         let link = &*self.link;
         link.in_flight.fetch_add(1, Relaxed);
         link.bytes_out.fetch_add(call.body.len() as u64, Relaxed);
-        let (in_flight, reply) = (InFlight(link), self.inner.send(call, extras));
+        let (in_flight, reply) = (InFlight(link), self.inner.send(call, extras, queued));
         Box::pin(async move {
             let reply = reply.await;
             drop(in_flight);

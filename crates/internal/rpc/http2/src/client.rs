@@ -334,12 +334,26 @@ impl Session {
         self.reset(id, ErrorCode::Cancel, Failure::Cancelled);
     }
 
+    /// Returns true if the driver has not taken a stream's headers.
+    pub fn is_unsent(&self, id: u32) -> bool {
+        id > self.last_taken
+    }
+
+    /// Cancels a stream if it [is unsent](Self::is_unsent), so that it never leaves. Returns true if so.
+    pub fn withdraw(&mut self, id: u32) -> bool {
+        let is_unsent = self.is_unsent(id);
+        if is_unsent {
+            self.cancel(id);
+        }
+        is_unsent
+    }
+
     /// Fails a stream, and tells the server if it is open.
     fn reset(&mut self, id: u32, code: ErrorCode, failure: Failure) {
         if self.streams.get(&id).is_some_and(|stream| stream.state == State::Open) {
             self.resets.put(id, code, &mut self.output.frames);
         }
-        self.fail(id, failure, false);
+        self.fail(id, failure, self.is_unsent(id));
     }
 
     /// Forgets a stream that has neither a reader nor a writer. If its response has begun, the end of its request is sent first.

@@ -10,6 +10,7 @@ use http::{HeaderMap, StatusCode};
 use proconsul_http2::client::{Failure, Piece, StreamError};
 
 use super::Shared;
+use crate::pool::queued::StreamQueue;
 
 impl Shared {
     /// Opens a stream with this header block. The stream is cancelled when both halves are dropped, at the latest.
@@ -22,6 +23,17 @@ impl Shared {
         let id = opened.inspect_err(|_| self.retire())?;
         let writer = RequestWriter { shared: Arc::clone(self), id, is_complete: false };
         Ok((writer, ResponseReader { shared: Arc::clone(self), id, cancels_request: true }))
+    }
+}
+
+/// A stream is unsent until the connection's task takes its headers for the next write.
+impl StreamQueue for Shared {
+    fn is_unsent(&self, id: u32) -> bool {
+        self.state.lock().session.is_unsent(id)
+    }
+
+    fn withdraw(&self, id: u32) -> bool {
+        self.update(|session| session.withdraw(id))
     }
 }
 
@@ -66,7 +78,7 @@ impl Drop for RequestWriter {
 /// Reads a response.
 pub(crate) struct ResponseReader {
     pub(in crate::http2) shared: Arc<Shared>,
-    id: u32,
+    pub(in crate::http2) id: u32,
     /// The drop cancels the stream, even if its request is still being written.
     pub(crate) cancels_request: bool,
 }

@@ -67,6 +67,19 @@ async fn writes_stay_on_a_silent_connection_beside_its_successor_until_the_keepa
 }
 
 #[tokio::test(start_paused = true)]
+async fn writes_that_wait_for_a_stream_stay_at_a_frozen_server() {
+    let (world, router) = caller(2, true).await;
+    world.machines[0].freeze(true);
+    let writes = futures_util::future::join_all((0..300).map(|_| Box::pin(write(&router))));
+    let thaw = async || {
+        assert_eq!(send(&router, Job::read(0)).await.unwrap(), 1);
+        sleep(SECOND).await;
+        world.machines[0].freeze(false);
+    };
+    assert_eq!(meanwhile(writes, SECOND * 2, thaw).await, [0; 300]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn grpc_writes_stay_on_a_silent_connection_beside_its_successor() {
     let (world, router) = caller(1, true).await;
     let channel = router.consul_grpc("dc2", Default::default());
