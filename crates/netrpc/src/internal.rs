@@ -9,7 +9,6 @@ pub use crate::{
     },
     metadata::Metadata,
     registry::RegistryExt,
-    shared_body::lending,
 };
 #[cfg(feature = "tokio")]
 pub use crate::{

@@ -12,7 +12,6 @@ mod kept_token; // a token that is not sent with every request
 mod metadata; // the metadata of a request, in one allocation
 mod methods; // method names that a listener offers
 mod registry; // handlers by method
-mod shared_body; // keeps a large request without a copy
 
 #[cfg(feature = "tokio")]
 pub mod client;

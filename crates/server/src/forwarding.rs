@@ -203,11 +203,12 @@ impl Forwarder {
         let had_token = !token.is_anonymous();
         let open = methods.services().context.authorizers.prepare_for_other_datacenter(&mut token);
         let anonymous = (had_token && token.is_anonymous()).then(|| without_token(call.body)).transpose()?;
-        Ok((datacenter, self.forwarded(Call { body: anonymous.as_deref().unwrap_or(call.body), ..call }), open))
+        let call = anonymous.as_deref().map_or(call, |body| Call::new(call.info, body));
+        Ok((datacenter, self.forwarded(call), open))
     }
 
     fn forwarded(&self, call: Call<'_>) -> ForwardedCall {
-        let Call { info, body } = call;
+        let Call { info, body, .. } = call;
         let left = info.deadline.map(|deadline| deadline.saturating_duration_since(std::time::Instant::now()));
         let own = lifetime(info.method, body, &self.options.read());
         let waits = waits_for_news(info.method, body);
@@ -247,7 +248,7 @@ impl Forward {
                 HandlerFuture::pending(async move {
                     Ok(match attempt.await {
                         Err(Failure::Forward(target)) => {
-                            forwarder.forward(target, methods, Call { info, body: &body }).await?
+                            forwarder.forward(target, methods, Call::shared(info, &body)).await?
                         }
                         handled => handled?,
                     })

@@ -17,9 +17,7 @@ use super::{
     memory::{MessageKind, Unfinished},
     turn::{After, AnswerSink, Turn},
 };
-use crate::{
-    Answer, BODY_BYTES_MAX, Fault, HEADER_BYTES_MAX, Intake, declared_buffer::reserve_declared, shared_body::lending,
-};
+use crate::{Answer, BODY_BYTES_MAX, Fault, HEADER_BYTES_MAX, Intake, declared_buffer::reserve_declared};
 
 /// A net/rpc stream. An idle one holds no buffer.
 #[derive(Debug, Default)]
@@ -251,11 +249,9 @@ impl Stream {
         let data = large.as_ref().map_or(if held.is_empty() { chunk } else { &held }, Recycled::as_ref);
         let (mut at, calls, errors) = (0, turn.served, turn.errors);
         let received = self.since.unwrap_or(now);
-        let mut serve = || turn.serve(sink, id, &mut self.intake, data, &mut at, received, cx);
-        let mut after = match &large {
-            Some(large) => lending(&Bytes::from_owner(large.clone()), serve),
-            None => serve(),
-        };
+        let buffer = large.clone().map(Bytes::from_owner);
+        let mut after = turn.serve(sink, id, &mut self.intake, data, buffer.as_ref(), &mut at, received, cx);
+        drop(buffer);
         let rest = &data[at.min(data.len())..];
         if turn.served != calls {
             (self.since, self.probed, self.loan) = (None, 0, Loan::default());

@@ -161,14 +161,16 @@ where
         }
     }
 
-    /// Serves the requests of one stream in `data`, from `*at` on, until one has to wait or more bytes are needed.
-    #[expect(clippy::too_many_arguments, reason = "one call per read; a struct of the seven would only rename them")]
+    /// Serves the requests of one stream in `data`, from `*at` on, until one has to wait or more bytes are needed. A call may
+    /// keep `buffer`, which has the same bytes.
+    #[expect(clippy::too_many_arguments, reason = "one call per read; a struct of these would only rename them")]
     pub(super) fn serve<L: AnswerSink<Stream = K>>(
         &mut self,
         sink: &mut L,
         stream: K,
         intake: &mut Intake,
         data: &[u8],
+        buffer: Option<&Bytes>,
         at: &mut usize,
         received: Instant,
         cx: &mut Context<'_>,
@@ -218,7 +220,7 @@ where
                     };
                     let to = To { stream, seq, method: row, is_token_kept };
                     let waiting = sink.waiting();
-                    let call = Call { info, body };
+                    let call = Call { info, body, context: None, buffer };
                     let answered = self.call_in_context(sink, to, call, intake.additions(), cx);
                     self.large_answers.answered(method, sink.waiting().saturating_sub(waiting));
                     match answered {
@@ -257,10 +259,20 @@ where
             return self.call(sink, to, call, cx);
         }
         let _trace = additions.as_ref().and_then(|additions| self.enter_trace(additions, sink.id(to.stream), to.seq));
-        let context = CallContext { additions: additions.take(), admission, peer: self.connection.peer() };
-        let (answered, context) = context.lend(|| self.call(sink, to, call, cx));
+        let metadata = additions.as_mut().map(|additions| std::mem::take(&mut additions.metadata)).unwrap_or_default();
+        let context = CallContext {
+            additions: additions.as_deref(),
+            metadata: metadata.into(),
+            admission: admission.into(),
+            peer: self.connection.peer(),
+        };
+        let answered = self.call(sink, to, Call { context: Some(&context), ..call }, cx);
+        let metadata = context.metadata.into_inner().unwrap_or_default();
         // Only a call that is passed again needs its header once more.
-        *additions = context.filter(|_| answered == Answered::ReadOn).and_then(|context| context.additions);
+        match additions {
+            Some(additions) if answered == Answered::ReadOn => additions.metadata = metadata,
+            _ => *additions = None,
+        }
         answered
     }
 

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use proconsul_backend::audit::in_current_call;
 use proconsul_budget::{LARGE_REQUEST_BYTES, Reservation, Work};
-use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded, internal::lending};
+use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded};
 use proconsul_types::{CallInfo, WireText, metric};
 use tracing::{Instrument, Span};
 
@@ -14,7 +14,7 @@ use super::Forward;
 impl Forward {
     #[inline]
     pub(super) fn call_within_budget(&self, call: Call<'_>) -> HandlerFuture {
-        let Call { info, body } = call;
+        let Call { info, body, .. } = call;
         let is_read = info.method.changes_nothing();
         let mut work = if is_read { Work::read } else { Work::write }(info.method_index, body.len());
         match work.begin(|| self.here_or_elsewhere(call)) {
@@ -28,7 +28,7 @@ impl Forward {
 
     /// Drives a call that has not begun, or a pending read. Its request is kept, so that it can start on the pool.
     fn restartable(&self, work: Work, begun: Option<HandlerFuture>, call: Call<'_>) -> HandlerFuture {
-        let Call { info, body } = call;
+        let Call { info, body, .. } = call;
         let reservation = match (body.len() >= LARGE_REQUEST_BYTES).then(|| Reservation::new(body.len())) {
             Some(None) => return HandlerFuture::ready(Err(WireText::RATE_LIMITED.into())),
             reservation => reservation,
@@ -49,7 +49,7 @@ impl Forward {
 
     /// Answers a call, and encodes the reply while it has a thread of the pool.
     async fn encoded_answer(self, info: CallInfo, body: Bytes) -> Result<Answer, Fault> {
-        let answer = lending(&body, || self.here_or_elsewhere(Call { info, body: &body }));
+        let answer = self.here_or_elsewhere(Call::shared(info, &body));
         drop(body);
         match answer.await? {
             Answer::Now(Reply::Value(value)) => Ok(Answer::Now(Reply::Encoded(encoded(&*value)?))),

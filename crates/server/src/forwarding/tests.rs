@@ -130,7 +130,7 @@ impl Server {
     ) -> Result<Value, String> {
         let peer = SocketAddr::from(([127, 0, 0, 1], 1));
         let info = CallInfo { method, method_index, peer, received: std::time::Instant::now(), deadline: None };
-        match self.forward.call(Call { info, body }).await {
+        match self.forward.call(Call::new(info, body)).await {
             Ok(Answer::Now(Reply::Encoded(reply))) => Ok(from_slice(&reply).unwrap()),
             Ok(Answer::Now(Reply::Value(reply))) => {
                 let mut encoded = Vec::new();
@@ -246,7 +246,7 @@ async fn a_costly_read_and_a_large_write_leave_the_turn_and_are_answered_alike()
     let mut begin = |method, method_index, body: &[u8]| {
         let peer = SocketAddr::from(([127, 0, 0, 1], 1));
         let info = CallInfo { method, method_index, peer, received: std::time::Instant::now(), deadline: None };
-        server.forward.call(Call { info, body })
+        server.forward.call(Call::new(info, body))
     };
     let (get, apply) = (to_vec(&read(false)).unwrap(), to_vec(&large).unwrap());
     assert!(matches!(begin(methods::kvs::Get::ROW, methods::kvs::Get::INDEX, &get), HandlerFuture::Ready(_)));
@@ -294,7 +294,7 @@ async fn a_change_of_the_keyring_is_forwarded_as_a_write() {
         let peer = SocketAddr::from(([127, 0, 0, 1], 1));
         let received = std::time::Instant::now();
         let info = CallInfo { method: Keyring::ROW, method_index: Keyring::INDEX, peer, received, deadline: None };
-        assert_eq!(forwarder.forwarded(Call { info, body }).is_read(), is_read);
+        assert_eq!(forwarder.forwarded(Call::new(info, body)).is_read(), is_read);
     }
 }
 
@@ -341,7 +341,7 @@ async fn a_renewal_and_a_bootstrap_are_made_again_after_a_lost_connection() {
     let received = std::time::Instant::now();
     let info = CallInfo { method: Bootstrap::ROW, method_index: Bootstrap::INDEX, peer, received, deadline: None };
     let forwarder = server.forward.forwarder.as_ref().unwrap();
-    let call = forwarder.forwarded(Call { info, body: b"\x80" });
+    let call = forwarder.forwarded(Call::new(info, b"\x80"));
     assert!(forwarder.send_to_leader(&server.forward.methods, &call).await.is_ok());
     assert_eq!(server.called().len(), 2);
 }
@@ -374,7 +374,7 @@ async fn writes_without_a_client_are_bounded() {
     let forwarder = server.forward.forwarder.take().unwrap();
     for _ in 0..room + 3 {
         let methods = Arc::clone(&server.forward.methods);
-        drop(Arc::clone(&forwarder).send(ForwardTarget::Leader, methods, Call { info, body: &body }));
+        drop(Arc::clone(&forwarder).send(ForwardTarget::Leader, methods, Call::new(info, &body)));
     }
     sleep(Duration::from_secs(20)).await;
     assert_eq!(server.called().len(), room);

@@ -105,7 +105,7 @@ impl Cluster {
         let (peer, received) = (([127, 0, 0, 1], 1).into(), Instant::now());
         let method = &METHODS[usize::from(method_index)];
         let info = CallInfo { method, method_index, peer, received, deadline: None };
-        match self.methods.clone().call(Call { info, body }).await? {
+        match self.methods.clone().call(Call::new(info, body)).await? {
             Answer::Now(Reply::Encoded(bytes)) => Ok(bytes),
             Answer::Now(Reply::Value(value)) => {
                 let mut bytes = Vec::new();

@@ -75,7 +75,7 @@ async fn measure(mut handlers: Dispatch, method: &str, body: &[u8]) -> Result<[f
     let (mut least, region) = (Duration::MAX, Region::new(COUNTED));
     for _ in 0..CALLS {
         let info = CallInfo { method, method_index, peer, received: Instant::now(), deadline: None };
-        match handlers.call(Call { info, body }).await.map_err(|fault| fault.to_string())? {
+        match handlers.call(Call::new(info, body)).await.map_err(|fault| fault.to_string())? {
             Answer::Now(Reply::Value(reply)) => reply.encode(black_box(&mut Vec::new()))?,
             _ => return Err("the answer was not computed".into()),
         }

@@ -254,7 +254,7 @@ impl Cluster {
         let old = self.0.saved.lock().as_ref().filter(|_| lags).map(|(_, methods)| Arc::clone(methods));
         let (method, peer) = (&METHODS[usize::from(method_index)], Origin::local().peer);
         let info = CallInfo { method, method_index, peer, received: std::time::Instant::now(), deadline: None };
-        let attempt = old.as_deref().unwrap_or(&self.0.methods).attempt(proconsul_netrpc::Call { info, body });
+        let attempt = old.as_deref().unwrap_or(&self.0.methods).attempt(proconsul_netrpc::Call::new(info, body));
         match attempt.outcome().await {
             Ok(Answer::Now(Reply::Encoded(reply))) => Ok(reply),
             Ok(Answer::Now(Reply::Value(value))) => Ok(encoded(&*value).unwrap()),

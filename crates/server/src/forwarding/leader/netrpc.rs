@@ -44,7 +44,7 @@ impl LeaderTransport for NetRpcCall<'_> {
     }
 
     async fn handle_here(&self) -> Option<Self::Outcome> {
-        match self.methods.attempt(Call { info: self.call.info, body: &self.call.body }).outcome().await {
+        match self.methods.attempt(Call::new(self.call.info, &self.call.body)).outcome().await {
             Err(Failure::Forward(ForwardTarget::Leader)) => None,
             handled => Some(handled),
         }

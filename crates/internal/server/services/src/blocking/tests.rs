@@ -450,7 +450,7 @@ async fn a_query_for_another_datacenter_does_not_wait() {
         received: Instant::now().into(),
         deadline: None,
     };
-    let fault = server.methods.attempt(Call { info, body: &body }).outcome().await.unwrap_err();
+    let fault = server.methods.attempt(Call::new(info, &body)).outcome().await.unwrap_err();
     assert_eq!(fault.to_string(), "No path to datacenter");
 }
 

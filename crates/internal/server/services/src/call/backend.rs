@@ -104,7 +104,7 @@ async fn answer_encoded(methods: &Arc<Methods>, info: CallInfo, call: EncodedCal
 
 /// Encoding a large reply is part of the call's work, so it happens within the budget.
 fn attempt_and_encode(methods: &Methods, info: CallInfo, body: &[u8]) -> Attempt<Answer> {
-    methods.attempt(Call { info, body }).map(|answer| match answer? {
+    methods.attempt(Call::new(info, body)).map(|answer| match answer? {
         Answer::Now(Reply::Value(value)) => Ok(Answer::Now(Reply::Encoded(encoded(&*value)?))),
         answer => Ok(answer),
     })
@@ -210,7 +210,7 @@ fn start(
 
 fn attempt(methods: &Methods, info: CallInfo, request: &dyn AnyRequest) -> Attempt<Response> {
     request.attempt(methods, &info).unwrap_or_else(|| match request.encoded() {
-        Ok(body) => methods.attempt(Call { info, body: &body }).map(|answer| answer.map(Response::Wire)),
+        Ok(body) => methods.attempt(Call::new(info, &body)).map(|answer| answer.map(Response::Wire)),
         Err(fault) => Attempt::failed(fault),
     })
 }

@@ -128,7 +128,7 @@ trait AnyEndpoint: Any + Send + Sync {
 }
 
 impl<M: Servable> AnyEndpoint for Arc<Endpoint<M>> {
-    fn attempt_encoded(&self, Call { info, body }: Call<'_>) -> Attempt<Answer> {
+    fn attempt_encoded(&self, Call { info, body, .. }: Call<'_>) -> Attempt<Answer> {
         let decode = || decode_request(M::ROW, M::INDEX, body);
         self.attempt(&decode, Some(body), &info).into_answer()
     }

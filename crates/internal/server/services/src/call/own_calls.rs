@@ -81,7 +81,9 @@ impl OwnCalls {
         body: &[u8],
     ) -> Attempt<Answer> {
         match self.0.forwarding.get().and_then(Weak::upgrade) {
-            Some(forwarding) => Attempt::Pending(forwarding.forward(target, Arc::clone(methods), Call { info, body })),
+            Some(forwarding) => {
+                Attempt::Pending(forwarding.forward(target, Arc::clone(methods), Call::new(info, body)))
+            }
             None if self.0.entrance.get().is_some() => self.through_entrance(info, body),
             None => Attempt::failed(Failure::Forward(target)),
         }
@@ -104,7 +106,7 @@ impl OwnCalls {
         let Some(entrance) = self.0.entrance.get().and_then(Weak::upgrade) else {
             return Attempt::failed(WireText::NO_SERVERS);
         };
-        let answer = entrance(Call { info, body });
+        let answer = entrance(Call::new(info, body));
         Attempt::pending(async { answer.await.map_err(Failure::from_text) })
     }
 }

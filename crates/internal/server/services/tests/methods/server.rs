@@ -226,7 +226,7 @@ impl Server {
             received: Instant::now(),
             deadline,
         };
-        match self.methods.clone().call(Call { info, body }).await {
+        match self.methods.clone().call(Call::new(info, body)).await {
             Err(fault) => Called::Refused(fault),
             Ok(Answer::Now(Reply::Encoded(bytes))) => Called::Replied(bytes.to_vec()),
             Ok(Answer::Now(Reply::Value(value))) => {

@@ -206,7 +206,7 @@ impl Server {
             received: Instant::now().into(),
             deadline: deadline.map(Into::into),
         };
-        let mut future = HandlerFuture::from(self.methods.attempt(Call { info, body: &body }));
+        let mut future = HandlerFuture::from(self.methods.attempt(Call::new(info, &body)));
         match Future::poll(Pin::new(&mut future), &mut std::task::Context::from_waker(Waker::noop())) {
             Poll::Ready(answer) => answer,
             Poll::Pending => panic!("a query is answered or parked in its turn"),

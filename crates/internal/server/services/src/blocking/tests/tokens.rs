@@ -124,7 +124,7 @@ impl World {
         let body = proconsul_msgpack::to_vec(&request).unwrap();
         let (peer, received) = (([127, 0, 0, 1], 1).into(), Instant::now().into());
         let info = CallInfo { method: List::ROW, method_index: List::INDEX, peer, received, deadline: None };
-        let mut future = HandlerFuture::from(self.server.methods.attempt(Call { info, body: &body }));
+        let mut future = HandlerFuture::from(self.server.methods.attempt(Call::new(info, &body)));
         match Future::poll(Pin::new(&mut future), &mut std::task::Context::from_waker(Waker::noop())) {
             Poll::Ready(answer) => answer.unwrap(),
             Poll::Pending => panic!("a query is answered or parked in its turn"),

@@ -158,7 +158,7 @@ impl Harness {
         let (method, peer) = (&METHODS[usize::from(method_index)], ([127, 0, 0, 1], 1).into());
         let info = CallInfo { method, method_index, peer, received: Instant::now(), deadline: None };
         let _appended_by_the_test = self.log.appended.notified().now_or_never();
-        let mut answer = self.methods.clone().call(Call { info, body: &body.unwrap() });
+        let mut answer = self.methods.clone().call(Call::new(info, &body.unwrap()));
         tokio::select! {
             biased;
             () = self.log.appended.notified() => Submitted::InFlight(answer),
