@@ -28,14 +28,14 @@ struct Options {
     #[arg(long, value_delimiter = ',', default_values_t = System::value_variants().to_vec(), hide_default_value = true)]
     systems: Vec<System>,
     /// For the shop: order, quiet, orders, upload, shared-upload, chain, compute or beside, and on net/rpc also upload-64k,
-    /// upload-8m, upload-text, download-64k, download or download-8m. For the echo: sizes of a byte string,
+    /// upload-8m, upload-text, download-64k, download, download-8m, burst or burst-20k. For the echo: sizes of a byte string,
     /// `record` for a structure of 1 KiB, or `stream` for replies of 100 bytes. Kinds of values, on net/rpc: vectors,
     /// blob, peers, log, hashes, events, names, login, numbers, scores, payments, tree, strings or labels.
     #[arg(
         long,
         alias = "bytes",
         value_delimiter = ',',
-        default_value = "order,quiet,orders,upload,shared-upload,chain,compute,beside,100,record,65536,stream"
+        default_value = "order,quiet,orders,upload,shared-upload,chain,compute,beside,burst,burst-20k,100,record,65536,stream"
     )]
     messages: Vec<Message>,
     /// Whether the connections use mTLS.

@@ -139,6 +139,15 @@ enum Until {
     Calls(usize),
 }
 
+impl Until {
+    fn is_reached(self, calls: usize, now: Instant) -> bool {
+        match self {
+            Self::Time(end) => now >= end,
+            Self::Calls(limit) => calls >= limit,
+        }
+    }
+}
+
 /// Adds connections, and checks the content of one reply on each.
 async fn connect<C: EchoClient>(clients: &mut Vec<C>, load: Load, count: usize, payload: &Bytes) -> Result<usize> {
     for _ in 0..count {
@@ -163,6 +172,25 @@ async fn connect<C: EchoClient>(clients: &mut Vec<C>, load: Load, count: usize, 
 
 /// Returns the latencies of each caller.
 async fn run<C: EchoClient>(clients: &[C], load: Load, until: Until, payload: &Bytes) -> Result<Vec<Vec<Duration>>> {
+    if !matches!(load.message, Message::Shop(job) if job.is_burst()) {
+        return run_callers(clients, load, until, payload).await;
+    }
+    let mut latencies = Vec::new();
+    for bursts in 1.. {
+        latencies.extend(run_callers(clients, load, Until::Calls(1), payload).await?);
+        if until.is_reached(bursts, Instant::now()) {
+            break;
+        }
+    }
+    Ok(latencies)
+}
+
+async fn run_callers<C: EchoClient>(
+    clients: &[C],
+    load: Load,
+    until: Until,
+    payload: &Bytes,
+) -> Result<Vec<Vec<Duration>>> {
     let mut callers = JoinSet::new();
     for client in clients {
         for _ in 0..load.in_flight {
@@ -222,10 +250,8 @@ async fn call_until<C: EchoClient>(
         let now = Instant::now();
         latencies.push(now - began);
         began = now;
-        match until {
-            Until::Time(end) if now >= end => return Ok(latencies),
-            Until::Calls(calls) if latencies.len() >= calls => return Ok(latencies),
-            _ => {}
+        if until.is_reached(latencies.len(), now) {
+            return Ok(latencies);
         }
     }
 }

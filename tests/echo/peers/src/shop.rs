@@ -73,6 +73,11 @@ pub enum Job {
     /// A reply with 8 MiB in a field.
     #[value(name = "download-8m")]
     LargeDownload = 13,
+    /// Orders that all begin at once, each in a new task. The next burst begins when the last reply has arrived.
+    Burst = 14,
+    /// The same, with 20 kB in a field of each request.
+    #[value(name = "burst-20k")]
+    UploadBurst = 15,
 }
 
 /// The request and the reply of every job.
@@ -118,6 +123,8 @@ impl Job {
             Self::SmallDownload | Self::Download | Self::LargeDownload => &[1, 8],
             Self::Beside | Self::Quiet => &[1],
             Self::Compute => &[16],
+            Self::Burst => &[1000, 10_000],
+            Self::UploadBurst => &[300, 3000],
         }
     }
 
@@ -126,15 +133,20 @@ impl Job {
         matches!(self, Self::Compute | Self::Beside)
     }
 
-    /// Returns true if the job only compares large messages on net/rpc with tarpc's.
+    pub fn is_burst(self) -> bool {
+        matches!(self, Self::Burst | Self::UploadBurst)
+    }
+
+    /// Returns true if the job only compares bursts or large messages on net/rpc with tarpc's.
     pub fn is_for_netrpc(self) -> bool {
-        self == Self::UploadText
+        matches!(self, Self::UploadText | Self::Burst)
             || (self.attachment_bytes() != [0, 0] && !matches!(self, Self::Upload | Self::SharedUpload))
     }
 
     /// Returns the length of the attachment in the request and in the reply.
     fn attachment_bytes(self) -> [usize; 2] {
         match self {
+            Self::UploadBurst => [20_000, 0],
             Self::SmallUpload => [MIB / 16, 0],
             Self::Upload | Self::SharedUpload => [MIB, 0],
             Self::LargeUpload => [8 * MIB, 0],
@@ -203,13 +215,14 @@ pub async fn handle(
 ) -> Result<Basket> {
     ask_database().await?;
     match basket.job() {
-        Job::Order | Job::Quiet => {}
+        Job::Order | Job::Quiet | Job::Burst => {}
         Job::Orders => basket.orders = (0..LISTED_ORDERS).map(Order::sample).collect(),
         Job::UploadText => {
             let note = basket.orders.first_mut().and_then(|order| order.note.take());
             ensure!(note.is_some_and(|note| note.len() == MIB), "the text is cut");
         }
-        job @ (Job::SmallUpload
+        job @ (Job::UploadBurst
+        | Job::SmallUpload
         | Job::Upload
         | Job::LargeUpload
         | Job::SharedUpload
