@@ -73,8 +73,9 @@ pub struct ClientBuilder {
     timeout: ClientTimeout,
     replaces_timeouts: bool,
     inheritance: DeadlineInheritance,
+    /// `None`: it has not been set.
     #[cfg(feature = "grpc")]
-    grpc_timeout: Option<Duration>,
+    grpc_timeout: Option<Option<Duration>>,
     message_bytes_max: usize,
     cancels_upload_with_replies: bool,
     options: RouterOptions,
@@ -333,10 +334,11 @@ impl ClientBuilder {
         Self { token: Some(Arc::new(Secret::new(token))), ..self }
     }
 
-    /// Sets the timeout of net/rpc calls, or disables it with `None`. It covers all attempts and the time in the client's layers, but only
+    /// Sets the timeout of calls, or disables it with `None`. It covers all attempts and the time in the client's layers, but only
     /// the opening of a stream. If a call also has its own deadline, the shorter limit applies.
     ///
-    /// Without this setting, only calls that have no deadline of their own get [`CALL_TIMEOUT`]. For gRPC, use `grpc_timeout`.
+    /// It limits a gRPC call until its response's headers, unless you set `grpc_timeout`. Without this setting, net/rpc calls that have no
+    /// deadline of their own get [`CALL_TIMEOUT`], and gRPC calls have no timeout.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().timeout(std::time::Duration::from_secs(5));
@@ -345,8 +347,8 @@ impl ClientBuilder {
         Self { timeout: ClientTimeout { limit: timeout.into(), is_default: false }, ..self }
     }
 
-    /// Sets the timeout of gRPC calls, including all attempts. By default there is none. If a call also has its own deadline, the shorter
-    /// limit applies.
+    /// Sets the timeout of gRPC calls, including all attempts, in place of [`timeout`](Self::timeout). `None` leaves them without one. If
+    /// a call also has its own deadline, the shorter limit applies.
     ///
     /// As in tonic, the timeout covers the time until the response's headers arrive. So it does not limit a stream of responses.
     ///
@@ -355,7 +357,7 @@ impl ClientBuilder {
     /// ```
     #[cfg(feature = "grpc")]
     pub fn grpc_timeout(self, timeout: impl Into<Option<Duration>>) -> Self {
-        Self { grpc_timeout: timeout.into(), ..self }
+        Self { grpc_timeout: Some(timeout.into()), ..self }
     }
 
     /// Lets a call's own timeout override the client's [`timeout`](Self::timeout), `grpc_timeout` and `MethodConfig::timeout`, even if it
@@ -523,7 +525,10 @@ impl ClientBuilder {
             #[cfg(feature = "grpc")]
             grpc: router.grpc(&datacenter, http2),
             #[cfg(feature = "grpc")]
-            grpc_timeout: ClientTimeout { limit: self.grpc_timeout, is_default: self.replaces_timeouts },
+            grpc_timeout: ClientTimeout {
+                limit: self.grpc_timeout.unwrap_or(self.timeout.limit.filter(|_| !self.timeout.is_default)),
+                is_default: self.replaces_timeouts,
+            },
             router: router.clone(),
             datacenter,
             timeout: ClientTimeout { is_default: self.timeout.is_default || self.replaces_timeouts, ..self.timeout },

@@ -43,7 +43,8 @@ const ABORTED_KEY: &str = "proconsul-aborted";
 /// the handler of a failed call may have run.
 ///
 /// Calls have no timeout by default. tonic's `Request::set_timeout` limits a whole call, and
-/// [`ClientBuilder::grpc_timeout`](crate::ClientBuilder::grpc_timeout) limits the wait for the response's headers.
+/// [`ClientBuilder::timeout`](crate::ClientBuilder::timeout) or [`grpc_timeout`](crate::ClientBuilder::grpc_timeout) limits the wait for
+/// the response's headers.
 #[derive(Clone, Debug)]
 pub struct Channel {
     pub(super) client: Client,

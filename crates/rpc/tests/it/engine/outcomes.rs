@@ -133,8 +133,16 @@ async fn errors_name_a_server_in_memory_without_a_made_up_address() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_timeout_for_netrpc_does_not_cut_a_grpc_call() {
+async fn an_explicit_timeout_also_limits_a_grpc_call_unless_grpc_has_its_own() {
     let world = World::new(1).await;
-    let client = world.builder().timeout(SECOND).build().await.unwrap();
-    Job::write(5000).send(&client, System::Grpc).await.unwrap();
+    for (builder, limit) in [
+        (world.builder(), None),
+        (world.builder().timeout(SECOND), Some(1)),
+        (world.builder().grpc_timeout(SECOND * 2).timeout(SECOND), Some(2)),
+        (world.builder().timeout(SECOND).grpc_timeout(None), None),
+    ] {
+        let (result, time) = timed(Job::write(100_000).send(&builder.build().await.unwrap(), System::Grpc)).await;
+        assert_eq!(result.err().filter(CallError::is_timeout).map(|_| time.as_secs()), limit);
+        assert_eq!(time.as_secs(), limit.unwrap_or(100));
+    }
 }
