@@ -12,7 +12,7 @@ mod state; // when a call is sent again, and when it ends
 use std::sync::{Arc, OnceLock};
 
 use self::state::Decision;
-pub(crate) use self::{dial_pause::DialPause, servers::Scope, state::Attempts};
+pub(crate) use self::{dial_pause::DialPause, state::Attempts};
 pub use self::{
     driver::{Driver, Picker},
     error::{RouteError, SendError},

@@ -1,6 +1,7 @@
 //! Servers of all datacenters, and the choice of one for a call.
 mod area; // network areas
 mod choose; // runs the picker over the lists
+mod connectivity; // whether a service's server has a connection
 mod distance; // datacenters by distance, and their coordinates
 mod faults; // outlier detection
 mod health; // the circuit breaker of one server
@@ -13,6 +14,7 @@ mod series; // handles of the metrics of one server
 mod server_list; // servers of one datacenter in one area
 mod splits; // new lists, with their splits and priorities
 mod steering; // suspicion, health reports, and alternatives
+mod subset; // the part of a long list that one client uses
 mod view; // facts for people
 mod write_order; // when the writes of agents and servers change their server
 
@@ -39,15 +41,17 @@ pub use self::{
     view::ServerView,
     write_order::DELIVERY_FEATURE,
 };
+use self::{choose::UserCode, faults::FaultChange, splits::Splits};
 pub(crate) use self::{
-    choose::Choice,
+    choose::{Choice, NoPick},
+    connectivity::Protocol,
     faults::Finished,
     leader_status::LeaderStatus,
     server_list::{Listed, ServerList},
 };
-use self::{choose::UserCode, faults::FaultChange, splits::Splits};
 #[cfg(feature = "driver")]
 pub(crate) use self::{
+    connectivity::{DialNumber, DialScope, FailedDial, IsOpen, Unready},
     faults::Origin,
     health::{TRIAL_PAUSE_MIN, TRIAL_TIME},
     members::removes_server,
@@ -63,7 +67,8 @@ use crate::{
 
 /// Most datacenters.
 pub const DATACENTERS_MAX: usize = 1024;
-/// Most servers of one datacenter in one area. A directory [with a balance](Directory::with_balance) takes more, for calls with a key.
+/// Most servers of one datacenter in one area. A directory [with a balance](Directory::with_balance) takes more, and balances
+/// over a random subset of this size. Keys and `FirstListed` see all servers.
 pub const SERVERS_MAX: usize = 256;
 
 /// The user's replacement of [`is_server_fault`].
@@ -92,6 +97,8 @@ pub struct Directory {
     /// See [`write_order`].
     keeps_write_order: bool,
     random: Rng,
+    /// Chooses this directory's [`subset`] of each long list. It is drawn for the first one.
+    subset_seed: Option<u64>,
     /// Lists of each datacenter, in the order in which its areas became known.
     datacenters: BTreeMap<Arc<str>, Vec<ServerList>>,
     /// Members that are not called, by area and name.
@@ -99,6 +106,8 @@ pub struct Directory {
     /// Number of members of each area.
     members: BTreeMap<Area, usize>,
     next_id: u64,
+    /// Number of dials that [`connectivity`] has begun.
+    dials: u64,
 }
 
 /// Server that was chosen for a call. [`Directory::ended`] must be told how the call ended.
@@ -119,8 +128,10 @@ pub struct Pick {
     pub(crate) headers: Option<Arc<crate::routes::SplitHeaders>>,
     /// The attempt's route, if the list has routes.
     pub(crate) route: Option<Arc<crate::routes::RouteAction>>,
-    /// The server was chosen for a retry although it has refused its latest connection.
-    pub(crate) is_redial: bool,
+    /// The idle server whose turn it was. The router dials it.
+    pub(crate) passed_over: Option<ServerId>,
+    /// The call has waited for a connection.
+    pub(crate) has_waited: bool,
     /// Counts the attempt among [the sticky calls](server_list::Usage::sticky_calls) of its server.
     pub(crate) sticky_call: Option<Arc<()>>,
     is_trial: bool,
@@ -145,12 +156,14 @@ impl Directory {
             checks_leaders: false,
             keeps_write_order: false,
             random: Rng::with_seed(seed),
+            subset_seed: None,
             // The node's own datacenter is known before its first server.
             datacenters: BTreeMap::from([(Arc::clone(&datacenter), vec![ServerList::new(Area::Lan, None, false)])]),
             datacenter,
             misfits: BTreeMap::new(),
             members: BTreeMap::new(),
             next_id: 0,
+            dials: 0,
         }
     }
 
@@ -263,7 +276,7 @@ impl Directory {
         avoid: &[ServerId],
         now: Instant,
     ) -> Result<Pick, NoRoute> {
-        self.choose(datacenter, Choice { any_server, avoid, ..Choice::default() }, now)
+        self.choose(datacenter, Choice { any_server, avoid, ..Choice::default() }, now).map_err(NoPick::reason)
     }
 
     /// Returns whether there is a server that this call has not tried and that may work.
@@ -282,6 +295,7 @@ impl Directory {
         {
             listed.load.in_flight -= 1;
             listed.usage.waiting += 1;
+            listed.faults.end_trial(pick.began);
         }
     }
 
@@ -387,6 +401,11 @@ impl Directory {
         }
     }
 
+    /// Returns the list that has this record.
+    pub(crate) fn list_with(&mut self, datacenter: &str, id: ServerId) -> Option<&mut ServerList> {
+        self.datacenters.get_mut(datacenter)?.iter_mut().find(|list| list.servers.iter().any(|listed| listed.id == id))
+    }
+
     fn new_id(&mut self) -> ServerId {
         self.next_id += 1;
         ServerId(self.next_id - 1)
@@ -429,11 +448,7 @@ impl ServerList {
         let listed = self.by_id(pick.id)?;
         let was_left_out = listed.health.is_left_out();
         pick.end(listed, outcome, now);
-        let change = match (was_left_out, listed.health.is_left_out()) {
-            (false, true) => Some(BreakerChange::LeftOut),
-            (true, false) => Some(BreakerChange::Back),
-            _ => None,
-        };
+        let change = BreakerChange::between(was_left_out, listed.health.is_left_out());
         // Whether ordered writes move also depends on the kind of attempt, which only the router knows.
         if matches!(outcome, Outcome::Busy | Outcome::Failed | Outcome::Frozen) && !self.keeps_write_order {
             self.cycle(pick.id);
@@ -459,7 +474,8 @@ impl Pick {
             has_peers: false,
             headers: None,
             route: None,
-            is_redial: false,
+            passed_over: None,
+            has_waited: false,
             sticky_call: None,
             is_trial,
             waits: AtomicBool::new(false),
@@ -467,8 +483,9 @@ impl Pick {
     }
 
     /// Counts the end of the call in its server's record.
-    fn end(&self, Listed { health, load, usage, .. }: &mut Listed, outcome: Outcome, now: Instant) {
+    fn end(&self, Listed { health, load, usage, faults, .. }: &mut Listed, outcome: Outcome, now: Instant) {
         health.end(outcome, self.began, self.is_trial, now);
+        faults.end_trial(self.began);
         load.has_latest_succeeded &= outcome != Outcome::Failed;
         if self.waits.load(Relaxed) {
             usage.waiting -= 1;

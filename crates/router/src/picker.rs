@@ -5,7 +5,7 @@
 //! | 1. [`split`] | a share of the traffic, such as a canary | weight alone (gRFC A28) |
 //! | 2. [`priority`] | one of that split's failover targets | how many of its servers are usable (gRFC A56, Envoy's priority levels) |
 //! | 3. [`health`] | that target's fittest servers | reachability, health checks and outlier detection |
-//! | 4. [`balancer`] | one of those servers | load, turn, order, key, or the user's own rule |
+//! | 4. [`balancer`] | one of those servers, which must have a connection if it is a service's | load, turn, order, key, or the user's own rule |
 //!
 //! The order is the point: no fault, latency or key can move calls from one split to another, and no balancer sees an unhealthy server
 //! while a healthy one exists. The stages know no list and no call. `directory/choose.rs` feeds them.

@@ -24,7 +24,7 @@ use crate::{
     },
     liveness::now,
     pool::Progress,
-    router::{Attempt, Exchange, MethodName, OpenCall, RoutedCall},
+    router::{Attempt, Connector, Exchange, MethodName, OpenCall, RoutedCall},
 };
 
 /// The body of a response over HTTP/1.
@@ -51,6 +51,8 @@ pub struct HttpChannel {
     datacenter: Arc<str>,
     http1: Arc<dyn Http1Transport>,
     http2: Arc<Http2Settings>,
+    http1_connector: Connector,
+    http2_connector: Connector,
 }
 
 impl HttpChannel {
@@ -58,7 +60,19 @@ impl HttpChannel {
     pub fn new(router: Router, http1: Arc<dyn Http1Transport>, http2: Http2Settings) -> Self {
         router.0.probes_by_dialling.store(true, Relaxed);
         let datacenter = Arc::clone(router.0.directory.lock().own_datacenter());
-        Self { router, datacenter, http1, http2: Arc::new(http2) }
+        let (transport, http2) = (Arc::clone(&http1), Arc::new(http2));
+        let http1_connector = Connector::http1(&router.0, move |server| {
+            let transport = Arc::clone(&transport);
+            Box::pin(async move {
+                // A connection returns to its pool when it is dropped.
+                if transport.idle(&server).is_none() {
+                    transport.dial(&server).await?;
+                }
+                Ok(())
+            })
+        });
+        let http2_connector = Connector::http2(&router.0, Arc::clone(&http2));
+        Self { router, datacenter, http1, http2, http1_connector, http2_connector }
     }
 
     /// Sends a request in its own version of HTTP. `timeout` limits each of these: the wait for a server, of which the
@@ -79,6 +93,8 @@ impl HttpChannel {
         call.driver.plan.send_within = timeout.map(|timeout| timeout.saturating_sub(waited));
         call.driver.plan.fails_with_split = true;
         call.route_by(&exchange.request.parts);
+        let is_http2 = exchange.request.parts.version == Version::HTTP_2;
+        call.connect_by(if is_http2 { &self.http2_connector } else { &self.http1_connector });
         let result = call.run(&exchange).await;
         exchange.request.body.settle();
         result

@@ -172,6 +172,11 @@ impl Pool {
         Ok(Lease { pooled, _place: place })
     }
 
+    /// Returns the session with a server, after a dial if there is none.
+    pub(crate) async fn connect(&self, to: &Arc<Peer>) -> Result<Arc<Pooled>, Cause> {
+        Inner::session(&self.0, to, &()).await
+    }
+
     /// Gives no further attempt to a session that has turned out to be over or full.
     pub(crate) fn failed(&self, to: &Peer, lease: &Lease, cause: &Cause) {
         if cause.ends_the_session() || matches!(cause, Cause::Open(OpenError::TooManyStreams(_))) {

@@ -2,7 +2,8 @@
 //!
 //! 1. [`Router::send`] makes a `RoutedCall` (`call.rs`), with the `Exchange` of its transport (`exchange.rs`). The policy decides the
 //!    call's rules, once (`policy/plan.rs`).
-//! 2. The driver (`attempts/driver.rs`) asks that call for an attempt, and the call picks a server from the directory.
+//! 2. The driver (`attempts/driver.rs`) asks that call for an attempt, and the call picks a server from the directory. A service's call
+//!    takes a server that has a connection, or waits for one (`waiting.rs`), and never dials (`dials.rs`).
 //! 3. The `Attempt` (`attempt.rs`) runs the exchange, and may move the call to another server (`steering.rs`).
 //! 4. A reply ends the call. A failure is classified, once (`policy/classify.rs`), and recorded for its server (`record.rs`).
 //! 5. After a failure or a suspicion, `Attempts` (`attempts/state.rs`) decides whether and when the driver returns to step 2.
@@ -10,6 +11,7 @@ mod attempt; // one attempt at a listed server
 mod call; // one call, which takes the server of each attempt from the directory
 pub(crate) mod connected; // the wait for a first connection
 pub(crate) mod consul; // leader checks and stale reads
+mod dials; // dials a service's servers beside its calls
 mod exchange; // joins an attempt to a transport
 pub(crate) mod ext; // what only this workspace's crates do with a router
 mod finished; // the report of each finished attempt and call
@@ -22,13 +24,16 @@ mod open_call; // a call whose final status is still to come
 mod open_span; // a span whose final status is still to come
 mod options; // settings
 mod record; // what the end of an attempt says about its server
+mod signals; // wakes the calls that wait for an event at one server
 mod steering; // what moves a call to another server
 mod unsent; // a request that still waits in its connection
+mod waiting; // the wait of a call for a ready server
 mod write_order; // keeps a write from overtaking an earlier one
 
 use std::{
     collections::BTreeMap,
     fmt,
+    ops::Range,
     sync::{
         Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -51,15 +56,14 @@ pub(crate) use self::grpc_pool::{CONNECT, GrpcPool};
 pub(crate) use self::{
     attempt::Attempt,
     call::RoutedCall,
+    dials::Connector,
     exchange::{Exchange, NetRpcCall},
     open_call::MethodName,
     open_span::OpenSpan,
 };
 use self::{
-    consul::{cut_off::CutOffs, stale_reads::SeenIndexes},
-    ext::RouterExt,
-    maintenance::Activity,
-    metrics::Metrics,
+    consul::stale_reads::SeenIndexes, dials::Race, ext::RouterExt, maintenance::Activity, metrics::Metrics,
+    signals::ServerSignals,
 };
 pub use self::{
     finished::{CallObserver, Observe},
@@ -67,10 +71,10 @@ pub use self::{
     options::{CALL_BACKOFF, Destination, HOLD, Outgoing, RouterOptions, SendOptions, options_with_extras},
 };
 use crate::{
-    Area, Cause, Connect, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RouteError, SendError, ServerId,
-    ServerView,
+    Area, Backoff, Cause, Connect, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RouteError, SendError,
+    ServerId, ServerView,
     attempts::DialPause,
-    directory::{Finished, removes_server},
+    directory::{Finished, Protocol, removes_server},
     liveness::now,
     picker::{Priority, Split},
     policy::Persistence,
@@ -99,7 +103,20 @@ pub(crate) struct Inner {
     has_routes: AtomicBool,
     /// The servers have no ping, so a new connection shows that one has recovered.
     pub(crate) probes_by_dialling: AtomicBool,
-    pub(crate) cut_offs: CutOffs,
+    /// Signals that a server was removed, or that a check has found it cut off from its leader.
+    pub(crate) cut_offs: ServerSignals,
+    /// Connects net/rpc sessions.
+    sessions: Connector,
+    /// For each protocol, the connector that has dialled first. It also dials the servers that have lost their connection.
+    connectors: [OnceLock<Connector>; Protocol::ALL.len()],
+    /// The races that have waiters.
+    races: Mutex<Vec<Weak<Race>>>,
+    /// Wakes the races when a server may have to be dialled.
+    dials_due: Arc<Notify>,
+    /// Signals that a server's dial has failed or is overdue.
+    dial_events: ServerSignals,
+    /// Wakes the calls that wait for a ready server: one has connected or recovered, or the list has changed.
+    servers_changed: Notify,
     pub(crate) seen_indexes: Mutex<SeenIndexes>,
     /// Wakes held calls when [`Router::set_servers`] adds a server.
     pub(crate) listed: Notify,
@@ -121,22 +138,34 @@ impl Inner {
     }
 
     pub(crate) fn suspect(&self, pick: &Pick) {
+        self.suspect_server(&pick.server, pick.id);
+    }
+
+    fn suspect_server(&self, server: &Peer, id: ServerId) {
         let mut directory = self.directory.lock();
-        let is_new = directory.suspect(pick, now());
+        let is_new = directory.suspect(&server.datacenter, id, now());
         // Gossip may have cleared the suspicion of a server that is still left out.
         self.has_silent_server.store(directory.has_silent_server(), Relaxed);
         drop(directory);
         if is_new {
             self.metrics.suspected.increment(1);
             self.unreachable.notify_one();
-            tracing::info!(server = %pick.server, "a server is slow to respond, and new calls prefer other servers");
+            tracing::info!(%server, "a server is slow to respond, and new calls prefer other servers");
         }
     }
 
-    /// Returns the servers whose latest dial was refused, and whose pause between dials is over.
-    pub(crate) fn redialable(&self) -> Vec<ServerId> {
-        let (pauses, now) = (self.dial_pauses.lock(), now());
-        pauses.iter().filter(|(_, pause)| pause.cause.is_refused() && pause.until <= now).map(|(id, _)| *id).collect()
+    /// Begins the pause after a server's failed dial, and returns it.
+    fn pause_dials(&self, server: ServerId, cause: &Cause, backoff: Backoff, now: Instant) -> Range<Instant> {
+        let mut pauses = self.dial_pauses.lock();
+        let pause = DialPause::after(pauses.remove(&server), cause, backoff, now, self.random());
+        let until = pause.until;
+        pauses.insert(server, pause);
+        now..until
+    }
+
+    /// Returns the error of a server's latest failed dial.
+    fn dial_error(&self, server: ServerId) -> Option<Cause> {
+        self.dial_pauses.lock().get(&server).map(|pause| pause.cause.clone()).filter(Cause::is_unsent)
     }
 
     /// Gives outlier detection the final status of an attempt, and returns true if it is the server's fault.
@@ -156,7 +185,10 @@ impl Inner {
             (true, false) => {
                 tracing::info!(%server, service, "a server is not serving, and new calls prefer other servers")
             }
-            (true, true) => tracing::info!(%server, service, "a server is serving again"),
+            (true, true) => {
+                self.servers_changed.notify_waiters();
+                tracing::info!(%server, service, "a server is serving again");
+            }
         }
     }
 
@@ -205,13 +237,19 @@ impl Router {
         if upkeep.keeps_write_order {
             directory.keep_write_order();
         }
-        Self(Arc::new(Inner {
+        Self(Arc::new_cyclic(|this| Inner {
             metrics: Metrics::new(directory.own_datacenter()),
             directory: Mutex::new(directory),
             pool: Pool::greeting(connect, options.pool, upkeep.greets),
             random: Mutex::new(Rng::with_seed(options.seed)),
             own_random: OnceLock::new(),
-            cut_offs: CutOffs::default(),
+            cut_offs: ServerSignals::default(),
+            sessions: Connector::net_rpc(Weak::clone(this)),
+            connectors: Default::default(),
+            races: Mutex::default(),
+            dials_due: Arc::default(),
+            dial_events: ServerSignals::default(),
+            servers_changed: Notify::new(),
             dial_pauses: Mutex::default(),
             has_silent_server: AtomicBool::new(false),
             has_routes: AtomicBool::new(false),
@@ -250,7 +288,9 @@ impl Router {
         options: SendOptions<'_>,
     ) -> Result<Bytes, SendError> {
         let exchange = NetRpcCall { call, extras: options.extras };
-        RoutedCall::new(&self.0, &self.0.policy, to, &exchange.call, &options).run(&exchange).await
+        let mut routed = RoutedCall::new(&self.0, &self.0.policy, to, &exchange.call, &options);
+        routed.connect_by(&self.0.sessions);
+        routed.run(&exchange).await
     }
 
     /// Opens a connection on a route of the port to a server of a datacenter, for example for snapshots and gRPC.
@@ -282,6 +322,7 @@ impl Router {
         }
         let misfit = self.0.directory.lock().member_changed(area, change, member, now());
         log_misfit(area, &member.name, misfit);
+        self.0.servers_changed.notify_waiters();
     }
 
     /// Adds a server, or replaces the server with the same name.
@@ -289,6 +330,7 @@ impl Router {
         let name = server.name.clone();
         let misfit = self.0.directory.lock().upsert(area, server, now());
         log_misfit(area, &name, misfit);
+        self.0.servers_changed.notify_waiters();
     }
 
     /// Replaces the servers of the router's own datacenter. Servers that stay keep their health and their connections.
@@ -306,6 +348,7 @@ impl Router {
         if replaced.has_new_server {
             self.0.listed.notify_waiters();
         }
+        self.0.servers_changed.notify_waiters();
     }
 
     /// Removes a server. It gets no new call, and its connections close after their last calls. Its blocking queries move to another
@@ -323,6 +366,7 @@ impl Router {
         let removed = directory.remove(area, datacenter, name);
         drop(directory);
         removed.into_iter().for_each(|server| self.drain(&server));
+        self.0.servers_changed.notify_waiters();
         ids
     }
 

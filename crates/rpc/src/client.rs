@@ -56,9 +56,8 @@ use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, erro
 /// The client connects lazily, and multiplexes calls over its connections. Cloning it is cheap. Clones share the connections, which close
 /// when the last clone is dropped.
 ///
-/// By default, only calls that you declare *repeatable* are balanced over the servers. All other calls go to one server for as
-/// long as that server is available. [`Balance`](crate::Balance) has the other policies, and [the guide to calls](crate::guide::calls) has
-/// the rules.
+/// By default, every call is balanced over the connected, healthy servers. [`Balance`](crate::Balance) has the other policies, and
+/// [the guide to calls](crate::guide::calls) has the rules.
 #[derive(Clone)]
 pub struct Client(Arc<Shared>, Option<Arc<CallOptions>>);
 

@@ -1,7 +1,7 @@
-//! The allocations of a call that succeeds. This binary has one test, because the allocator counts the whole process.
+//! The allocations of a call that succeeds, and of a new client. This binary has one test, because the allocator counts the whole process.
 use std::{alloc::System, time::Duration};
 
-use proconsul_rpc::{CallOptions, Denied, Incoming, Result, Server};
+use proconsul_rpc::{CallOptions, Client, Denied, Incoming, Result, Server};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use tower::filter::FilterLayer;
 
@@ -28,6 +28,22 @@ fn require_tenant(call: Incoming) -> Result<Incoming, Denied> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn calls_and_clients_allocate_little() -> Result<()> {
+    a_call_with_metadata_a_timeout_and_a_layer_allocates_little().await?;
+    a_client_allocates_in_proportion_to_its_servers().await
+}
+
+async fn a_client_allocates_in_proportion_to_its_servers() -> Result<()> {
+    let mut counts = Vec::new();
+    for servers in [50, 500] {
+        let region = Region::new(ALLOCATOR);
+        Client::builder().servers((1..=servers).map(|port| format!("127.0.0.1:{port}"))).build().await?;
+        counts.push(region.change().allocations);
+    }
+    assert!(counts[1] <= counts[0] * 12, "{counts:?}");
+    Ok(())
+}
+
 async fn a_call_with_metadata_a_timeout_and_a_layer_allocates_little() -> Result<()> {
     let server = Server::builder().layer(FilterLayer::new(require_tenant)).service(CounterServer::new(()));
     let server = server.in_memory().await?;

@@ -152,6 +152,11 @@ impl<'p> Driver<'p> {
         self.earlier_attempts().is_some_and(|attempts| attempts.count.is_hedging())
     }
 
+    /// Returns true if the newest attempt is a hedged request, and the attempts beside it are no longer suspected.
+    pub(crate) fn is_hedge_needless(&self) -> bool {
+        self.is_hedging() && self.suspected.load(Relaxed) == 0
+    }
+
     async fn retry_and_hedge<'a, P: Picker>(
         &'a self,
         picker: &'a P,
@@ -247,7 +252,6 @@ impl<'p> Driver<'p> {
     /// There is no next attempt.
     async fn wait_for_retry(&self, picker: &impl Picker, mut failure: FailedAttempt) -> Result<(), SendError> {
         let plan = &self.plan;
-        self.attempts().set_scope(plan, failure.class(plan), now());
         let remaining = picker.remaining(&mut failure);
         let class = *failure.class(plan);
         let mut next = self.attempts().next(plan, &failure, remaining, now(), picker.random());

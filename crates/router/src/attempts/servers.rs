@@ -1,22 +1,11 @@
 //! Which servers a call has used.
-use std::net::IpAddr;
+use std::time::Instant;
 
 use crate::ServerId;
-
-/// The servers that may get a call's next attempt.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Scope {
-    #[default]
-    All,
-    /// The call is unsent although its hold time is over. It dials only the untried servers that are not suspected, and then returns
-    /// to the dial that it has left under way.
-    Untried,
-}
 
 /// What the picker has to know about a call's earlier attempts.
 #[derive(Debug, Default)]
 pub(crate) struct UsedServers {
-    pub(crate) scope: Scope,
     /// Servers that have failed the call in this round. They are asked last.
     pub(crate) tried: Vec<ServerId>,
     /// Servers whose answers the user's policy has retried. They are asked last within their priority.
@@ -27,8 +16,8 @@ pub(crate) struct UsedServers {
     pub(super) excluded: Vec<ServerId>,
     /// Suspected servers at which an attempt is in flight, unless only its connection is lost.
     busy: Vec<ServerId>,
-    /// The server of the latest dial that was overdue, with its address.
-    pub(crate) overdue: Option<(ServerId, IpAddr)>,
+    /// The time at which the call has begun to wait for a ready server, if it has had to since its latest failure.
+    pub(crate) waits_since: Option<Instant>,
     /// A blocking query has spent its wait at a server that lags.
     pub(crate) has_waited: bool,
 }
@@ -47,6 +36,7 @@ impl UsedServers {
 
     /// Notes a failed attempt, which may have found no server. `has_rival`: another attempt is still in flight.
     pub(super) fn failed(&mut self, server: Option<ServerId>, has_refused: bool, has_rival: bool) {
+        self.waits_since = None;
         self.refusing.extend(server.filter(|id| has_refused && !self.refusing.contains(id)));
         if has_rival {
             // The server stays untried, so that it is asked at once if the other attempts fail.

@@ -15,15 +15,11 @@
 //! - if it is not safe to repeat, has no retries, nothing would help, its datacenter is down, or a pushback outlasts its hold time
 //!   ([`Attempts::next`]);
 //! - if no untried server is left or the retry budget is empty, and it may not pause or its hold time is over ([`Attempts::pause`]).
-//!   The retry of a user's policy never pauses for the budget.
+//!   The retry of a user's policy never pauses for the budget;
+//! - if it waits for a ready server, the dials of all its servers have failed, and its hold time is over ([`Attempts::hold_left`]).
 use std::time::{Duration, Instant};
 
-use super::{
-    FailedAttempt, Remaining, SendError,
-    count::AttemptCount,
-    schedule::Schedule,
-    servers::{Scope, UsedServers},
-};
+use super::{FailedAttempt, Remaining, SendError, count::AttemptCount, schedule::Schedule, servers::UsedServers};
 #[cfg(feature = "grpc")]
 use crate::policy::service_config::pause_after_attempts;
 use crate::{
@@ -163,12 +159,13 @@ impl Attempts {
         (plan.is_repeatable() && plan.may_move && self.count.allows_another(plan)).then_some(pause)
     }
 
-    /// Decides which servers may get the retry after this failure. This comes before the search for those servers.
-    pub(super) fn set_scope(&mut self, plan: &CallPlan<'_>, class: &Classification, now: Instant) {
-        let has_only_dialled = class.fact == Fact::Unsent && class.remedy == Remedy::OtherServer;
-        let is_late =
-            plan.tries_all_addresses && has_only_dialled && self.schedule.hold_left(plan, class, now).is_zero();
-        self.servers.scope = if is_late { Scope::Untried } else { Scope::All };
+    /// Returns the time for which a call still waits for a ready server, now that the dials of all its servers have failed.
+    pub(crate) fn hold_left(&mut self, plan: &CallPlan<'_>, class: &Classification, now: Instant) -> Duration {
+        if !plan.retries || !plan.pauses || class.remedy == Remedy::Report {
+            return Duration::ZERO;
+        }
+        self.schedule.failed(class, now);
+        self.schedule.hold_left(plan, class, now)
     }
 
     /// Decides what follows the failure of the only attempt in flight. Returns the pause before the next attempt, which is zero if another
@@ -186,8 +183,7 @@ impl Attempts {
         if !is_safe_to_repeat(plan, class) || class.remedy == Remedy::Report {
             return None;
         }
-        let dials_in_any_case = class.remedy == Remedy::DialOtherServer || self.servers.scope == Scope::Untried;
-        if dials_in_any_case && left <= Remaining::Untried {
+        if class.remedy == Remedy::DialOtherServer && left <= Remaining::Untried {
             return Some(Duration::ZERO);
         }
         if !plan.retries || left == Remaining::Nothing {
@@ -259,7 +255,6 @@ impl Attempts {
         if let Some(server) = failure.server_id().filter(|_| keeps_server || failure.is_answer) {
             self.servers.forgive(server, keeps_server);
         }
-        self.servers.scope = Scope::All;
         self.schedule.retry_by_policy(now);
         self.last_cause = Some(failure.cause);
     }

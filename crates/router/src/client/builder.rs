@@ -125,7 +125,7 @@ impl ClientBuilder {
     /// Chooses how calls are spread. By default, reads go by latency and load. Writes go to one server, and leave it
     /// when it fails or is silent for about a second, so a write can overtake one that has timed out.
     ///
-    /// With [`Policy::SERVICE`], the default is [`Balance::StickyWrites`], as in `proconsul-rpc`.
+    /// With [`Policy::SERVICE`], the default is [`Balance::LeastRequest`], as in `proconsul-rpc`.
     pub fn balance(self, balance: Balance) -> Self {
         Self { balance: Some(balance), ..self }
     }

@@ -1,9 +1,13 @@
 //! Runs the [picker](crate::picker)'s four stages over the directory's records.
-use std::{net::IpAddr, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
 use fastrand::Rng;
 
-use super::{Directory, Listed, NoRoute, Pick, SERVERS_MAX, ServerId, ServerList, faults::Routing};
+use super::{
+    Directory, Listed, NoRoute, Pick, SERVERS_MAX, ServerId, ServerList,
+    connectivity::{Connectivity, DialScope, Protocol, Unready},
+    faults::Routing,
+};
 use crate::picker::{
     Balance, Balancer, Candidate, Fitness, Order, balancer,
     health::{Condition, Reachability},
@@ -49,18 +53,54 @@ pub(crate) struct Choice<'a> {
     pub(crate) exclude: &'a [ServerId],
     /// No suspected server gets this attempt.
     pub(crate) skips_suspected: bool,
-    /// The exception to that: the server whose dial the call has left under way.
-    pub(crate) dialling: Option<ServerId>,
-    /// Servers whose latest dial was refused, and which may be dialled again now.
-    pub(crate) redialable: &'a [ServerId],
-    /// The address of the call's latest dial that was overdue. Servers of the other address family come first (RFC 8305).
-    pub(crate) overdue: Option<IpAddr>,
+    /// The call takes only a server that is ready for this protocol. `None`: its attempts dial.
+    pub(crate) protocol: Option<Protocol>,
+    /// The time since which the call has waited for a ready server. It waits for one dial of each server.
+    pub(crate) waits_since: Option<Instant>,
     /// The directory's settings, which it fills in.
     pub(crate) order: Order,
     /// Servers that failed several times are left out.
     pub(crate) has_breaker: bool,
     /// Servers that are known to be down get no call, even if no other server is left.
     pub(crate) fails_fast: bool,
+}
+
+/// Why a call gets no server now.
+#[derive(Debug)]
+pub(crate) enum NoPick {
+    NoRoute(NoRoute),
+    Unready(Box<Unready>),
+}
+
+impl NoPick {
+    /// Returns the error for a caller that does not wait for a ready server.
+    pub(crate) fn reason(self) -> NoRoute {
+        if let Self::NoRoute(reason) = self { reason } else { NoRoute::NoServer }
+    }
+}
+
+impl From<NoRoute> for NoPick {
+    fn from(reason: NoRoute) -> Self {
+        Self::NoRoute(reason)
+    }
+}
+
+/// What stage 4 has to know beside the [`Choice`].
+struct Balancing<'a> {
+    /// The fitness of the servers among which it chooses.
+    fitness: Fitness,
+    /// See [`balance_for`].
+    balance: Balance,
+    own_balancer: Option<&'a dyn Balancer>,
+    random: &'a mut Rng,
+}
+
+/// The result of stage 4, as positions in a list.
+#[derive(Clone, Copy)]
+struct Selected {
+    server: usize,
+    /// The server whose turn the attempt spends.
+    turn_of: Option<usize>,
 }
 
 impl Choice<'_> {
@@ -90,7 +130,7 @@ impl Directory {
     }
 
     /// Stages 2 to 4: chooses a server of the call's split, and counts the attempt.
-    pub(crate) fn choose(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Result<Pick, NoRoute> {
+    pub(crate) fn choose(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Result<Pick, NoPick> {
         let choice = self.with_settings(datacenter, choice);
         let point = self.priority_point(choice);
         let lists = self.datacenters.get_mut(datacenter).ok_or(NoRoute::NoPath)?;
@@ -114,18 +154,71 @@ impl Directory {
             list.servers.iter_mut().for_each(|listed| listed.health.hasten_trial(now));
         }
         if fitness == Fitness::Down {
-            return Err(NoRoute::NoServer);
+            return Err(NoRoute::NoServer.into());
         }
         let area = list.area;
         let has_peers = list.servers.len() > 1 || choice.split.is_some();
-        let own_balancer = self.balancer.as_ref().map(|balancer| &*balancer.0);
         let is_sticky_write = !choice.any_server && choice.key.is_none() && list.balance == Some(Balance::StickyWrites);
-        let listed = list.choose(fitness, choice, own_balancer, now, &mut self.random).ok_or(NoRoute::NoServer)?;
+        let (balance, own_balancer) = (balance_for(list.balance, choice), self.balancer.as_ref().map(|it| &*it.0));
+        let mut balancing = Balancing { fitness, balance, own_balancer, random: &mut self.random };
+        if balance == Balance::LeastRequest && list.servers.len() > 1 {
+            list.place_returning_servers(balancing.random);
+        }
+        let Some(mut selected) = list.select(&mut balancing, choice, None, now) else {
+            return Err(NoRoute::NoServer.into());
+        };
+        let mut passed_over = None;
+        if let Some(protocol) = choice.protocol
+            && !list.servers[selected.server].is_ready(protocol)
+        {
+            let is_fixed = fitness < Fitness::Suspected && list.is_fixed_choice(selected.server, balance, choice);
+            match if is_fixed { None } else { list.select_ready(selected, &mut balancing, choice, now) } {
+                Some(instead) => (selected, passed_over) = instead,
+                None => {
+                    // The server that connects first need not be one that the user's balancer would accept beside its own choice.
+                    let is_users_choice =
+                        fitness < Fitness::Suspected && own_balancer.is_some() && balance != Balance::StickyWrites;
+                    let is_fixed = is_fixed || is_users_choice;
+                    let unready = self.unready(datacenter, (at, selected.server), is_fixed, fitness, choice, now);
+                    return Err(NoPick::Unready(Box::new(unready)));
+                }
+            }
+        }
+        let listed = list.take(selected, balance, choice, now);
         listed.usage.is_recent = true;
         let headers = choice.split.and_then(|at| self.splits.all.get(at)?.headers.clone());
         let sticky_call = is_sticky_write.then(|| Arc::clone(&listed.usage.sticky_calls));
-        let is_redial = fitness == Fitness::Refused;
-        Ok(Pick { has_peers, headers, sticky_call, is_redial, ..Pick::new(area, listed, now) })
+        Ok(Pick { has_peers, headers, sticky_call, passed_over, ..Pick::new(area, listed, now) })
+    }
+
+    /// Returns what a call waits for. The balancer has chosen the server at this position of this list.
+    fn unready(
+        &self,
+        datacenter: &str,
+        (list_at, server_at): (usize, usize),
+        is_fixed: bool,
+        fitness: Fitness,
+        choice: Choice<'_>,
+        now: Instant,
+    ) -> Unready {
+        let lists = &self.datacenters[datacenter];
+        let (list, chosen) = (&lists[list_at], &lists[list_at].servers[server_at]);
+        // A split or a priority waits for its own servers. Only if none of those is usable does the call take whichever returns first.
+        let may_take = |at: &usize| match lists[*at].split {
+            _ if fitness < Fitness::Suspected => *at == list_at,
+            split if self.error_of_split(choice.split).is_some() => split == list.split,
+            split => self.splits.group_of(split) == choice.group,
+        };
+        let length = if list.has_fixed_order(choice) { usize::MAX } else { SERVERS_MAX };
+        let (scope, awaited) = if is_fixed {
+            (DialScope::Server(chosen.id), Some(chosen.id))
+        } else {
+            let last = list.fittest(fitness, choice, None, now).last().filter(|_| fitness < Fitness::Failed);
+            (DialScope::Lists((0..lists.len()).filter(may_take).collect(), length), last.map(|at| list.servers[at].id))
+        };
+        let mut servers = [chosen].into_iter().chain(list.candidates(choice));
+        let failed = servers.find(|listed| listed.health.dial_pause.is_some() && listed.needs_dial(choice));
+        Unready { chosen: (chosen.id, Arc::clone(&chosen.peer)), scope, awaited, failed: failed.map(|it| it.id) }
     }
 
     /// Returns the fitness of the best server that the call's next attempt could go to. `None`: there is no server.
@@ -228,9 +321,12 @@ impl ServerList {
         Capacity { usable, all: self.servers.len().saturating_add(self.unhealthy) }
     }
 
-    /// Returns the servers that a call may go to. All clients must agree on a key's server, so a key sees the whole list.
+    /// Returns the servers that a call may go to. All clients must agree on a fixed order, so such a call sees the whole list.
     fn candidates(&self, choice: Choice<'_>) -> &[Listed] {
-        &self.servers[..self.servers.len().min(if choice.key.is_some() { usize::MAX } else { SERVERS_MAX })]
+        match self.servers.len() > SERVERS_MAX && !self.has_fixed_order(choice) {
+            true => &self.servers[..SERVERS_MAX],
+            false => &self.servers,
+        }
     }
 
     /// Keys and `FirstListed` have a documented order, which only a server's health changes.
@@ -270,18 +366,19 @@ impl ServerList {
         best
     }
 
-    /// Returns the positions of the servers of this fitness. After an overdue dial, only the other address family counts, if it has any.
+    /// Returns the positions of the servers of this fitness, without those whose connectivity is worse than `worst`.
     fn fittest<'a>(
         &'a self,
         fitness: Fitness,
         choice: Choice<'a>,
+        worst: Option<Connectivity>,
         now: Instant,
     ) -> impl Iterator<Item = usize> + Clone + 'a {
-        let positions = self.rated(choice, now).filter(move |(_, rated)| *rated == fitness).map(|(at, _)| at);
-        let differs = |at: usize, from: IpAddr| self.servers[at].server.address.is_ipv6() != from.is_ipv6();
-        let overdue = (choice.overdue)
-            .filter(|overdue| !self.has_fixed_order(choice) && positions.clone().any(|at| differs(at, *overdue)));
-        positions.filter(move |at| overdue.is_none_or(|overdue| differs(*at, overdue)))
+        self.rated(choice, now).filter_map(move |(at, rated)| match (worst, choice.protocol) {
+            _ if rated != fitness => None,
+            (Some(worst), Some(protocol)) if self.servers[at].connectivity(protocol, now) > worst => None,
+            _ => Some(at),
+        })
     }
 
     /// Keeps each server that has missed its turn at a random place in the round. If a server were next as soon as it returns, a rolling
@@ -293,64 +390,99 @@ impl ServerList {
         }
     }
 
-    /// Stage 4: chooses among the servers of this fitness, and counts the attempt.
-    fn choose(
-        &mut self,
-        fitness: Fitness,
+    /// Stage 4: chooses among the [fittest](Self::fittest) servers.
+    fn select(
+        &self,
+        Balancing { fitness, balance, own_balancer, random }: &mut Balancing<'_>,
         choice: Choice<'_>,
-        own_balancer: Option<&dyn Balancer>,
+        worst: Option<Connectivity>,
         now: Instant,
-        random: &mut Rng,
-    ) -> Option<&mut Listed> {
-        let balance = balance_for(self.balance, choice);
-        if balance == Balance::LeastRequest && self.servers.len() > 1 {
-            self.place_returning_servers(random);
+    ) -> Option<Selected> {
+        let stays_at = |first: &Listed| !first.is_replaced && (self.is_pinned() || !choice.avoid.contains(&first.id));
+        let is_only = self.servers.len() == 1 && worst.is_none();
+        if is_only || choice.keeps_first_server && self.servers.first().is_some_and(stays_at) {
+            return Some(Selected { server: 0, turn_of: None });
         }
         let mut turn_of = None;
-        let stays_at = |first: &Listed| !first.is_replaced && (self.is_pinned() || !choice.avoid.contains(&first.id));
-        let at = if self.servers.len() == 1 || choice.keeps_first_server && self.servers.first().is_some_and(stays_at) {
-            0
-        } else {
-            let positions = self.fittest(fitness, choice, now);
-            let mut servers = positions.clone().map(|at| self.servers[at].as_candidate(at, now));
-            match (choice.key, balance, own_balancer) {
-                // The server whose last failure is the oldest.
-                _ if fitness >= Fitness::LeftOut => positions.min_by_key(|at| self.servers[*at].health.trial_at())?,
-                (Some(key), ..) => balancer::by_key(key, servers)?.position,
-                (None, Balance::StickyWrites | Balance::FirstListed, _) => servers.next()?.position,
-                (None, _, Some(own)) => balancer::by_user(own, choice.method, servers)?.position,
-                (None, Balance::RoundRobin, None) => *turn_of.insert(balancer::round_robin(servers)?.position),
-                (None, Balance::LatencyAndLoad, None) => {
-                    let in_turn = balancer::round_robin(servers.clone())?;
-                    // The turn is spent even if another server takes the call.
-                    turn_of = Some(in_turn.position);
-                    balancer::latency_and_load(in_turn, servers, random).position
-                }
-                // A retry spends no turn. Otherwise each dead server would shift the round robins of its clients in the same way.
-                (None, Balance::LeastRequest, None) if choice.follows_attempt() => {
-                    balancer::least_request(balancer::any(servers.clone(), random)?, servers, random).position
-                }
-                (None, Balance::LeastRequest, None) => {
-                    let in_turn = balancer::round_robin(servers.clone())?;
-                    turn_of = Some(in_turn.position);
-                    balancer::least_request(in_turn, servers, random).position
-                }
+        let positions = self.fittest(*fitness, choice, worst, now);
+        let mut servers = positions.clone().map(|at| self.servers[at].as_candidate(at, now));
+        let server = match (choice.key, *balance, *own_balancer) {
+            // The server whose last failure is the oldest.
+            _ if *fitness >= Fitness::LeftOut => positions.min_by_key(|at| self.servers[*at].health.trial_at())?,
+            (Some(key), ..) => balancer::by_key(key, servers)?.position,
+            (None, Balance::StickyWrites | Balance::FirstListed, _) => servers.next()?.position,
+            (None, _, Some(own)) => balancer::by_user(own, choice.method, servers)?.position,
+            (None, Balance::RoundRobin, None) => *turn_of.insert(balancer::round_robin(servers)?.position),
+            (None, Balance::LatencyAndLoad, None) => {
+                let in_turn = balancer::round_robin(servers.clone())?;
+                // The turn is spent even if another server takes the call.
+                turn_of = Some(in_turn.position);
+                balancer::latency_and_load(in_turn, servers, random).position
+            }
+            // A retry spends no turn. Otherwise each dead server would shift the round robins of its clients in the same way.
+            (None, Balance::LeastRequest, None) if choice.follows_attempt() => {
+                balancer::least_request(balancer::any(servers.clone(), random)?, servers, random).position
+            }
+            (None, Balance::LeastRequest, None) => {
+                let in_turn = balancer::round_robin(servers.clone())?;
+                turn_of = Some(in_turn.position);
+                balancer::least_request(in_turn, servers, random).position
             }
         };
-        self.count_attempt(at, choice.method);
+        Some(Selected { server, turn_of })
+    }
+
+    /// Returns true if the call belongs to the server in this position, and so waits for its dial even beside a ready server.
+    fn is_fixed_choice(&self, at: usize, balance: Balance, choice: Choice<'_>) -> bool {
+        self.has_fixed_order(choice) || balance == Balance::StickyWrites && self.sticky == Some(self.servers[at].id)
+    }
+
+    /// Chooses a ready server in place of one that is not ready. Also returns the idle server whose turn it was.
+    ///
+    /// A server keeps its turn until it is ready. So while it connects, the idle server that comes after it is the one to dial.
+    fn select_ready(
+        &self,
+        unready: Selected,
+        balancing: &mut Balancing<'_>,
+        choice: Choice<'_>,
+        now: Instant,
+    ) -> Option<(Selected, Option<ServerId>)> {
+        let is_balanced = !self.has_fixed_order(choice) && balancing.balance != Balance::StickyWrites;
+        let protocol = choice.protocol?;
+        let connectivity = |selected: Selected| self.servers[selected.server].connectivity(protocol, now);
+        let in_turn = match connectivity(unready) {
+            Connectivity::Idle => unready,
+            _ => self.select(balancing, choice, Some(Connectivity::Idle), now)?,
+        };
+        if connectivity(in_turn) == Connectivity::Ready {
+            return Some((in_turn, None));
+        }
+        let ready = self.select(balancing, choice, Some(Connectivity::Ready), now)?;
+        Some((ready, is_balanced.then_some(self.servers[in_turn.server].id)))
+    }
+
+    /// Counts an attempt at the selected server, and returns that server.
+    fn take(&mut self, selected: Selected, balance: Balance, choice: Choice<'_>, now: Instant) -> &mut Listed {
+        let Selected { server: mut at, turn_of } = selected;
+        self.count_attempt(at, choice.method, now);
         if let Some(at) = turn_of {
             self.servers[at].turn.take(&mut self.clock);
             self.count_inherited_turn(at);
         }
         if choice.key.is_none() && balance == Balance::StickyWrites {
-            // Sticky calls do not return to a server that has asked them to leave. After a guess, they do.
+            // Sticky calls do not return to a server that has asked them to leave, or whose dial has failed. After a guess, they do.
             let first = &self.servers[0];
-            let has_moved = !first.is_serving(choice.method) || first.is_behind || first.turn.weight == 0;
-            self.active().rotate_left(if has_moved { at } else { 0 });
+            let has_no_server =
+                choice.protocol.is_some() && (self.sticky != Some(first.id) || first.health.dial_pause.is_some());
+            if has_no_server || !first.is_serving(choice.method) || first.is_behind || first.turn.weight == 0 {
+                self.active().rotate_left(std::mem::take(&mut at));
+            } else if at > 1 && choice.protocol.is_some() {
+                // The stand-in keeps the calls even if a server before it connects later.
+                self.servers[1..=std::mem::replace(&mut at, 1)].rotate_right(1);
+            }
             self.sticky = Some(self.servers[0].id);
-            return self.servers.get_mut(if has_moved { 0 } else { at });
         }
-        self.servers.get_mut(at)
+        &mut self.servers[at]
     }
 }
 
@@ -360,8 +492,20 @@ impl Listed {
         self.health.failures > 0 && choice.avoid.contains(&self.id)
     }
 
+    /// Returns true if the call would have to wait for this server's dial.
+    fn needs_dial(&self, choice: Choice<'_>) -> bool {
+        choice.protocol.is_some_and(|protocol| !self.is_ready(protocol))
+    }
+
+    /// See [`Reachability::Failed`].
+    fn has_failed_dial(&self, choice: Choice<'_>, now: Instant) -> bool {
+        let Some(pause) = &self.health.dial_pause else { return false };
+        let was_awaited = choice.waits_since.is_some_and(|since| since <= pause.start);
+        (now < pause.end || was_awaited) && choice.protocol.is_none_or(|protocol| !self.is_ready(protocol))
+    }
+
     fn reachability(&self, choice: Choice<'_>, now: Instant) -> Reachability {
-        let is_excused = choice.ignores_suspicion && self.is_merely_suspected();
+        let is_excused = choice.ignores_suspicion && self.is_merely_suspected() && !self.needs_dial(choice);
         let may_be_left_out = (choice.has_breaker || self.health.is_suspected) && !is_excused;
         let is_usable = !may_be_left_out || (!self.is_replaced && self.health.is_usable(now));
         // A refused connection costs little, so a call gets one attempt even if all servers have been refusing. The datacenter is then in
@@ -373,14 +517,14 @@ impl Listed {
         };
         match is_usable {
             _ if choice.exclude.contains(&self.id) || choice.fails_fast && is_down() => Reachability::Down,
-            _ if choice.skips_suspected && self.health.is_suspected && choice.dialling != Some(self.id) => {
-                Reachability::Down
-            }
+            _ if choice.skips_suspected && self.health.is_suspected => Reachability::Down,
             _ if choice.waits_out_silence && self.was_unreachable(choice) => Reachability::LeftOut,
-            true if self.health.paused_until.is_some_and(|until| now < until) => Reachability::Paused,
+            _ if self.health.dial_pause.is_some() && self.has_failed_dial(choice, now) => Reachability::Failed,
             true => Reachability::Reachable,
             false if self.is_merely_suspected() => Reachability::Suspected,
-            false if !self.health.is_suspected && choice.redialable.contains(&self.id) => Reachability::Refused,
+            false if !self.health.is_suspected && self.health.refuses() && self.needs_dial(choice) => {
+                Reachability::Refused
+            }
             false => Reachability::LeftOut,
         }
     }

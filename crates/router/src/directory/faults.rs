@@ -118,6 +118,10 @@ pub(crate) struct Faults {
     /// Moving average of the finished calls, in which a fault is 1. `None`: no call has finished.
     rate: Option<f64>,
     is_latest_a_fault: bool,
+    /// Time at which the latest call has finished.
+    finished_at: Option<Instant>,
+    /// An attempt has begun since then.
+    owes_result: bool,
     pub(super) outlier: Option<Outlier>,
     /// Time of the latest lost connection that has counted as a fault.
     lost_at: Option<Instant>,
@@ -137,6 +141,8 @@ pub(super) struct Outlier {
     pub(super) since: Instant,
     ejected_until: Instant,
     ejections: u32,
+    /// Beginning of the attempt that the outlier has got after its ejection, until that attempt has a response or ends.
+    trial: Option<Instant>,
 }
 
 impl Outlier {
@@ -147,8 +153,17 @@ impl Outlier {
             Some(earlier) => (earlier.since, earlier.ejections.saturating_add(1)),
             None => (now, 1),
         };
-        Self { since, ejections, ejected_until: now + EJECTION_TIME.saturating_mul(ejections).min(EJECTION_TIME_MAX) }
+        Self { since, ejections, ejected_until: now + ejection_time(ejections), trial: None }
     }
+
+    /// Until a returned outlier has answered, it gets one call at a time. So if it still hangs, it loses one call for each ejection.
+    fn is_ejected(self, now: Instant) -> bool {
+        now < self.ejected_until || self.trial.is_some_and(|began| now < began + ejection_time(self.ejections))
+    }
+}
+
+fn ejection_time(ejections: u32) -> Duration {
+    EJECTION_TIME.saturating_mul(ejections).min(EJECTION_TIME_MAX)
 }
 
 /// The calls that have timed out or were given up since the server's latest success.
@@ -173,8 +188,7 @@ impl Listed {
     /// Returns true if the list's attempt with this number should prefer other servers.
     pub(super) fn repels(&self, routing: Routing, attempt: u64, method: &str, now: Instant) -> bool {
         let faults = &self.faults;
-        // Until a returned outlier has answered, it gets one call at a time. So if it still hangs, it loses only that call.
-        let is_ejected = faults.outlier.is_some_and(|outlier| now < outlier.ejected_until || self.load.in_flight > 0);
+        let is_ejected = faults.outlier.is_some_and(|outlier| outlier.is_ejected(now));
         let lacks_method = || faults.missing_methods.iter().any(|it| it.calls_to_trial > 0 && *it.name == *method);
         match routing {
             Routing::Spread => is_ejected || lacks_method(),
@@ -185,6 +199,13 @@ impl Listed {
 }
 
 impl Faults {
+    /// Notes that the attempt which began at this time no longer waits for a response. If it was a trial, the next one may begin.
+    pub(super) fn end_trial(&mut self, began: Instant) {
+        if let Some(outlier) = &mut self.outlier {
+            outlier.trial.take_if(|trial| *trial == began);
+        }
+    }
+
     fn is_marked(&self) -> bool {
         self.outlier.is_some() || self.unavailable_since.is_some()
     }
@@ -264,9 +285,16 @@ impl ServerList {
     }
 
     /// Counts an attempt at the server in this position, which brings the trials of the other servers closer.
-    pub(super) fn count_attempt(&mut self, at: usize, method: &str) {
+    pub(super) fn count_attempt(&mut self, at: usize, method: &str, now: Instant) {
         self.calls += 1;
-        self.servers[at].faults.trial_at = self.calls + self.calls_between_trials();
+        let trial_at = self.calls + self.calls_between_trials();
+        let faults = &mut self.servers[at].faults;
+        (faults.trial_at, faults.owes_result) = (trial_at, true);
+        if let Some(outlier) = &mut faults.outlier
+            && !outlier.is_ejected(now)
+        {
+            outlier.trial = Some(now);
+        }
         let missing = self.active().iter_mut().flat_map(|listed| &mut listed.faults.missing_methods);
         for missing in missing.filter(|missing| *missing.name == *method) {
             missing.calls_to_trial = missing.calls_to_trial.saturating_sub(1);
@@ -315,6 +343,8 @@ impl ServerList {
             }
             _ => listed.load.failed(),
         }
+        let previous_result = listed.faults.finished_at.replace(now);
+        listed.faults.owes_result = false;
         // A denial comes before any handler, so it does not even show that the handlers work.
         if status.is_refusal && !is_fault && !is_unavailable {
             return None;
@@ -342,7 +372,7 @@ impl ServerList {
             if origin == Origin::PossibleProxy { faults.proxy_failures_in_a_row.saturating_add(1) } else { 0 };
         faults.count_for_sticky_calls(status.code, is_fault, is_unavailable, began, now);
         let becomes_unavailable = !was_unavailable && faults.unavailable_since.is_some();
-        if is_fault && self.compare_rates(id, now) {
+        if is_fault && self.compare_rates(id, previous_result, now) {
             return Some(FaultChange::Ejected);
         }
         let faults = &mut self.by_id(id)?.faults;
@@ -365,17 +395,25 @@ impl ServerList {
     ///
     /// The standard is the best sibling that could take the calls. So if all servers fail alike, as when their database is down, none is
     /// an outlier, and an earlier outlier returns once the others are as bad.
-    fn compare_rates(&mut self, id: ServerId, now: Instant) -> bool {
+    ///
+    /// As with gRFC A50's request volume, an ejection needs a standard with recent results. A sibling whose handlers hang keeps its old
+    /// rate, so a sibling that owes a result counts only if it has had one since the failing server's `previous_result`.
+    fn compare_rates(&mut self, id: ServerId, previous_result: Option<Instant>, now: Instant) -> bool {
+        // Consul's calls all have a time limit, so a server that hangs soon has faults of its own.
+        let recent_since = previous_result.filter(|_| self.balance.is_some());
         let siblings = self.active().iter().filter(|listed| listed.takes_calls());
         // A sibling that has had no call deserves some. One whose first calls are still in flight may be hanging.
         let rate_of = |listed: &Listed| listed.faults.rate.or((listed.load.in_flight == 0).then_some(0.0));
-        let best = siblings.filter_map(rate_of).fold(1.0, f64::min);
+        let best = siblings.clone().filter_map(rate_of).fold(1.0, f64::min);
+        let recent = siblings.filter(|listed| !listed.faults.owes_result || listed.faults.finished_at >= recent_since);
+        let standard = recent.filter_map(rate_of).fold(1.0, f64::min);
         let mut is_new = false;
         for listed in &mut self.servers {
             let faults = &mut listed.faults;
-            if faults.rate.unwrap_or_default() - best <= RATE_GAP_MAX {
+            let rate = faults.rate.unwrap_or_default();
+            if rate - best <= RATE_GAP_MAX {
                 faults.outlier = None;
-            } else if listed.id == id {
+            } else if listed.id == id && rate - standard > RATE_GAP_MAX {
                 is_new = faults.outlier.is_none();
                 faults.outlier = Some(Outlier::after_fault(faults.outlier, now));
             }

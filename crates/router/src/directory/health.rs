@@ -1,5 +1,8 @@
 //! The circuit breaker of one server: whether it responds at all. What it responds is the matter of `faults.rs`.
-use std::time::{Duration, Instant};
+use std::{
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 /// Failures in a row after which a server is left out.
 const FAILURES_MAX: u32 = 3;
@@ -36,6 +39,16 @@ pub enum BreakerChange {
     Back,
 }
 
+impl BreakerChange {
+    pub(super) fn between(was_left_out: bool, is_left_out: bool) -> Option<Self> {
+        match (was_left_out, is_left_out) {
+            (false, true) => Some(Self::LeftOut),
+            (true, false) => Some(Self::Back),
+            _ => None,
+        }
+    }
+}
+
 /// The attempts at a server that have got no response, and whether it is left out because of them.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
@@ -48,8 +61,8 @@ pub(crate) struct Health {
     breaker: Option<Breaker>,
     /// A pong or a dial is overdue.
     pub(crate) is_suspected: bool,
-    /// End of the pause after a failed dial, if new calls are to avoid the server meanwhile.
-    pub(crate) paused_until: Option<Instant>,
+    /// The pause after the latest failed dial of a service's server. It stays here until the server answers.
+    pub(crate) dial_pause: Option<Range<Instant>>,
 }
 
 /// An unbroken series of failures.
@@ -169,12 +182,22 @@ impl Health {
         }
     }
 
+    /// Learns of a failed dial that was made because calls need the server. It stands for a trial, but keeps the pause between trials
+    /// short. So after an outage of all servers, the others return within seconds of the first.
+    pub(crate) fn dial_failed(&mut self, is_refused: bool, now: Instant) {
+        self.end(Outcome::Failed, now, false, now);
+        if is_refused {
+            self.refused();
+        }
+        self.try_at(now + TRIAL_PAUSE_MIN);
+    }
+
     /// Learns that the server answers.
     pub(crate) fn answers(&mut self, now: Instant) {
         self.failures = 0;
         self.answered = Some(now);
         self.forget_silence();
-        (self.breaker, self.paused_until) = (None, None);
+        (self.breaker, self.dial_pause) = (None, None);
     }
 
     /// Leaves the server out until a trial succeeds.
@@ -189,10 +212,10 @@ impl Health {
         self.breaker = Some(Breaker { since, pause, trial_at: now + pause, is_on_trial: false });
     }
 
-    /// Asks for a trial at once: gossip has reported a change of a server that was left out.
-    pub(crate) fn try_soon(&mut self, now: Instant) {
+    /// Sets the next trial of a server that is left out, and lets the pauses begin anew.
+    pub(crate) fn try_at(&mut self, trial_at: Instant) {
         if let Some(breaker) = &mut self.breaker {
-            *breaker = Breaker { pause: TRIAL_PAUSE_MIN, trial_at: now, is_on_trial: false, ..*breaker };
+            *breaker = Breaker { pause: TRIAL_PAUSE_MIN, trial_at, is_on_trial: false, ..*breaker };
         }
     }
 }

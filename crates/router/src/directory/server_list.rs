@@ -5,8 +5,8 @@ use fastrand::Rng;
 use proconsul_members::ServerMeta;
 
 use super::{
-    Area, LeaderStatus, Peer, RetryBudget, SERVERS_MAX, ServerId, faults::Faults, health::Health,
-    write_order::GivenUpWrite,
+    Area, LeaderStatus, Peer, Protocol, RetryBudget, SERVERS_MAX, ServerId, connectivity::Subchannel, faults::Faults,
+    health::Health, write_order::GivenUpWrite,
 };
 use crate::picker::{Balance, Load, Turn, key_of};
 
@@ -17,6 +17,10 @@ pub(crate) struct Listed {
     pub(crate) server: ServerMeta,
     pub(crate) peer: Arc<Peer>,
     pub(crate) health: Health,
+    /// One for each protocol. Consul's callers dial during their attempts, and leave these empty.
+    pub(super) subchannels: [Subchannel; Protocol::ALL.len()],
+    /// For each protocol: a dial has ever succeeded.
+    pub(super) has_connected: [bool; Protocol::ALL.len()],
     pub(crate) load: Load,
     pub(crate) faults: Faults,
     /// The hash of what all clients know the server by, whatever they call it.
@@ -65,7 +69,7 @@ pub(crate) struct ServerList {
     pub(crate) split: usize,
     /// See [`Priority::with_unhealthy`](crate::Priority::with_unhealthy).
     pub(crate) unhealthy: usize,
-    /// Calls that stay with one server go to the first. Servers beyond [`SERVERS_MAX`] get only the calls of their keys.
+    /// Calls that stay with one server go to the first. Servers beyond [`SERVERS_MAX`] get only the calls of keys and of `FirstListed`.
     pub(crate) servers: Vec<Listed>,
     /// No server answered the last pings, or there was none yet.
     pub(crate) is_offline: bool,
@@ -123,11 +127,18 @@ impl ServerList {
 
     /// Adds a server to the end, or replaces the server with the same name.
     pub(crate) fn upsert(&mut self, server: ServerMeta, next_id: ServerId, now: Instant) {
-        match self.position(&server.name) {
+        self.put(self.position(&server.name), server, next_id, now);
+        self.is_offline = false;
+        self.mark_replaced();
+    }
+
+    /// Replaces the server in this position, or adds a server to the end.
+    pub(super) fn put(&mut self, position: Option<usize>, server: ServerMeta, next_id: ServerId, now: Instant) {
+        match position {
             Some(at) if self.servers[at].server.address == server.address => {
                 let listed = &mut self.servers[at];
                 if listed.has_failed {
-                    listed.health.try_soon(now);
+                    listed.health.try_at(now);
                 }
                 listed.health.forget_silence();
                 listed.identity = identity_of(&server);
@@ -140,8 +151,6 @@ impl ServerList {
                 self.servers.push(Listed::new(server, next_id));
             }
         }
-        self.is_offline = false;
-        self.mark_replaced();
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Option<Arc<Peer>> {
@@ -189,7 +198,11 @@ impl ServerList {
         let Some(aged) = self.aged else { return };
         match self.servers.first().filter(|first| first.id == aged) {
             Some(first) if Arc::strong_count(&first.usage.sticky_calls) > 1 => return,
-            Some(_) => random.shuffle(self.active()),
+            Some(_) => {
+                random.shuffle(self.active());
+                // The drawn server is theirs even before it has a connection, or they would never reach an added server.
+                self.sticky = self.servers.first().map(|first| first.id);
+            }
             // The calls have moved for another reason.
             None => {}
         }
@@ -253,6 +266,8 @@ impl Listed {
             server,
             peer,
             health: Health::default(),
+            subchannels: Default::default(),
+            has_connected: Default::default(),
             load: Load::default(),
             faults: Faults::default(),
             has_failed: false,

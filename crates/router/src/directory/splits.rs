@@ -10,7 +10,7 @@ use std::{
 
 use proconsul_members::ServerMeta;
 
-use super::{Area, Directory, Listed, Misfit, Peer, ServerId, ServerList};
+use super::{Area, Directory, Listed, Misfit, Peer, SERVERS_MAX, ServerId, ServerList, subset};
 use crate::{
     picker::{Priority, Split, Turn},
     routes::{RequestHead, RouteAction, SplitGroup, SplitHeaders},
@@ -115,7 +115,8 @@ impl Directory {
         now: Instant,
     ) {
         let known: HashMap<_, _> = list.servers.iter().map(|listed| listed.server.name.clone()).zip(0..).collect();
-        let mut places = HashMap::new();
+        let mut places = subset::Places::new();
+        list.servers.reserve_exact(priority.servers.len().saturating_sub(list.servers.len()));
         for (place, (server, weight)) in priority.servers.iter().enumerate() {
             if *places.entry(&*server.name).or_insert((place, *weight)) != (place, *weight) {
                 continue;
@@ -128,14 +129,14 @@ impl Directory {
             if at.is_some_and(|at| list.servers[at].server == *server && !list.servers[at].has_failed) {
                 continue;
             }
-            let is_full = self.balance.is_none() && at.is_none() && list.servers.len() >= super::SERVERS_MAX;
+            let is_full = self.balance.is_none() && at.is_none() && list.servers.len() >= SERVERS_MAX;
             if let Some(misfit) = self.misfit_of(Area::Lan, server).or(is_full.then_some(Misfit::TooManyServers)) {
                 self.note_misfit(Area::Lan, &server.name, misfit.clone());
                 replaced.misfits.push((server.name.clone(), misfit));
                 continue;
             }
             self.misfits.remove(&(Area::Lan, server.name.as_str().into()));
-            list.upsert(server.clone(), self.new_id(), now);
+            list.put(at, server.clone(), self.new_id(), now);
             replaced.has_new_server = true;
         }
         list.unhealthy = priority.unhealthy;
@@ -143,11 +144,15 @@ impl Directory {
 
         // A random order spreads the sticky calls of many clients. The server that has this client's sticky calls stays first.
         let keeps_list_order = self.balance.is_none() || self.has_fixed_order();
+        if !keeps_list_order && list.servers.len() > SERVERS_MAX {
+            subset::put_first(&mut places, *self.subset_seed.get_or_insert_with(|| self.random.u64(..)));
+        }
         let kept =
             list.sticky.filter(|id| !keeps_list_order && list.servers.first().is_some_and(|first| first.id == *id));
         let place_of = |listed: &Listed| places.get(&*listed.server.name).copied().unwrap_or_default();
         list.servers.sort_by_key(|listed| (Some(listed.id) != kept, place_of(listed).0));
         if !keeps_list_order {
+            subset::keep_ready_server(&mut list.servers);
             self.random.shuffle(&mut list.active()[usize::from(kept.is_some())..]);
         }
         for listed in &mut list.servers {

@@ -22,9 +22,9 @@ impl Directory {
     }
 
     /// Steers new calls away from a server until it responds. It keeps its place in the list. Returns true if it was not left out before.
-    pub(crate) fn suspect(&mut self, pick: &Pick, now: Instant) -> bool {
-        let Some(list) = self.list_of(pick) else { return false };
-        let is_new = list.by_id(pick.id).is_some_and(|listed| listed.health.suspect(now));
+    pub(crate) fn suspect(&mut self, datacenter: &str, id: ServerId, now: Instant) -> bool {
+        let Some(list) = self.list_with(datacenter, id) else { return false };
+        let is_new = list.by_id(id).is_some_and(|listed| listed.health.suspect(now));
         if is_new {
             list.mark_behind();
         }

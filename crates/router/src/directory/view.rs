@@ -29,12 +29,6 @@ pub struct ServerView {
 }
 
 impl Directory {
-    /// Returns the servers that are called, in the order of their lists.
-    pub(crate) fn peers(&self) -> impl Iterator<Item = &Arc<crate::Peer>> {
-        let lists = self.datacenters.values().flatten();
-        lists.flat_map(|list| list.servers.iter().take(super::SERVERS_MAX)).map(|listed| &listed.peer)
-    }
-
     /// Returns every server by datacenter, area and position, and then the members that are not called.
     pub fn view(&self, now: Instant) -> Vec<ServerView> {
         let lists =

@@ -31,7 +31,7 @@ use crate::{
     },
     policy::service_config::ServiceConfig,
     pool::DATACENTER_CALLS_MAX,
-    router::{connected::Unconnected, ext::RouterExt, named::named_server},
+    router::{Connector, connected::Unconnected, ext::RouterExt, named::named_server},
 };
 
 /// Name of the list in the router of a channel to one server.
@@ -118,10 +118,12 @@ impl Router {
     }
 
     fn routed(&self, datacenter: &str, settings: Http2Settings) -> Routed {
+        let settings = Arc::new(settings);
         Routed {
             router: self.clone(),
             datacenter: datacenter.into(),
-            settings: Arc::new(settings),
+            connector: Connector::http2(&self.0, Arc::clone(&settings)),
+            settings,
             policy: self.0.policy,
             persistence: Persistence::Hold,
             gate: None,
@@ -262,11 +264,8 @@ impl GrpcChannelExt for GrpcChannel {
     }
 
     async fn wait_for_connection(&self, limit: Duration) -> Result<(), Unconnected> {
-        let Routed { router, settings, .. } = &self.0.routed;
-        let connect = move |server, permit| async move {
-            router.0.grpc.connections(&server, &router.0, settings).get(&permit).await.map(drop)
-        };
-        router.wait_for_connection(limit, connect).await
+        let Routed { router, connector, datacenter, .. } = &self.0.routed;
+        router.wait_for_connection(connector, datacenter, limit).await
     }
 
     async fn send(

@@ -22,7 +22,7 @@ use crate::{
     },
     policy::service_config::GrpcMethod,
     pool::Progress,
-    router::{Attempt, CONNECT, Exchange, MethodName, OpenCall, OpenSpan, RoutedCall},
+    router::{Attempt, CONNECT, Connector, Exchange, MethodName, OpenCall, OpenSpan, RoutedCall},
 };
 
 /// Extension of a request: the [hash](crate::key_of) of the key by which its server is chosen.
@@ -41,6 +41,7 @@ pub(super) struct Routed {
     pub(super) router: Router,
     pub(super) datacenter: Arc<str>,
     pub(super) settings: Arc<Http2Settings>,
+    pub(super) connector: Connector,
     pub(super) policy: Policy,
     pub(super) persistence: Persistence,
     pub(super) gate: Option<Gate>,
@@ -98,6 +99,7 @@ impl Routed {
         call.set_method(path);
         call.span = span.clone();
         call.route_by(parts);
+        call.connect_by(&self.connector);
         call.run(&exchange).await.map_err(|error| status_of(error, policy))
     }
 
@@ -108,6 +110,7 @@ impl Routed {
             // The only server gets one dial, which has its own time limit.
             call.driver.plan.timeout = None;
         }
+        call.connect_by(&self.connector);
         call.run(self).await.map_err(|error| status_of(error, self.policy))
     }
 }

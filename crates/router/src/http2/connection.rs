@@ -116,7 +116,7 @@ impl Connection {
 
     /// Returns false if the connection is over, or for as long as it is silent.
     pub(crate) fn takes_calls(&self) -> bool {
-        !self.is_over() && !self.shared.liveness.needs_successor()
+        self.shared.takes_calls()
     }
 }
 
@@ -133,6 +133,11 @@ impl Drop for Connection {
 }
 
 impl Shared {
+    /// See [`Connection::takes_calls`].
+    pub(crate) fn takes_calls(&self) -> bool {
+        !self.is_over.load(Relaxed) && !self.liveness.needs_successor()
+    }
+
     /// Changes the session, and then wakes the tasks that have work because of it.
     fn update<T>(&self, change: impl FnOnce(&mut Session) -> T) -> T {
         let mut state = self.state.lock();

@@ -22,7 +22,6 @@ pub enum Balance {
     /// Repeatable calls go as under [`LeastRequest`](Self::LeastRequest). The others stay with one server, chosen at random, until it
     /// leaves, fails, is unavailable, refuses, or lets three calls time out with no success between them. So they reach a server that
     /// is added later only if their own server closes its connection for its `max_connection_age`.
-    #[default]
     StickyWrites,
     /// The servers get calls in turn, but a random other server takes the call if it is clearly faster or less busy.
     ///
@@ -36,6 +35,7 @@ pub enum Balance {
     FirstListed,
     /// The servers get calls in turn, but a server that is drawn at random takes the call if it has fewer calls in flight and its latest
     /// call has succeeded (gRFC A48). Latency plays no part. This is the policy for a service whose servers are interchangeable.
+    #[default]
     LeastRequest,
 }
 
@@ -43,6 +43,9 @@ pub enum Balance {
 ///
 /// Splits, failover, health checks and outlier detection have already been applied, so a balancer only chooses among equally healthy
 /// servers. It is not asked for a call with a key, for a watch, or if there is only one candidate.
+///
+/// If it chooses a server without a connection, that server is dialled, and the balancer chooses again among the connected servers.
+/// While there is none, the call waits for the chosen server.
 ///
 /// ```
 /// use proconsul_router::{Balancer, Candidate};

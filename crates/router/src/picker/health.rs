@@ -7,14 +7,14 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reachability {
     Reachable,
-    /// Its latest dial has failed, and the pause before the next one is not over.
-    Paused,
     /// A ping or a dial is overdue, and no attempt has failed.
     Suspected,
-    /// It is left out because it has refused connections, and the pause between its dials is over. Only a retry tells it from `LeftOut`.
+    /// It is left out because it has refused connections, and the pause between its dials is over.
     Refused,
     /// Several attempts in a row have got no response.
     LeftOut,
+    /// It has no connection. The pause after its failed dial is not over, or the call has already waited for that dial.
+    Failed,
     /// The server must not get this attempt.
     Down,
 }
@@ -36,10 +36,8 @@ pub(crate) struct Condition {
 pub(crate) enum Fitness {
     /// It works, and this call has not tried it.
     Fresh,
-    /// It has refused connections, and may have restarted since. Finding out costs a retry one round trip and none of its attempts.
+    /// It has refused connections, and may have restarted since. Finding out costs a call one round trip and none of its attempts.
     Refused,
-    /// It cannot be dialled yet. Like gRPC's subchannel in `TRANSIENT_FAILURE`, it has no turn and adds nothing to its priority's share.
-    Paused,
     Tried,
     /// See [`Condition::is_last_resort`].
     LastResort,
@@ -51,6 +49,8 @@ pub(crate) enum Fitness {
     NotServingAndTried,
     LeftOut,
     LeftOutAndTried,
+    /// See [`Reachability::Failed`]. Like gRPC's subchannel in `TRANSIENT_FAILURE`, it has no turn and adds nothing to its priority's share.
+    Failed,
     /// It gets no attempt.
     Down,
 }
@@ -59,6 +59,7 @@ impl Condition {
     pub(crate) fn fitness(self) -> Fitness {
         let (untried, tried) = match self.reachability {
             Reachability::Down => (Fitness::Down, Fitness::Down),
+            Reachability::Failed => (Fitness::Failed, Fitness::Failed),
             Reachability::Suspected if self.is_serving => (Fitness::Suspected, Fitness::LeftOutAndTried),
             Reachability::Refused if self.is_serving => (Fitness::Refused, Fitness::LeftOutAndTried),
             Reachability::Suspected | Reachability::Refused | Reachability::LeftOut => {
@@ -66,7 +67,6 @@ impl Condition {
             }
             _ if !self.is_serving => (Fitness::NotServing, Fitness::NotServingAndTried),
             _ if self.is_last_resort => (Fitness::LastResort, Fitness::LastResortAndTried),
-            Reachability::Paused => (Fitness::Paused, Fitness::Tried),
             Reachability::Reachable => (Fitness::Fresh, Fitness::Tried),
         };
         if self.is_tried { tried } else { untried }
@@ -76,20 +76,14 @@ impl Condition {
 impl Fitness {
     /// Returns true if the server is reachable and serving. The first two stages ask only this, so that faults steer only among siblings.
     pub(crate) fn is_usable(self) -> bool {
-        self < Self::Suspected && !matches!(self, Self::Refused | Self::Paused)
+        self < Self::Suspected && self != Self::Refused
     }
 
     /// Returns true if the server may get an attempt, and the call has not tried it.
     pub(crate) fn is_untried(self) -> bool {
         matches!(
             self,
-            Self::Fresh
-                | Self::Refused
-                | Self::Paused
-                | Self::LastResort
-                | Self::Suspected
-                | Self::NotServing
-                | Self::LeftOut
+            Self::Fresh | Self::Refused | Self::LastResort | Self::Suspected | Self::NotServing | Self::LeftOut
         )
     }
 

@@ -33,7 +33,7 @@ pub(crate) struct Load {
     /// Calls without a response yet, except blocking queries and uploads.
     pub(crate) in_flight: u32,
     /// Time of the latest response, or the time at which `in_flight` last rose from zero if that is later.
-    waiting_since: Option<Instant>,
+    pub(crate) waiting_since: Option<Instant>,
     /// Calls that have begun since then.
     begun_since: u32,
     /// Moving average of the finished calls, in which a success is 0 and everything else is 1: a fault, `NOT_FOUND`, a cancellation.

@@ -39,6 +39,11 @@ impl Turn {
         self.due = clock + random.u128(1..=self.stride());
     }
 
+    /// Gives up the place in the round.
+    pub(crate) fn leave(&mut self) {
+        self.due = 0;
+    }
+
     /// Returns true if the turn has no place in the round, because the clock has passed it, or because it has never had one.
     pub(crate) fn is_away(self, clock: u128) -> bool {
         self.due < clock || self.due == 0

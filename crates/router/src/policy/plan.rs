@@ -113,11 +113,11 @@ pub(crate) struct CallPlan<'p> {
     pub(crate) resends_after_close: bool,
     /// The call may leave a suspected server, or start a hedged request beside it.
     pub(crate) may_move: bool,
-    /// An unsent call tries its untried servers even without a hold time, or after it (gRFC A61).
-    pub(crate) tries_all_addresses: bool,
+    /// Servers are dialled beside the calls, which take only connections on which their server has responded.
+    pub(crate) dials_in_background: bool,
     /// The call never waits for the pause between dials, like a gRPC call without wait-for-ready.
     pub(crate) fails_between_dials: bool,
-    /// An unsent attempt goes to a healthy server rather than wait out that pause.
+    /// An unsent attempt goes to a healthy server rather than wait out that pause, or wait at a suspected server.
     pub(crate) skips_dial_pause: bool,
     /// The call does not wait for the servers of a split that [keeps its share](crate::Split::keeping_share).
     pub(crate) fails_with_split: bool,
@@ -146,8 +146,6 @@ pub(crate) struct CallPlan<'p> {
     pub(crate) follows_final_status: bool,
     /// A caller that gives the call up without a response counts against its server.
     pub(crate) blames_drop: bool,
-    /// A new session has answered a ping, so a request that it has not read says nothing against its server.
-    pub(crate) trusts_new_session: bool,
 }
 
 impl<'p> CallRules<'p> {
@@ -187,7 +185,7 @@ impl<'p> CallRules<'p> {
             pauses,
             resends_after_close: persistence == Persistence::HoldAndResend,
             may_move,
-            tries_all_addresses: is_service && has_rounds,
+            dials_in_background: is_service,
             fails_between_dials,
             skips_dial_pause: kind != CallKind::OrderedWrite
                 && (may_move || fails_between_dials && persistence != Persistence::Once),
@@ -205,7 +203,6 @@ impl<'p> CallRules<'p> {
             keeps_write_order: caller.keeps_write_order(),
             follows_final_status: is_service,
             blames_drop: follows_a6 && kind != CallKind::Probe,
-            trusts_new_session: is_service,
         }
     }
 

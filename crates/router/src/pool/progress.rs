@@ -68,6 +68,9 @@ pub(crate) trait Progress: Sync {
     fn uploading(&self) {}
 }
 
+/// A dial that belongs to no attempt.
+impl Progress for () {}
+
 /// The progress of an attempt outside a router.
 pub(crate) struct Unrouted {
     pub(crate) patience: Duration,

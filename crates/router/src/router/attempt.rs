@@ -18,12 +18,15 @@ use super::{OpenSpan, RoutedCall, exchange::Exchange, finished::code_of_drop, wr
 use crate::{
     Cause, FinalStatus, Outcome, Peer, Pick, Pool,
     attempts::FailedAttempt,
+    directory::Protocol,
     liveness::{Liveness, SILENCE, Standing, now},
     policy::{CallKind, CallPlan, Classification},
     pool::{Progress, QueuedRequest},
 };
 
 /// An attempt in flight. Dropping it tells the directory that the caller gave up.
+///
+/// A service's attempt begins at a ready server. It dials only if it needs a connection of its own, as a request of HTTP/1 may.
 ///
 /// ```text
 ///             no connection,     ┌────────┐  its end
@@ -61,7 +64,7 @@ pub(crate) struct Attempt<'c> {
 #[derive(Clone)]
 pub(super) enum Stage {
     Starting,
-    /// The attempt needs a connection, during the pause after its server's failed dial.
+    /// The attempt needs a connection, and may not dial: it takes a ready one, or its server is in the pause after a failed dial.
     Paused,
     /// The attempt waits for a dial that began at this time.
     Connecting(Instant),
@@ -87,7 +90,8 @@ impl<'c> Attempt<'c> {
             reporter.attempt_started(call.method);
         }
         call.span.set_server(&pick.server);
-        let [has_dialled, has_waited, has_ended] = Default::default();
+        let [has_dialled, has_waited, has_ended] =
+            [AtomicBool::new(pick.has_waited), AtomicBool::new(false), AtomicBool::new(false)];
         let is_hedge = call.driver.is_hedging();
         Self {
             call,
@@ -195,11 +199,12 @@ impl<'c> Attempt<'c> {
             return Ok(response);
         }
         let server = Some((self.pick.id, Arc::clone(&self.pick.server)));
-        if self.pick.is_redial && cause.is_unsent() {
-            // The server has not restarted, so the retry goes where it would have gone without this dial.
-            return Err(FailedAttempt { server, ..self.pass_over().into() });
-        }
         Err(FailedAttempt { cause, server, was_sent: self.is_sent(), is_answer, class: Box::new(class).into() })
+    }
+
+    /// Returns true if the attempt was given a ready server, whose connection all calls share.
+    pub(super) fn shares_connection(&self) -> bool {
+        matches!(self.call.connection_kind(), Some(Protocol::NetRpc | Protocol::Http2))
     }
 
     pub(super) fn is_sent(&self) -> bool {
@@ -209,7 +214,7 @@ impl<'c> Attempt<'c> {
 
 impl Progress for Attempt<'_> {
     fn may_dial(&self) -> Result<(), Cause> {
-        if self.dial_pause().is_none_or(|pause| pause.until <= now()) {
+        if !self.shares_connection() && self.dial_pause().is_none_or(|pause| pause.until <= now()) {
             return Ok(());
         }
         *self.stage.lock() = Stage::Paused;
@@ -231,9 +236,12 @@ impl Progress for Attempt<'_> {
     }
 
     fn connecting(&self, since: Instant) -> Result<(), Cause> {
+        if self.shares_connection() {
+            return self.may_dial();
+        }
         *self.stage.lock() = Stage::Connecting(since);
         self.has_dialled.store(true, Relaxed);
-        if now() < self.dial_overdue_at(since) { Ok(()) } else { self.leave_overdue_dial() }
+        if now() < self.dial_overdue_at(since) { Ok(()) } else { self.steer_away() }
     }
 
     fn sending(&self, liveness: Option<&Arc<Liveness>>) -> Result<(), Cause> {

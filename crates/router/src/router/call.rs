@@ -17,19 +17,20 @@ use tokio::{
 };
 
 use super::{
-    Attempt, Exchange, Inner, OpenSpan,
+    Attempt, Connector, Exchange, Inner, OpenSpan,
     finished::{CallReporter, code_of_drop},
+    waiting::Wait,
 };
 use crate::{
     Cause, Code, Destination, FinalStatus, Outgoing, Persistence, Pick, Policy, RouterOptions, SendError, SendOptions,
     ServerId,
-    attempts::{Driver, FailedAttempt, Picker, Remaining, Scope},
+    attempts::{Driver, FailedAttempt, Picker, Remaining},
     budget::RetryBudget,
-    directory::{Choice, Directory},
+    directory::{Choice, Directory, NoPick, Protocol},
     liveness::now,
     picker::Fitness,
     policy::{CallKind, CallRules, Classification, PlanOptions},
-    pool::CallExtras,
+    pool::{CallExtras, INSECURE_METHODS},
     routes::RequestHead,
 };
 
@@ -63,6 +64,14 @@ pub(crate) struct RoutedCall<'c> {
     /// See [`SendOptions::seen_index`].
     pub(crate) seen_index: u64,
     key: Option<u64>,
+    /// Dials the call's servers. `None`: its attempts dial.
+    connector: Option<&'c Connector>,
+}
+
+/// Why a call has no server for its next attempt.
+pub(super) enum NotPicked {
+    Failed(Cause),
+    Waits(Box<Wait>),
 }
 
 impl<'c> RoutedCall<'c> {
@@ -100,6 +109,7 @@ impl<'c> RoutedCall<'c> {
             span: OpenSpan::default(),
             seen_index: options.seen_index,
             key: options.key,
+            connector: None,
         };
         call.set_method(request.method);
         if has_choice && !waits && !request.method.is_empty() {
@@ -113,6 +123,22 @@ impl<'c> RoutedCall<'c> {
         self.method = method;
         let is_reported = self.driver.plan.kind != CallKind::Probe && !method.is_empty();
         self.reporter = is_reported.then(|| CallReporter::new(self.router, method));
+    }
+
+    /// Lets a service's call take only a server that this connector has connected to. Consul's callers dial the server of their choice, and
+    /// so does a call that needs a connection of its own.
+    pub(crate) fn connect_by(&mut self, connector: &'c Connector) {
+        if self.driver.plan.dials_in_background
+            && matches!(self.to, Destination::Datacenter(_))
+            && !INSECURE_METHODS.contains(&self.request.method)
+        {
+            self.connector = Some(connector);
+        }
+    }
+
+    /// Returns the protocol for which the call needs a ready server. `None`: its attempts dial.
+    pub(super) fn connection_kind(&self) -> Option<Protocol> {
+        Some(self.connector?.protocol)
     }
 
     /// Lets routes match on this head. The transport applies their timeouts once the request is sent.
@@ -207,63 +233,67 @@ impl<'c> RoutedCall<'c> {
             split: self.split(),
             is_new: true,
             exclude: other_than,
+            protocol: self.connection_kind(),
             ..Choice::default()
         };
         let Some(attempts) = self.driver.earlier_attempts() else { return choose(first) };
         let exclude = attempts.servers.excluded_with(other_than);
-        let may_redial = plan.tries_all_addresses && attempts.count.received() > 0;
         choose(Choice {
             ignores_suspicion: first.ignores_suspicion && exclude.is_empty(),
             is_new: false,
             avoid: &attempts.servers.tried,
             answered: &attempts.servers.answered,
             exclude: &exclude,
-            redialable: &if may_redial { self.router.redialable() } else { Vec::new() },
-            overdue: attempts.servers.overdue.map(|(_, address)| address),
+            waits_since: attempts.servers.waits_since,
             ..first
         })
     }
 
     /// As [`with_choice`](Self::with_choice), for an attempt that has begun and is not yet sent.
     pub(super) fn with_unsent_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
-        let (mut tried, mut dialling, mut skips_suspected) = (None, None, self.is_last_hedge());
-        if let Some(attempts) = self.driver.earlier_attempts()
-            && attempts.servers.scope == Scope::Untried
-            && !attempts.count.is_hedging()
-        {
-            tried = Some([&attempts.servers.tried, other_than].concat());
-            (dialling, skips_suspected) = (attempts.servers.overdue.map(|(server, _)| server), true);
-        }
-        self.with_choice(tried.as_deref().unwrap_or(other_than), |it| {
-            choose(Choice { skips_suspected, dialling, ..it })
-        })
+        let skips_suspected = self.is_last_hedge();
+        self.with_choice(other_than, |choice| choose(Choice { skips_suspected, ..choice }))
     }
 
-    fn pick(&self, now: Instant) -> Result<Pick, Cause> {
+    /// Returns the server of the next attempt. `None`: the call has to wait for a ready server.
+    fn pick(&self, now: Instant) -> Result<Option<Pick>, Cause> {
         self.router.activity.note();
         let mut span = Span::child("choose server");
         let made = self.driver.earlier_attempts().map_or(1, |attempts| attempts.count.made);
         span.set("consul.attempt", i64::from(made));
-        let picked = self.with_unsent_choice(&[], |choice| {
-            let mut directory = self.router.directory.lock();
-            let mut pick = match self.to {
-                Destination::Datacenter(name) => self.choose(&mut directory, name, choice, now),
-                Destination::Server { datacenter, address } => {
-                    directory.pick_at(datacenter, address, now).map_err(Cause::NoRoute)
+        match self.choose_server(now) {
+            Ok(pick) => {
+                if span.is_recording() {
+                    span.set("consul.server.name", pick.server.name.to_string());
                 }
-            }?;
-            if self.driver.plan.waits {
-                directory.waits(&mut pick);
+                Ok(Some(pick))
             }
-            Ok(pick)
-        });
-        match &picked {
-            Ok(pick) if span.is_recording() => span.set("consul.server.name", pick.server.name.to_string()),
-            Ok(_) => {}
-            Err(_) => {
+            Err(NotPicked::Waits(_)) => Ok(None),
+            Err(NotPicked::Failed(cause)) => {
                 span.set_error(Some("no_server"));
                 self.router.unreachable.notify_one();
+                Err(cause)
             }
+        }
+    }
+
+    /// Chooses a server and counts the attempt there. If it was the turn of an idle server, that server is dialled.
+    pub(super) fn choose_server(&self, now: Instant) -> Result<Pick, NotPicked> {
+        let picked = self.with_unsent_choice(&[], |choice| {
+            let mut directory = self.router.directory.lock();
+            let mut picked = match self.to {
+                Destination::Datacenter(name) => self.choose(&mut directory, name, choice, now),
+                Destination::Server { datacenter, address } => {
+                    directory.pick_at(datacenter, address, now).map_err(|it| NotPicked::Failed(Cause::NoRoute(it)))
+                }
+            };
+            if let (Ok(pick), true) = (&mut picked, self.driver.plan.waits) {
+                directory.waits(pick);
+            }
+            picked
+        });
+        if let (Ok(Pick { passed_over: Some(idle), .. }), Some(connector)) = (&picked, self.connector) {
+            connector.dial(self.datacenter(), *idle, self.router.dial_patience(None), None);
         }
         picked
     }
@@ -275,7 +305,7 @@ impl<'c> RoutedCall<'c> {
         datacenter: &str,
         choice: Choice<'_>,
         now: Instant,
-    ) -> Result<Pick, Cause> {
+    ) -> Result<Pick, NotPicked> {
         let route = directory.route(|| self.head());
         let choice = Choice { group: route.as_ref().map_or(0, |route| route.group), ..choice };
         self.group.store(choice.group, Relaxed);
@@ -289,7 +319,16 @@ impl<'c> RoutedCall<'c> {
         if let (Some(split), None) = (split, point) {
             self.point.store(directory.last_point(split), Relaxed);
         }
-        chosen.map_err(|reason| directory.error_of_split(split).map_or(Cause::NoRoute(reason), Cause::EmptySplit))
+        chosen.map_err(|error| match (error, self.connector) {
+            (NoPick::Unready(unready), Some(connector)) => {
+                // Under the directory's lock, the dial cannot end between the choice and this.
+                let dial_event = unready.awaited.map(|server| self.router.dial_events.wait(server));
+                NotPicked::Waits(Box::new(Wait { unready: *unready, connector: connector.clone(), dial_event }))
+            }
+            (error, _) => NotPicked::Failed(
+                directory.error_of_split(split).map_or(Cause::NoRoute(error.reason()), Cause::EmptySplit),
+            ),
+        })
     }
 
     pub(super) fn waits_out_silence(&self) -> bool {
@@ -327,7 +366,10 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
     async fn attempt(&self, driver: &Driver<'_>) -> Result<E::Output, FailedAttempt> {
         let (call, exchange) = *self;
         exchange.ready().await.map_err(|cause| FailedAttempt { was_sent: false, ..cause.into() })?;
-        let pick = call.pick(if driver.is_first() { driver.began } else { now() })?;
+        let pick = match call.pick(if driver.is_first() { driver.began } else { now() })? {
+            Some(pick) => pick,
+            None => Box::pin(call.wait_for_server()).await?,
+        };
         Attempt::new(call, pick).run(exchange).await
     }
 

@@ -1,127 +1,79 @@
-//! Waits until one of a router's servers has a connection, without making a call.
+//! Waits until one of a router's servers is ready, without making a call.
 //!
-//! The dials are the transports' own, so calls share them, and use the connection afterwards. A transport reports
-//! success only after the server's first frame: its `SETTINGS`, or on a user's service the answer to a yamux ping.
-use std::{collections::BTreeMap, future::poll_fn, pin::pin, sync::Arc, time::Duration};
+//! A dial succeeds only after the server's first frame: its `SETTINGS`, or on a user's service the answer to a yamux ping.
+use std::{future::poll_fn, pin::pin, sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
-use tokio::time::sleep;
-
-use super::{CALL_BACKOFF, Router, ext::RouterExt};
-use crate::{Cause, Peer, pool::Progress};
-
-/// Time without a result after which the next server is dialled beside the earlier ones, as in gRFC A61.
-const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+use super::{
+    Router,
+    dials::{CONNECTION_ATTEMPT_DELAY, Connector, Pace},
+    ext::RouterExt,
+};
+use crate::{
+    Cause, Peer,
+    liveness::{now, sleep_until},
+};
 
 /// The listed servers, each with the error of its latest dial. `None`: no dial of that server has ended.
 pub type Unconnected = Vec<(Arc<Peer>, Option<Cause>)>;
-
-/// What a transport may do to get a connection.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Permit {
-    OnlyExisting,
-    Dial,
-}
-
-impl Progress for Permit {
-    fn may_dial(&self) -> Result<(), Cause> {
-        if *self == Self::Dial { Ok(()) } else { Err(Cause::Closed) }
-    }
-}
-
-/// The dials of one server during a wait.
-#[derive(Default)]
-struct Dials {
-    failures: u32,
-    last_error: Option<Cause>,
-}
 
 /// Waits until a server has a net/rpc session.
 ///
 /// # Errors
 /// `limit` has passed.
 pub async fn wait_for_session(router: &Router, limit: Duration) -> Result<(), Unconnected> {
-    let connect = move |server, permit| async move { router.0.pool.lease(&server, &permit).await.map(drop) };
-    router.wait_for_connection(limit, connect).await
+    let datacenter = Arc::clone(router.0.directory.lock().own_datacenter());
+    router.wait_for_connection(&router.0.sessions, &datacenter, limit).await
 }
 
 impl Router {
-    /// Waits until `connect` succeeds for one of the servers.
-    pub(crate) async fn wait_for_connection<F: Future<Output = Result<(), Cause>>>(
+    /// Waits until one of a datacenter's servers is ready for the connector's protocol.
+    pub(crate) async fn wait_for_connection(
         &self,
+        connector: &Connector,
+        datacenter: &str,
         limit: Duration,
-        connect: impl Fn(Arc<Peer>, Permit) -> F,
     ) -> Result<(), Unconnected> {
-        let mut waiting = pin!(async {
-            let is_connected = |server| matches!(connect(server, Permit::OnlyExisting).now_or_never(), Some(Ok(())));
-            if self.peers().into_iter().any(is_connected) {
-                return Ok(());
-            }
-            self.race_dials(limit, |server| connect(server, Permit::Dial)).await
-        });
+        let mut waiting = pin!(self.race_until_ready(connector, datacenter, limit));
         poll_fn(|cx| self.in_runtime(|| waiting.as_mut().poll(cx))).await
     }
 
-    /// Dials one server after another, and each of them again after a backoff, until a dial succeeds. Dialling all at
-    /// once would leave a client with connections that its calls never use.
-    async fn race_dials<F: Future<Output = Result<(), Cause>>>(
+    async fn race_until_ready(
         &self,
+        connector: &Connector,
+        datacenter: &str,
         limit: Duration,
-        dial: impl Fn(Arc<Peer>) -> F,
     ) -> Result<(), Unconnected> {
-        let dial = &dial;
-        let dial_after = |pause: Duration, server: Arc<Peer>| async move {
-            if !pause.is_zero() {
-                sleep(pause).await;
-            }
-            let result = if self.peers().contains(&server) { Some(dial(Arc::clone(&server)).await) } else { None };
-            (server, result)
-        };
-        let mut deadline = pin!(sleep(limit));
-        // Each server here has one entry in `running`.
-        let mut dialled = BTreeMap::<Arc<Peer>, Dials>::new();
-        let mut running = FuturesUnordered::new();
-
-        // Each turn starts the next server: at first, after the delay, and at once after a failure.
+        let router = &*self.0;
+        let deadline = now().checked_add(limit);
+        // One connection is enough, and no call is waiting for it.
+        let pace = Pace { at_first: 1, limit, patience: router.dial_patience(None) };
+        let mut _race = None;
         loop {
-            let has_new_server = self.0.listed.notified();
-            let servers = self.peers();
-            // The client then looks its names up again, at a limited rate.
-            if servers.is_empty() {
-                self.0.unreachable.notify_one();
+            let changed = router.servers_changed.notified();
+            let (scope, servers) = {
+                let directory = router.directory.lock();
+                let scope = directory.scope_of_all(datacenter);
+                let servers = directory.in_scope(datacenter, &scope).into_iter().flatten();
+                if servers.clone().any(|listed| listed.is_ready(connector.protocol)) {
+                    return Ok(());
+                }
+                let servers: Vec<_> = servers.map(|listed| (Arc::clone(&listed.peer), listed.id)).collect();
+                (scope, servers)
+            };
+            if deadline.is_some_and(|deadline| deadline <= now()) {
+                return Err(servers.into_iter().map(|(server, id)| (server, router.dial_error(id))).collect());
             }
-            if let Some(next) = servers.iter().find(|server| !dialled.contains_key(*server)) {
-                dialled.insert(Arc::clone(next), Dials::default());
-                running.push(dial_after(Duration::ZERO, Arc::clone(next)));
-            }
-            let has_next = servers.is_empty() || servers.iter().any(|server| !dialled.contains_key(server));
-            // However many servers are silent, the last one still has half of the time.
-            let delay =
-                CONNECTION_ATTEMPT_DELAY.min(limit / 2 / u32::try_from(servers.len().max(1)).unwrap_or(u32::MAX));
-
+            _race = Some(router.race(connector, datacenter, scope, None, pace));
+            // While the list is empty, the client keeps looking its names up, at a limited rate.
+            let next_lookup = servers.is_empty().then(|| {
+                router.unreachable.notify_one();
+                now() + CONNECTION_ATTEMPT_DELAY
+            });
             tokio::select! {
                 biased;
-                Some((server, result)) = running.next() => match result.filter(|_| self.peers().contains(&server)) {
-                    Some(Ok(())) => return Ok(()),
-                    Some(Err(cause)) => {
-                        self.0.unreachable.notify_one();
-                        let dials = dialled.entry(Arc::clone(&server)).or_default();
-                        *dials = Dials { failures: dials.failures.saturating_add(1), last_error: Some(cause) };
-                        running.push(dial_after(CALL_BACKOFF.pause(dials.failures, self.0.random()), server));
-                    }
-                    // The server has left the list.
-                    None => drop(dialled.remove(&server)),
-                },
-                () = &mut deadline => break,
-                () = has_new_server => {}
-                () = sleep(delay), if has_next => {}
+                () = changed => {}
+                () = sleep_until(deadline.into_iter().chain(next_lookup).min()) => {}
             }
         }
-        let mut last_error = |server: &Arc<Peer>| dialled.remove(server)?.last_error;
-        Err(self.peers().iter().map(|server| (Arc::clone(server), last_error(server))).collect())
-    }
-
-    fn peers(&self) -> Vec<Arc<Peer>> {
-        self.0.directory.lock().peers().cloned().collect()
     }
 }

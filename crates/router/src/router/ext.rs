@@ -135,5 +135,7 @@ pub async fn open_stream<T: Send, F: Future<Output = Result<T, Cause>> + Send>(
     begin: impl Fn(RpcStream, Option<Duration>) -> F + Sync,
 ) -> Result<(T, Option<OpenCall>), SendError> {
     let exchange = OpenStream { router: &router.0, method, begin };
-    RoutedCall::new(&router.0, &router.0.policy, to, &call, &options).run(&exchange).await
+    let mut routed = RoutedCall::new(&router.0, &router.0.policy, to, &call, &options);
+    routed.connect_by(&router.0.sessions);
+    routed.run(&exchange).await
 }

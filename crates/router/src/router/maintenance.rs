@@ -1,4 +1,4 @@
-//! Work beside the calls: pings of servers that are left out, leader checks, rebalances, idle sessions.
+//! Work beside the calls: pings of servers that are left out, lost connections, leader checks, rebalances, idle sessions.
 use std::{
     collections::BTreeMap,
     sync::atomic::{
@@ -76,6 +76,8 @@ pub(super) async fn run(inner: &Inner) {
                 idle_ticks = if jobs.is_empty() && is_idle(inner) { idle_ticks.saturating_add(1) } else { 0 };
                 inner.pool.reap();
                 inner.cut_offs.prune();
+                inner.dial_events.prune();
+                inner.reconnect();
                 #[cfg(feature = "grpc")]
                 inner.grpc.reap(inner.options.pool.idle_max, |server| {
                     inner.directory.lock().server_at(&server.datacenter, server.address).is_some()

@@ -6,9 +6,8 @@ use std::{
 
 use super::{Attempt, attempt::Stage, write_order::WriteOrder};
 use crate::{
-    BreakerChange, Cause, Code, FinalStatus, Outcome, ServerId,
-    attempts::DialPause,
-    directory::{Finished, Origin, ServerList},
+    BreakerChange, Cause, Code, FinalStatus, Outcome, Peer, ServerId,
+    directory::{Finished, Origin, Protocol, ServerList},
     liveness::{Standing, now},
     policy::{CallKind, Classification, ServerEffect},
 };
@@ -173,14 +172,9 @@ impl Attempt<'_> {
         if self.has_dialled.load(Relaxed) {
             self.record_dial(failure, now);
         }
-        let server = &self.pick.server;
-        match change {
-            Some(BreakerChange::LeftOut) => {
-                let cause = failure.map(|cause| tracing::field::display(crate::ErrorChain(cause)));
-                tracing::info!(%server, cause, "a server does not answer and gets no calls until it does")
-            }
-            Some(BreakerChange::Back) => tracing::info!(%server, "a server answers again"),
-            None => {}
+        if change.is_some() {
+            log_breaker_change(&self.pick.server, change, failure);
+            self.call.router.servers_changed.notify_waiters();
         }
     }
 
@@ -193,7 +187,7 @@ impl Attempt<'_> {
             ServerEffect::Late | ServerEffect::LateAndLosesPlace | ServerEffect::NoResponse => Outcome::Failed,
             ServerEffect::Frozen => Outcome::Frozen,
         };
-        let is_untrusted_session = !self.plan().trusts_new_session && self.has_dialled.load(Relaxed);
+        let is_untrusted_session = !self.plan().dials_in_background && self.has_dialled.load(Relaxed);
         match (&*self.stage.lock(), cause) {
             // It is another attempt's dial that has failed.
             (Stage::Paused, _) => Outcome::Abandoned,
@@ -229,19 +223,29 @@ impl Attempt<'_> {
         if failure.is_some() {
             router.unreachable.notify_one();
         }
-        let mut pauses = router.dial_pauses.lock();
         // Calls that fail fast report the pause's cause, and the loss of another call is no error for them.
         if let Some(cause) = failure.filter(|cause| cause.is_unsent() || !plan.fails_between_dials) {
-            let last = pauses.remove(&self.pick.id);
-            let pause = DialPause::after(last, cause, plan.redial, now, router.random());
-            let until = pause.until;
-            pauses.insert(self.pick.id, pause);
-            drop(pauses);
-            if let Some(listed) = router.directory.lock().listed(&self.pick).filter(|_| plan.tries_all_addresses) {
-                listed.health.paused_until = Some(until);
+            let pause = router.pause_dials(self.pick.id, cause, plan.redial, now);
+            if let Some(listed) = router.directory.lock().listed(&self.pick).filter(|_| plan.dials_in_background) {
+                listed.health.dial_pause = Some(pause);
+                // The other protocols know by themselves whether their connection is open.
+                listed.disconnected(Protocol::Http1);
+                router.dial_events.signal(self.pick.id);
             }
         } else if is_connected {
-            pauses.remove(&self.pick.id);
+            router.dial_pauses.lock().remove(&self.pick.id);
         }
+    }
+}
+
+/// Logs that a server is left out after this failure, or no longer.
+pub(super) fn log_breaker_change(server: &Peer, change: Option<BreakerChange>, failure: Option<&Cause>) {
+    match change {
+        Some(BreakerChange::LeftOut) => {
+            let cause = failure.map(|cause| tracing::field::display(crate::ErrorChain(cause)));
+            tracing::info!(%server, cause, "a server does not answer and gets no calls until it does")
+        }
+        Some(BreakerChange::Back) => tracing::info!(%server, "a server answers again"),
+        None => {}
     }
 }

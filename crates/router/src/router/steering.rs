@@ -4,6 +4,7 @@
 //! |---|---|---|---|
 //! | is unsent | its dial is overdue, or its connection is silent | it goes to a server that is not suspected | `steer_away` |
 //! | of a user's service waits in its connection | that connection is silent | it goes to a healthy server that is connected | `unsent.rs` |
+//! | is unsent | its ready server has just lost its connection | it goes to another ready server, or waits for one | `leave_closed_connection` |
 //! | is unsent | its server is in the pause after a failed dial | it goes to a healthy server that it has not tried | `wait_for_dial` |
 //! | is unsent | its server has left the list, or reports that it is not serving | it goes to another server | `check_listed`, `leave_unless_none_serves` |
 //! | is sent, and repeatable | its connection is silent | it goes on, and a hedged request starts beside it | `check`, `can_hedge` |
@@ -26,14 +27,14 @@ use std::{
 
 use futures_util::future::OptionFuture;
 
-use super::{Attempt, RoutedCall, attempt::Stage};
+use super::{Attempt, RoutedCall, attempt::Stage, dials::CLOSED_AT_ONCE};
 use crate::{
     Cause, Destination, NoRoute, ServerId,
-    attempts::{DialPause, FailedAttempt, Remaining, Scope},
+    attempts::{DialPause, FailedAttempt, Remaining},
     budget::QUERY_ACCEPTED_AFTER,
     cause::Fact,
     directory::Choice,
-    liveness::{PING_TIMEOUT, SILENCE, Standing, now, sleep_until},
+    liveness::{SILENCE, Standing, now, sleep_until},
     picker::Fitness,
     policy::{CallKind, consul::SILENCE_DIAL_PAUSE, query::datacenter_of},
 };
@@ -56,8 +57,11 @@ impl Attempt<'_> {
 
     /// Waits out the pause after the server's failed dial. A dial that has failed during this round of the call stands for its own dial.
     pub(super) async fn wait_for_dial(&self) -> Result<(), Cause> {
+        if self.shares_connection() {
+            return Err(self.leave_closed_connection());
+        }
         if let Some(pause) = self.dial_pause() {
-            if self.plan().fails_between_dials || self.pick.is_redial || self.call.is_final_in_split(&pause.cause) {
+            if self.plan().fails_between_dials || self.call.is_final_in_split(&pause.cause) {
                 return self.prefer_untried().and(Err(pause.cause));
             }
             let is_of_this_round = self.call.driver.attempts().schedule.round_began < pause.since;
@@ -74,6 +78,19 @@ impl Attempt<'_> {
         }
         *self.stage.lock() = Stage::Starting;
         self.check_listed()
+    }
+
+    /// Returns the cause for an attempt that has found no connection to its ready server. The call chooses again at no cost, unless it has
+    /// waited for that connection, which then counts as a failed dial.
+    fn leave_closed_connection(&self) -> Cause {
+        *self.stage.lock() = Stage::Starting;
+        let mut directory = self.call.router.directory.lock();
+        directory
+            .listed(&self.pick)
+            .zip(self.call.connection_kind())
+            .into_iter()
+            .for_each(|(it, of)| it.disconnected(of));
+        if self.pick.has_waited { CLOSED_AT_ONCE } else { Cause::Avoided }
     }
 
     /// Checks the attempt whenever something may have changed. Returns the cause for which the attempt ends.
@@ -137,7 +154,7 @@ impl Attempt<'_> {
                     return Ok((self.plan().stays && self.pick.is_suspected, Some(overdue_at)));
                 }
                 // The dial goes on, and another server may become usable at any time.
-                self.leave_overdue_dial()?;
+                self.steer_away()?;
                 Ok((self.plan().stays, (!self.plan().stays).then_some(now + SILENCE)))
             }
             Stage::Sent(liveness) => {
@@ -167,25 +184,16 @@ impl Attempt<'_> {
     }
 
     pub(super) fn dial_overdue_at(&self, since: Instant) -> Instant {
-        let usual = since + self.call.router.options.pool.dial_patience.min(SILENCE + PING_TIMEOUT);
-        self.failover_due(since).map_or(usual, |due| due.min(usual))
+        since + self.call.router.dial_patience(self.plan().send_within)
     }
 
     /// Suspects the server of an unsent attempt, and leaves it for a server that is not suspected, unless the call stays with its server.
-    fn steer_away(&self) -> Result<(), Cause> {
+    pub(super) fn steer_away(&self) -> Result<(), Cause> {
         self.suspect_server();
         let plan = self.plan();
-        let may_leave =
-            !plan.stays && plan.kind != CallKind::OrderedWrite && (plan.may_move || plan.tries_all_addresses);
+        let may_leave = !plan.stays && plan.skips_dial_pause;
         let has_better = || self.call.with_unsent_choice(&[self.pick.id], |it| self.call.best(it)) < Fitness::Suspected;
         if may_leave && has_better() { Err(Cause::Avoided) } else { Ok(()) }
-    }
-
-    pub(super) fn leave_overdue_dial(&self) -> Result<(), Cause> {
-        if self.plan().tries_all_addresses {
-            self.call.driver.attempts().servers.overdue = Some((self.pick.id, self.server().address.ip()));
-        }
-        self.steer_away()
     }
 
     pub(super) fn leave_silent_connection(&self) -> Result<(), Cause> {
@@ -202,13 +210,8 @@ impl Attempt<'_> {
             return Ok(());
         }
         *self.stage.lock() = Stage::Starting;
-        Err(self.pass_over())
-    }
-
-    /// Counts the server as tried, and returns the cause that sends the unsent call elsewhere at no cost.
-    pub(super) fn pass_over(&self) -> Cause {
         self.call.driver.attempts().servers.tried.push(self.pick.id);
-        Cause::Avoided
+        Err(Cause::Avoided)
     }
 
     fn suspect_server(&self) {
@@ -224,6 +227,7 @@ impl Attempt<'_> {
             self.suspect_server();
         } else if is_connected && let Some(listed) = self.call.router.directory.lock().listed(&self.pick) {
             listed.health.answers(now());
+            self.call.router.servers_changed.notify_waiters();
         }
     }
 
@@ -306,13 +310,10 @@ impl RoutedCall<'_> {
         let (datacenter, has_fixed_server) = (self.datacenter(), self.has_fixed_server());
         let best = self.with_choice(&[], |choice| self.router.directory.lock().best_fitness(datacenter, choice, now()));
         let attempts = self.driver.attempts();
-        let is_late = attempts.servers.scope == Scope::Untried;
         // Unlike the choice of the next attempt, this ignores keys, answers and excluded servers.
         let untried = Choice {
             avoid: &attempts.servers.tried,
-            exclude: if is_late { &attempts.servers.tried } else { &[] },
-            skips_suspected: is_late,
-            dialling: attempts.servers.overdue.map(|(server, _)| server),
+            protocol: self.connection_kind(),
             method: self.method,
             group: self.group.load(Relaxed),
             split: self.split(),
@@ -328,7 +329,7 @@ impl RoutedCall<'_> {
             (_, Some((id, _))) if is_ordered_write && directory.is_pinned(datacenter, *id) => Remaining::Tried,
             _ if failure.cause.fact() == Fact::Refused && has_fixed_server => Remaining::Tried,
             (_, Some((id, _))) if has_other && directory.is_behind(datacenter, *id) => Remaining::WithLeader,
-            (Some(Fitness::Fresh | Fitness::Refused), _) if has_other || !is_late => Remaining::Healthy,
+            (Some(Fitness::Fresh | Fitness::Refused), _) => Remaining::Healthy,
             _ if has_other => Remaining::Untried,
             _ => Remaining::Tried,
         }
@@ -345,7 +346,7 @@ impl RoutedCall<'_> {
     }
 
     /// Returns true if this failure ends the call as soon as its split has no untried server.
-    fn is_final_in_split(&self, cause: &Cause) -> bool {
+    pub(super) fn is_final_in_split(&self, cause: &Cause) -> bool {
         self.driver.plan.fails_with_split
             && matches!(cause, Cause::Dial(_))
             && self.router.directory.lock().error_of_split(self.split()).is_some()

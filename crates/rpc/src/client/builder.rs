@@ -168,10 +168,10 @@ impl ClientBuilder {
     }
 
     /// Like [`discover`](Self::discover), but with a weight for each server. The default policy becomes [`Balance::RoundRobin`], which
-    /// balances all calls in proportion to the weights. A server of weight 0 gets calls only if no other server is healthy.
+    /// divides the calls in proportion to the weights. A server of weight 0 gets calls only if no other server is healthy.
     ///
-    /// If an address is listed twice, its first weight applies. If there are more than 256 servers, each client picks a weighted random
-    /// subset of 256. Calls that have a key still use the whole list.
+    /// If an address is listed twice, its first weight applies. A client's subset of a
+    /// [long list](crate::guide::calls#balancers) follows the weights.
     ///
     /// ```
     /// let stable = ([10, 0, 0, 7], 7000).into();
@@ -423,8 +423,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the load-balancing policy for gRPC and net/rpc. The default, [`Balance::StickyWrites`], balances only repeatable calls.
-    /// The others stay with one server, and do not reach added servers. For a stateless service, set [`Balance::LeastRequest`].
+    /// Sets the load-balancing policy for gRPC and net/rpc. The default, [`Balance::LeastRequest`], balances every call. If your servers
+    /// keep state between a client's calls, set [`Balance::StickyWrites`], or give the calls a key.
     ///
     /// ```
     /// use proconsul_rpc::{Balance, Client};

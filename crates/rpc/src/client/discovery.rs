@@ -1,13 +1,5 @@
 //! Keeps the router's list of servers current, from names and from the user's stream.
-use std::{
-    cmp::Reverse,
-    collections::BTreeSet,
-    hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
-    io,
-    net::SocketAddr,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{
     StreamExt,
@@ -15,7 +7,7 @@ use futures_util::{
     stream::BoxStream,
 };
 use parking_lot::Mutex;
-use proconsul_router::{DIAL_TIMEOUT, Priority, Router, SERVERS_MAX, ServerMeta, Split, internal::RouterExt};
+use proconsul_router::{DIAL_TIMEOUT, Priority, Router, ServerMeta, Split, internal::RouterExt};
 use tokio::{
     net::lookup_host,
     time::{sleep, timeout},
@@ -91,7 +83,13 @@ impl Discovery {
     /// A name has no port, or no name has an address and no stream has an item. A name that cannot be found now is no error beside others that
     /// can, or if the client `may_be_empty`.
     pub(super) async fn start(&self, lists: Option<&mut Lists>, may_be_empty: bool) -> Result<(), BuildError> {
-        let mut failures = self.look_up().await;
+        // The router gets all names at once, because each new list takes time in proportion to its length.
+        let results = join_all((0..self.names.len()).map(|source| self.look_up(source))).await;
+        if results.iter().any(Result::is_ok) {
+            self.update(|_| ());
+        }
+        let named = self.names.iter().zip(results);
+        let mut failures: Vec<_> = named.filter_map(|(name, result)| Some((name.clone(), result.err()?))).collect();
         if let Some(malformed) = failures.iter().position(|(_, error)| error.kind() == io::ErrorKind::InvalidInput) {
             failures.swap(0, malformed);
         } else if !self.is_empty() || may_be_empty && !self.names.is_empty() {
@@ -115,9 +113,15 @@ impl Discovery {
                 |(name, looks_up): (&String, &bool)| *looks_up && Target::parse(name).is_ok_and(Target::is_looked_up);
             while self.names.iter().zip(&self.looks_up).any(is_in_dns) {
                 let _either = timeout(LOOKUP_INTERVAL - LOOKUP_PAUSE, self.router.until_unreachable()).await;
-                for (name, error) in self.look_up().await {
-                    tracing::warn!(name, %error, "the name of a server cannot be looked up");
-                }
+                // A slow look-up does not delay the addresses of the other names.
+                let lookups = self.names.iter().enumerate().map(|(source, name)| async move {
+                    match self.look_up(source).await {
+                        Ok(true) => self.update(|_| ()),
+                        Ok(false) => {}
+                        Err(error) => tracing::warn!(name, %error, "the name of a server cannot be looked up"),
+                    }
+                });
+                join_all(lookups).await;
                 sleep(LOOKUP_PAUSE).await;
             }
         };
@@ -130,16 +134,12 @@ impl Discovery {
         tokio::join!(names, stream);
     }
 
-    /// Looks up all names at the same time, and returns those that fail.
-    async fn look_up(&self) -> Vec<(String, io::Error)> {
-        let lookups = self.names.iter().enumerate().map(|(source, name)| async move {
-            addresses_of(self.looks_up[source].then_some(self.resolve), name, source)
-                .await
-                .map(|addresses| self.update(|found| found.by_source[source] = addresses))
-                .err()
-                .map(|error| (name.clone(), error))
-        });
-        join_all(lookups).await.into_iter().flatten().collect()
+    /// Looks up the name in this position, and returns true if its addresses have changed. The router does not have them yet.
+    async fn look_up(&self, source: usize) -> io::Result<bool> {
+        let addresses =
+            addresses_of(self.looks_up[source].then_some(self.resolve), &self.names[source], source).await?;
+        let known = &mut self.found.lock().by_source[source];
+        Ok(std::mem::replace(known, addresses) != *known)
     }
 
     fn is_empty(&self) -> bool {
@@ -201,29 +201,6 @@ pub(super) fn one_split(servers: Vec<(SocketAddr, u32)>) -> Vec<Split> {
 
 pub(super) fn unweighted(addresses: Vec<SocketAddr>) -> Vec<(SocketAddr, u32)> {
     addresses.into_iter().map(|address| (address, 1)).collect()
-}
-
-/// Puts those servers of a long list first that this client uses for calls without a key. Each client has another subset, which changes
-/// little from list to list.
-///
-/// This is priority sampling: a server's priority is its weight divided by a random fraction. A chosen server that is lighter than the
-/// first priority which was left out also stands for those that were left out, and gets that priority as its weight.
-///
-/// The client's `seed` is drawn for its first long list, from the generator that also seeds its balancer.
-pub(super) fn subset<S: Clone + Ord + Hash>(mut list: Vec<(S, u32)>, seed: &mut Option<u64>) -> Vec<(S, u32)> {
-    let mut known = BTreeSet::new();
-    list.retain(|(address, _)| known.insert(address.clone()));
-    if list.len() > SERVERS_MAX {
-        let seed = *seed.get_or_insert_with(|| fastrand::u64(..));
-        let priority = |(address, weight): &(S, u32)| {
-            let random = BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, address));
-            ((u128::from(*weight) << 64) / u128::from(random.max(1)), !random)
-        };
-        list.sort_by_cached_key(|server| Reverse(priority(server)));
-        let least = u32::try_from(priority(&list[SERVERS_MAX]).0).unwrap_or(u32::MAX);
-        list[..SERVERS_MAX].iter_mut().for_each(|(_, weight)| *weight = least.max(*weight));
-    }
-    list
 }
 
 fn ask_system(name: String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {

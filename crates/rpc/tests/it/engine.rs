@@ -2,6 +2,8 @@
 mod attempt_limit; // requests that harm their servers, and calls that fail at once
 mod balance; // policies, lists and health
 mod balancing_simulation; // seeded traffic, judged by round robin
+mod connecting_simulation; // seeded lists with servers that cannot be reached yet
+mod connectivity; // calls go to connected servers, and dials go on without them
 mod consul; // the policies of Consul's callers
 mod deployment_simulation; // seeded deployments, after which no server may starve
 mod deployments; // servers that are added, cold, restarted or replaced
@@ -12,6 +14,7 @@ mod frozen; // writes that a frozen server has not got
 mod http2; // the gRPC transport
 mod keepalives; // when each side gives a silent peer up
 pub(crate) mod link; // a network that delays, throttles, freezes and cuts
+mod long_lists; // subsets, and the cost of many servers
 mod outcomes; // what errors say about a call
 mod retries; // configured retries, pushback and hedging
 mod runtimes; // calls from other runtimes and threads

@@ -1,7 +1,7 @@
 //! Servers that are lost, stopped and discovered.
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use proconsul_rpc::{Client, Server};
+use proconsul_rpc::{Balance, Client, Server};
 use tokio::{sync::mpsc, time::Instant};
 
 use crate::fixture::*;
@@ -14,8 +14,8 @@ pub(crate) async fn pair() -> ([(Arc<Node>, Server); 2], Client) {
         (node, server)
     };
     let mut servers = [start("alpha").await, start("beta").await];
-    let client =
-        Client::builder().in_memory(&servers[0].1).in_memory(&servers[1].1).timeout(None).build().await.unwrap();
+    let client = Client::builder().in_memory(&servers[0].1).in_memory(&servers[1].1).timeout(None);
+    let client = client.balance(Balance::StickyWrites).build().await.unwrap();
     if client.call::<String>("Lab.Name", &()).await.unwrap() == "beta" {
         servers.reverse();
     }

@@ -1,16 +1,12 @@
 //! Makes leader checks, and moves reads and streams away from a server that is cut off.
-use std::{collections::BTreeMap, future::pending, sync::Arc};
+use std::future::pending;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use proconsul_msgpack::{GoStr, from_slice};
-use tokio::{
-    sync::{Notify, futures::OwnedNotified},
-    time::sleep,
-};
+use tokio::time::sleep;
 
 use crate::{
-    Call, Cause, Outcome, Peer, Pick, ServerId,
+    Call, Cause, Outcome, Peer, Pick,
     directory::{Choice, TRIAL_PAUSE_MIN, TRIAL_TIME},
     liveness::{Liveness, Standing, now},
     policy::ServerEffect,
@@ -35,30 +31,6 @@ pub fn has_leader(result: &Result<Bytes, Cause>) -> Option<bool> {
             matches!(ServerEffect::of(cause), ServerEffect::NoResponse | ServerEffect::Late | ServerEffect::Frozen)
                 .then_some(false)
         }
-    }
-}
-
-/// A signal for each server at which reads or streams wait.
-#[derive(Default)]
-pub(crate) struct CutOffs(Mutex<BTreeMap<ServerId, Arc<Notify>>>);
-
-impl CutOffs {
-    /// Waits for the server's removal, or for the next check that finds it cut off. Earlier checks do not count, as it may have recovered.
-    pub(crate) fn wait(&self, server: ServerId) -> OwnedNotified {
-        Arc::clone(self.0.lock().entry(server).or_default()).notified_owned()
-    }
-
-    /// Wakes the waiters of a server, and returns their number.
-    pub(crate) fn signal(&self, server: ServerId) -> usize {
-        let Some(signal) = self.0.lock().remove(&server) else { return 0 };
-        let waiters = Arc::strong_count(&signal) - 1;
-        signal.notify_waiters();
-        waiters
-    }
-
-    /// Drops the signals that have no waiter.
-    pub(crate) fn prune(&self) {
-        self.0.lock().retain(|_, signal| Arc::strong_count(signal) > 1);
     }
 }
 

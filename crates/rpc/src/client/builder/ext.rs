@@ -5,7 +5,6 @@ use futures_util::{Stream, StreamExt};
 use proconsul_router::{Balance, Split};
 
 use super::ClientBuilder;
-use crate::client::discovery::subset;
 
 /// The methods of a [`ClientBuilder`] for `proconsul-mesh`.
 pub trait ClientBuilderExt {
@@ -35,13 +34,6 @@ impl ClientBuilderExt for ClientBuilder {
         self,
         lists: impl Stream<Item = Vec<Split<(SocketAddr, Option<Arc<str>>)>>> + Send + 'static,
     ) -> Self {
-        let mut seed = None;
-        let lists = lists.map(move |mut splits| {
-            for priority in splits.iter_mut().flat_map(|split| &mut split.priorities) {
-                priority.servers = subset(std::mem::take(&mut priority.servers), &mut seed);
-            }
-            splits
-        });
         Self { lists: Some(lists.boxed()), balance: self.balance.or(Some(Balance::RoundRobin)), ..self }
     }
 

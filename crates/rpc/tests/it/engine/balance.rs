@@ -26,8 +26,9 @@ async fn each_policy_spreads_the_calls_of_both_systems() {
             async |balance, job| shares(&world.builder().balance(balance).build().await.unwrap(), system, job).await;
         assert_eq!(of(Balance::RoundRobin, Job::write(0)).await, [10, 10, 10]);
         assert_eq!(of(Balance::FirstListed, Job::read(0)).await, [0, 30, 0]);
-        assert!(of(Balance::default(), Job::write(0)).await.contains(&30));
-        assert!(!of(Balance::default(), Job::read(0)).await.contains(&0));
+        assert!(of(Balance::StickyWrites, Job::write(0)).await.contains(&30));
+        assert_eq!(of(Balance::default(), Job::write(0)).await, [10, 10, 10]);
+        assert!(!of(Balance::StickyWrites, Job::read(0)).await.contains(&0));
         world.machines[2].link.send_modify(|link| link.round_trip = MS * 100);
         assert!(matches!(of(Balance::LatencyAndLoad, Job::write(0)).await, [1..30, 1..30, 0 | 1]));
     }
@@ -50,7 +51,7 @@ async fn a_key_moves_only_when_its_server_leaves() {
 #[tokio::test(start_paused = true)]
 async fn writes_stay_with_a_healthy_server_through_hours_timeouts_and_new_lists() {
     let world = World::new(3).await;
-    let client = world.client().await;
+    let client = world.sticky_client().await;
     let first = Job::write(0).send(&client, System::NetRpc).await.unwrap();
     for system in SYSTEMS.repeat(10) {
         assert!(Job::write(100_000).send(&client, System::NetRpc).await.is_err());
@@ -66,7 +67,8 @@ async fn the_writes_of_many_clients_are_spread_over_listed_servers() {
     let world = World::new(3).await;
     let mut used = BTreeSet::new();
     for _ in 0..30 {
-        let client = world.connecting().servers((0..3).map(address)).build().await.unwrap();
+        let client =
+            world.connecting().servers((0..3).map(address)).balance(Balance::StickyWrites).build().await.unwrap();
         used.insert(Job::write(0).send(&client, System::NetRpc).await.unwrap());
     }
     assert_eq!(used.len(), 3);
@@ -186,6 +188,10 @@ async fn a_heavy_server_keeps_its_share_of_a_very_long_list() {
     let builder =
         builder.connect_with(move |at, route| Arc::clone(&machines[usize::from(at == address(500))]).dial(route));
     let client = builder.build().await.unwrap();
+    // Each of these calls dials one more server.
+    for _ in 0..256 {
+        Job::write(0).send(&client, System::NetRpc).await.unwrap();
+    }
     let mut calls_to_heavy = 0;
     for _ in 0..300 {
         calls_to_heavy += Job::write(0).send(&client, System::NetRpc).await.unwrap();

@@ -1,7 +1,7 @@
 //! Seeded runs of mixed traffic through splits and priorities of defective servers. `cargo xtask sim rpc` runs more of them.
 //!
 //! The judge is plain round robin with health checks. It gets the same calls, and gives them in turn to the serving servers of each priority.
-use std::{collections::BTreeSet, env};
+use std::collections::BTreeSet;
 
 use fastrand::Rng;
 use futures_util::{StreamExt, stream};
@@ -346,13 +346,7 @@ fn require(holds: bool, invariant: Invariant, seen: &dyn std::fmt::Debug) -> Res
 
 #[test]
 fn calls_keep_their_invariants() {
-    let number = |name| env::var(name).ok().map(|value| value.parse::<u64>().expect("a number"));
-    let from = number("SIM_FROM").unwrap_or(0);
-    let seeds = from..from + number("SIM_SEEDS").unwrap_or(QUICK_SEEDS);
-    let report =
-        |seed| run(seed, None).err().map(|(invariant, seen)| format!("seed {seed} breaks {invariant:?}: {seen}\n\n"));
-    let violations: String = seeds.filter_map(report).take(5).collect();
-    assert!(violations.is_empty(), "{violations}repeat one with `cargo xtask sim rpc --seeds 1 --from SEED`");
+    check_seeds(QUICK_SEEDS, |seed| run(seed, None));
 }
 
 /// In this run, each call first picks a server that is down but not yet left out.

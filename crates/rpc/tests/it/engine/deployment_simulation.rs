@@ -1,8 +1,6 @@
 //! Seeded runs of calls of different lengths through a deployment. `cargo xtask sim rpc` runs more of them.
 //!
 //! The judge is round robin, which has no memory: whatever a server's earlier calls were like, it gets its share of the next ones.
-use std::env;
-
 use fastrand::Rng;
 use futures_util::future::join;
 use proconsul_rpc::{Balance, Client};
@@ -121,15 +119,7 @@ fn run(seed: u64, balance: Balance) -> Result<(), Violation> {
 
 #[test]
 fn calls_keep_their_invariants() {
-    let number = |name| env::var(name).ok().map(|value| value.parse::<u64>().expect("a number"));
-    let from = number("SIM_FROM").unwrap_or(0);
-    let seeds = from..from + number("SIM_SEEDS").unwrap_or(QUICK_SEEDS);
-    let report = |seed| {
-        let (invariant, seen) = run(seed, Balance::default()).err()?;
-        Some(format!("seed {seed} breaks {invariant:?}: {seen}\n\n"))
-    };
-    let violations: String = seeds.filter_map(report).take(5).collect();
-    assert!(violations.is_empty(), "{violations}repeat one with `cargo xtask sim rpc --seeds 1 --from SEED`");
+    check_seeds(QUICK_SEEDS, |seed| run(seed, Balance::default()));
 }
 
 #[test]

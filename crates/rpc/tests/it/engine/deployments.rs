@@ -22,8 +22,8 @@ async fn read_steadily(client: &Client, system: System, calls: usize, millis: u3
     }
 }
 
-async fn clients(world: &World, count: usize) -> Vec<Client> {
-    join_all((0..count).map(|_| world.client())).await
+async fn clients(world: &World, count: usize, balance: Balance) -> Vec<Client> {
+    join_all((0..count).map(async |_| world.builder().balance(balance).build().await.unwrap())).await
 }
 
 /// Lets each client make one call, and returns their servers.
@@ -87,7 +87,7 @@ async fn least_request_keeps_the_weights_under_load() {
 #[tokio::test(start_paused = true)]
 async fn a_rolling_restart_does_not_put_clients_in_step() {
     let world = World::new(3).await;
-    let clients = clients(&world, 90).await;
+    let clients = clients(&world, 90, Balance::default()).await;
     call_all(&clients, System::NetRpc, &Job::read(1)).await;
     for machine in &world.machines {
         machine.stop();
@@ -179,7 +179,7 @@ async fn aging_world(age: Option<Duration>) -> World {
 async fn sticky_calls_reach_added_servers_only_after_a_goaway_for_the_connections_age() {
     for age in [Some(SECOND * 30), None] {
         let world = aging_world(age).await;
-        let clients = clients(&world, 20).await;
+        let clients = clients(&world, 20, Balance::StickyWrites).await;
         let before = call_all(&clients, System::Grpc, &Job::write(1)).await;
         world.list(&Vec::from_iter(0..10));
         sleep(SECOND).await;
@@ -202,7 +202,7 @@ async fn sticky_calls_reach_added_servers_only_after_a_goaway_for_the_connection
 #[tokio::test(start_paused = true)]
 async fn sticky_calls_stay_after_that_goaway_while_one_of_them_is_in_flight() {
     let world = aging_world(Some(SECOND * 30)).await;
-    let clients = clients(&world, 10).await;
+    let clients = clients(&world, 10, Balance::StickyWrites).await;
     let beside = async {
         sleep(SECOND * 40).await;
         call_all(&clients, System::Grpc, &Job::write(1)).await

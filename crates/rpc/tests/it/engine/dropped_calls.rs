@@ -13,7 +13,7 @@ use super::{stores::*, world::*};
 async fn calls_under_tokios_timeout_leave_a_hung_server() {
     for (system, callers) in SYSTEMS.into_iter().flat_map(|system| [(system, 1), (system, 6)]) {
         let world = World::new(3).await;
-        let client = world.client().await;
+        let client = world.sticky_client().await;
         let own = Job::write(0).send(&client, system).await.unwrap();
         world.machines[own].state.lock().hangs = true;
         let calls = stream::iter(0..30).map(|_| timeout(SECOND, Job::write(1).send(&client, system)));
@@ -27,7 +27,7 @@ async fn calls_under_tokios_timeout_leave_a_hung_server() {
 async fn calls_that_are_given_up_for_three_seconds_leave_a_hung_server_however_short_their_waits() {
     for (system, patience) in SYSTEMS.into_iter().flat_map(|system| [(system, MS * 50), (system, MS * 500)]) {
         let world = World::new(3).await;
-        let client = world.client().await;
+        let client = world.sticky_client().await;
         let own = Job::write(0).send(&client, system).await.unwrap();
         world.machines[own].state.lock().hangs = true;
         let calls = (0..100).map(|_| async { timeout(patience, Job::write(1).send(&client, system)).await });
@@ -40,7 +40,7 @@ async fn calls_that_are_given_up_for_three_seconds_leave_a_hung_server_however_s
 async fn calls_that_are_cancelled_together_move_no_sticky_call() {
     for system in SYSTEMS {
         let world = World::new(3).await;
-        let client = world.client().await;
+        let client = world.sticky_client().await;
         let own = Job::write(0).send(&client, system).await.unwrap();
         let long_polls = join_all((0..5).map(|_| Job::write(30_000).send(&client, system)));
         timeout(SECOND * 10, long_polls).await.unwrap_err();
@@ -52,7 +52,7 @@ async fn calls_that_are_cancelled_together_move_no_sticky_call() {
 async fn dropped_streams_move_no_sticky_call_and_dropped_calls_make_no_outlier() {
     for (system, ask) in [(System::NetRpc, Ask::Stream), (System::NetRpc, Ask::Upload), (System::Grpc, Ask::Upload)] {
         let stores = Stores::new(&[Defect::Hangs; 2]).await;
-        let client = stores.builder().build().await.unwrap();
+        let client = stores.builder().balance(Balance::StickyWrites).build().await.unwrap();
         for _ in 0..6 {
             timeout(SECOND * 3, ask.send(&client, system, 0)).await.unwrap_err();
         }

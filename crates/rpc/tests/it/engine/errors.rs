@@ -33,7 +33,7 @@ async fn a_server_that_fails_fast_gets_few_calls_until_it_works_again() {
 #[tokio::test(start_paused = true)]
 async fn a_sticky_client_leaves_an_unavailable_server_for_good() {
     let world = World::new(3).await;
-    let client = world.client().await;
+    let client = world.sticky_client().await;
     let first = Job::write(0).send(&client, System::Grpc).await.unwrap();
     world.machines[first].state.lock().fails = true;
     assert_eq!(failures(&client, System::Grpc, Job::write(0), 200, 1).await, 2);
@@ -41,7 +41,8 @@ async fn a_sticky_client_leaves_an_unavailable_server_for_good() {
 
 #[tokio::test(start_paused = true)]
 async fn a_server_that_refuses_costs_no_call_and_gets_calls_again_afterwards() {
-    for (system, balance) in SYSTEMS.into_iter().flat_map(|it| [(it, Balance::default()), (it, Balance::RoundRobin)]) {
+    for (system, balance) in SYSTEMS.into_iter().flat_map(|it| [(it, Balance::StickyWrites), (it, Balance::RoundRobin)])
+    {
         let world = World::new(2).await;
         let client = world.builder().balance(balance).build().await.unwrap();
         let first = Job::write(0).send(&client, system).await.unwrap();
@@ -59,7 +60,7 @@ async fn a_server_that_refuses_costs_no_call_and_gets_calls_again_afterwards() {
 async fn an_error_that_all_servers_give_moves_nothing() {
     for (system, refuses) in SYSTEMS.into_iter().flat_map(|system| [(system, true), (system, false)]) {
         let world = World::new(3).await;
-        let sticky = world.client().await;
+        let sticky = world.sticky_client().await;
         let in_turn = world.builder().balance(Balance::RoundRobin).build().await.unwrap();
         let first = Job::write(0).send(&sticky, system).await.unwrap();
         let set = |is_on: bool| {

@@ -1,7 +1,7 @@
 //! Faults count against a server, and answers do not: ordinary traffic must not drive calls to a broken server.
 use futures_util::future::join;
 use proconsul_rpc::{Balance, Balancer, CallOptions, Candidate, Client, Code, is_server_fault};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{stores::*, world::*};
 
@@ -58,6 +58,62 @@ async fn an_outlier_returns_after_a_time_that_grows_and_loses_one_call_each_time
         assert_eq!(remark_of(&client, 1), None);
         ask_many(&client, system, 10, 1, |_| Ask::Hit).await;
         assert_eq!(stores.take_counts(), [5, 5], "{system:?}, {defect:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shared_fault_does_not_eject_all_servers_but_one_that_hangs() {
+    for system in SYSTEMS {
+        let world = World::new(4).await;
+        let client = world.builder().balance(Balance::RoundRobin).build().await.unwrap();
+        let traffic = async |calls| {
+            at_intervals(
+                MS * 20,
+                (0..calls).map(|_| async { timeout(MS * 100, Job::read(1).send(&client, system)).await }),
+            )
+            .await;
+            world.take_counts()
+        };
+        traffic(20).await;
+        world.machines[0].state.lock().hangs = true;
+        for fails in [true, false] {
+            world.machines[1..].iter().for_each(|machine| machine.state.lock().fails = fails);
+            let counts = traffic(60).await;
+            assert!(counts[0] * 3 <= counts.iter().sum(), "{system:?}, fails: {fails}: {counts:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_hangs_keeps_no_outlier_from_returning() {
+    for (system, is_trial) in SYSTEMS.into_iter().flat_map(|system| [(system, false), (system, true)]) {
+        let world = World::new(2).await;
+        let client = world.builder().balance(Balance::RoundRobin).timeout(None).build().await.unwrap();
+        let traffic = async |calls| {
+            world.take_counts();
+            at_intervals(MS * 10, (0..calls).map(|_| Job::write(1).send(&client, system))).await;
+            world.take_counts()[0]
+        };
+        let start_long_polls = async || {
+            for client in [client.clone(), client.clone()] {
+                tokio::spawn(async move { Job::write(3_600_000).send(&client, system).await });
+            }
+            sleep(MS * 10).await;
+        };
+        traffic(4).await;
+        if !is_trial {
+            start_long_polls().await;
+        }
+        world.machines[0].state.lock().fails = true;
+        assert_eq!(traffic(20).await, 6, "{system:?}");
+        world.machines[0].state.lock().fails = false;
+        sleep(FIRST_EJECTION).await;
+        if is_trial {
+            start_long_polls().await;
+            assert_eq!(traffic(10).await, 0, "{system:?}");
+            sleep(FIRST_EJECTION).await;
+        }
+        assert!(traffic(10).await >= 4, "{system:?}, the long poll is the trial: {is_trial}");
     }
 }
 

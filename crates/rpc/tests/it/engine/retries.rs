@@ -238,7 +238,8 @@ async fn a_layers_answer_goes_to_no_other_server() {
         for code in [tonic::Code::InvalidArgument, tonic::Code::NotFound, tonic::Code::FailedPrecondition] {
             let stores = Stores::new(&[Defect::Rejects(code, None); 3]).await;
             for hold in [Duration::ZERO, SECOND] {
-                ask_many(&stores.builder().hold(hold).build().await.unwrap(), system, 4, 1, |_| Ask::Hit).await;
+                let builder = stores.builder().balance(Balance::StickyWrites).hold(hold);
+                ask_many(&builder.build().await.unwrap(), system, 4, 1, |_| Ask::Hit).await;
                 let mut counts = stores.take_counts();
                 counts.sort_unstable();
                 assert_eq!(counts, [0, 0, 4], "{system:?}, {code:?}");

@@ -1,5 +1,5 @@
 //! Seeded runs of calls and a watch through random faults. `cargo xtask sim rpc` runs more of them.
-use std::{env, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use fastrand::Rng;
 use futures_util::{StreamExt, TryStreamExt, future::join_all, stream};
@@ -20,9 +20,8 @@ const FAULTS_MILLIS: u32 = 3000;
 const PATIENCE: Duration = Duration::from_secs(140);
 /// Limit of attempts of a call without a retry policy.
 const DEFAULT_ATTEMPTS: u32 = 3;
-/// The default, `StickyWrites`, spreads the repeatable calls as `LeastRequest` does.
-const BALANCES: [Balance; 4] =
-    [Balance::StickyWrites, Balance::LatencyAndLoad, Balance::RoundRobin, Balance::FirstListed];
+const BALANCES: [Balance; 5] =
+    [Balance::LeastRequest, Balance::StickyWrites, Balance::LatencyAndLoad, Balance::RoundRobin, Balance::FirstListed];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Invariant {
@@ -515,13 +514,7 @@ fn require(holds: bool, invariant: Invariant, seen: &dyn std::fmt::Debug) -> Res
 
 #[test]
 fn calls_keep_their_invariants() {
-    let number = |name| env::var(name).ok().map(|value| value.parse::<u64>().expect("a number"));
-    let from = number("SIM_FROM").unwrap_or(0);
-    let seeds = from..from + number("SIM_SEEDS").unwrap_or(QUICK_SEEDS);
-    let report =
-        |seed| run(seed, None).err().map(|(invariant, seen)| format!("seed {seed} breaks {invariant:?}: {seen}\n\n"));
-    let violations: String = seeds.filter_map(report).take(5).collect();
-    assert!(violations.is_empty(), "{violations}repeat one with `cargo xtask sim rpc --seeds 1 --from SEED`");
+    check_seeds(QUICK_SEEDS, |seed| run(seed, None));
 }
 
 /// In these runs, hedged requests that get `UNAVAILABLE` use up the attempts, and then the first attempt is lost.

@@ -1,14 +1,23 @@
 //! Splits get their weights whatever their servers respond, and failover follows what the client can reach.
-use std::{future::ready, io, net::SocketAddr, sync::Arc};
+use std::{
+    future::ready,
+    io,
+    net::SocketAddr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
 
 use futures_util::{future::BoxFuture, stream};
 use proconsul_router::{
     Balance, Cause, DialError, DialStep, Directory, Order, Peer, Policy, Router, RouterOptions, ServerMeta, TcpConnect,
     grpc::Http2Settings,
-    internal::{Http1Connection, Http1Transport, HttpChannel},
+    internal::{Http1Body, Http1Connection, Http1Transport, HttpChannel},
 };
 use proconsul_rpc::{CallOptions, Client, Code, MethodConfig, Priority, RetryPolicy, Split};
 use tokio::time::sleep;
+use tonic::body::Body;
 
 use super::{stores::*, world::*};
 
@@ -142,26 +151,66 @@ async fn a_server_keeps_its_connection_and_its_record_when_it_changes_its_split(
     assert!(client.servers().iter().all(|view| !view.latency.is_zero()));
 }
 
-struct NoHttp1;
+/// HTTP/1 servers whose connections serve one request each. Server 3 is silent.
+struct Http1Servers;
 
-impl Http1Transport for NoHttp1 {
+struct Connection;
+
+impl Http1Connection for Connection {
+    fn send(self: Box<Self>, _: http::Request<Body>) -> BoxFuture<'static, Result<http::Response<Http1Body>, Cause>> {
+        Box::pin(ready(Ok(http::Response::new(Box::pin(NoBody) as Http1Body))))
+    }
+}
+
+struct NoBody;
+
+impl http_body::Body for NoBody {
+    type Data = bytes::Bytes;
+    type Error = tonic::Status;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<http_body::Frame<Self::Data>, Self::Error>>> {
+        Poll::Ready(None)
+    }
+}
+
+impl Http1Transport for Http1Servers {
     fn idle(&self, _: &Peer) -> Option<Box<dyn Http1Connection>> {
         None
     }
 
-    fn dial<'a>(&'a self, _: &'a Peer) -> BoxFuture<'a, Result<Box<dyn Http1Connection>, Cause>> {
-        Box::pin(ready(Err(Cause::Closed)))
+    fn dial<'a>(&'a self, server: &'a Peer) -> BoxFuture<'a, Result<Box<dyn Http1Connection>, Cause>> {
+        Box::pin(async {
+            sleep(if server.address == address(3) { SECOND * 3600 } else { MS }).await;
+            Ok(Box::new(Connection) as _)
+        })
+    }
+}
+
+/// Returns a router with these splits, and its channel.
+fn http_channel(splits: &[Split]) -> (Router, HttpChannel) {
+    let directory = Directory::new("dc1", "", Order::Balanced, 7).with_balance(Balance::RoundRobin);
+    let router =
+        Router::with_policy(directory, TcpConnect::new("dc1", None), RouterOptions::default(), Policy::SERVICE);
+    let server_at = |address: &SocketAddr| ServerMeta::at("dc1", &address.to_string(), *address);
+    router.set_splits("dc1", &Vec::from_iter(splits.iter().map(|split| split.map(server_at))));
+    (router.clone(), HttpChannel::new(router, Arc::new(Http1Servers), Http2Settings::default()))
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_http1_request_does_not_wait_for_a_server_that_has_never_connected() {
+    let (_, channel) = http_channel(&[split(1, &[&[0, 1, 2, 3]])]);
+    for _ in 0..8 {
+        let (result, time) = timed(channel.send(http::Request::new(Body::empty()), None, Duration::ZERO)).await;
+        assert!(result.is_ok() && time < MS * 10, "{time:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_client_with_its_own_connections_has_the_same_stages() {
-    let directory = Directory::new("dc1", "", Order::Balanced, 7).with_balance(Balance::RoundRobin);
-    let router =
-        Router::with_policy(directory, TcpConnect::new("dc1", None), RouterOptions::default(), Policy::SERVICE);
-    let server_at = |address: &SocketAddr| ServerMeta::at("dc1", &address.to_string(), *address);
-    router.set_splits("dc1", &[split(9, &[&[0], &[1, 2]]), split(1, &[&[3]])].map(|split| split.map(server_at)));
-    let channel = HttpChannel::new(router.clone(), Arc::new(NoHttp1), Http2Settings::default());
+    let (router, channel) = http_channel(&[split(9, &[&[0], &[1, 2]]), split(1, &[&[3]])]);
     let dial = |server: Arc<Peer>| async move {
         if server.address != address(0) {
             return Ok(usize::from(server.address.port() - 1));

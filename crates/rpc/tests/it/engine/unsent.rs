@@ -41,19 +41,19 @@ async fn without_a_hold_a_call_waits_for_a_slow_dial_if_the_other_address_has_re
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_to_silent_addresses_ends_with_the_dial_that_outlasts_its_hold_time() {
+async fn a_call_to_silent_addresses_ends_one_hold_time_after_their_dials() {
     for servers in [1, 4, 16] {
         let world = World::new(servers).await;
         world.machines.iter().for_each(|machine| machine.state.lock().drops_dials = true);
         let (result, time) = timed(Job::write(0).send(&world.client().await, System::Grpc)).await;
-        // The hold time begins when the first dial has failed, after 20 s.
-        let limit = DIAL_PATIENCE * servers.into() + SECOND * (20 + 7 + 20);
+        // The hold time begins when the last dial has failed, 20 s after its beginning.
+        let limit = MS * 250 * servers.into() + SECOND * (20 + 7);
         assert!(!result.unwrap_err().may_have_run() && time < limit, "{servers} servers: {time:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_an_overdue_dial_the_other_address_family_comes_next() {
+async fn silent_addresses_of_one_family_do_not_hide_the_other_family() {
     let world = World::new(2).await;
     world.machines[0].state.lock().drops_dials = true;
     let broken = (1..=8).map(|port| SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, port)));

@@ -16,8 +16,8 @@ use proconsul_proto_public::pbdns::{
     dns_service_server::{DnsService, DnsServiceServer},
 };
 use proconsul_rpc::{
-    CallError, Changes, Channel, Client, ClientBuilder, GrpcServerSettings, Incoming, Method, Route, Server, Streaming,
-    Watched, internal::ServerExt,
+    Balance, CallError, Changes, Channel, Client, ClientBuilder, GrpcServerSettings, Incoming, Method, Route, Server,
+    Streaming, Watched, internal::ServerExt,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -375,6 +375,10 @@ impl World {
         self.builder().build().await.unwrap()
     }
 
+    pub(crate) async fn sticky_client(&self) -> Client {
+        self.builder().balance(Balance::StickyWrites).build().await.unwrap()
+    }
+
     pub(crate) fn set_links(&self, change: impl Fn(&mut Link)) {
         self.machines.iter().for_each(|machine| machine.link.send_modify(&change));
     }
@@ -434,4 +438,15 @@ pub(crate) async fn meanwhile<T>(future: impl Future<Output = T>, delay: Duratio
         change().await;
     };
     tokio::join!(Box::pin(future), change).0
+}
+
+/// Runs a simulation with the seeds that `cargo xtask sim` asks for, or else with the first `quick` seeds, and reports its violations.
+pub(crate) fn check_seeds<I: std::fmt::Debug>(quick: u64, run: impl Fn(u64) -> Result<(), (I, String)>) {
+    let number = |name| std::env::var(name).ok().map(|value| value.parse::<u64>().expect("a number"));
+    let from = number("SIM_FROM").unwrap_or(0);
+    let seeds = from..from + number("SIM_SEEDS").unwrap_or(quick);
+    let report =
+        |seed| run(seed).err().map(|(invariant, seen)| format!("seed {seed} breaks {invariant:?}: {seen}\n\n"));
+    let violations: String = seeds.filter_map(report).take(5).collect();
+    assert!(violations.is_empty(), "{violations}repeat one with `cargo xtask sim rpc --seeds 1 --from SEED`");
 }

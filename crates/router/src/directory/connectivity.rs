@@ -1,0 +1,275 @@
+//! Whether a service's server has a connection, and which server is dialled next. The states are those of a gRPC subchannel.
+//!
+//! ```text
+//!          ┌──────────────── the connection closes, or is silent for long ────────────────┐
+//!          ▼                                                                              │
+//!      ┌──────┐   its turn comes, or a call waits    ┌────────────┐   first frame     ┌───┴───┐
+//!      │ Idle │─────────────────────────────────────►│ Connecting │──────────────────►│ Ready │
+//!      └──────┘                                      └─────┬──────┘                   └───────┘
+//!          ▲             its pause is over     ┌────────┐  │
+//!          └───────────────────────────────────│ Failed │◄─┘
+//!                                              └────────┘
+//! ```
+//!
+//! Source: gRPC's `connectivity-semantics-and-api.md`.
+use std::{
+    fmt,
+    ops::Range,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use super::{BreakerChange, Directory, Listed, Peer, SERVERS_MAX, ServerId, ServerList};
+use crate::picker::Balance;
+
+/// A kind of connection. A server has a state for each, because it may speak only one of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    NetRpc,
+    Http2,
+    /// Each request needs a connection of its own. So a server is ready from a successful dial until a failed one, and a request that
+    /// finds no idle connection to a ready server dials a further one.
+    Http1,
+}
+
+impl Protocol {
+    pub(crate) const ALL: [Self; 3] = [Self::NetRpc, Self::Http2, Self::Http1];
+}
+
+/// The state of a server for one protocol. The lower, the sooner it can take a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Connectivity {
+    Ready,
+    Idle,
+    Connecting,
+    Failed,
+}
+
+/// Returns false once a connection takes no new calls. It runs under the directory's lock, and must not keep the connection open.
+pub(crate) type IsOpen = Box<dyn Fn() -> bool + Send + Sync>;
+
+/// Counts the dials of a directory in the order in which they begin.
+pub(crate) type DialNumber = u64;
+
+/// The latest dial of a server, unless it has failed.
+#[derive(Default)]
+pub(crate) enum Subchannel {
+    #[default]
+    None,
+    Connecting(DialNumber),
+    Connected(DialNumber, IsOpen),
+}
+
+/// The servers that are dialled for a waiting call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum DialScope {
+    /// The call has a fixed choice.
+    Server(ServerId),
+    /// The lists at these positions, each up to this length.
+    Lists(Vec<usize>, usize),
+}
+
+/// Why a call has to wait: none of its fittest servers is ready.
+#[derive(Debug)]
+pub(crate) struct Unready {
+    /// The balancer's choice, which is dialled first.
+    pub(crate) chosen: (ServerId, Arc<Peer>),
+    pub(crate) scope: DialScope,
+    /// The call chooses again once this server's dial has failed or is overdue. `None`: the dials of all its servers have failed.
+    ///
+    /// It is the last of the fittest servers, so a call is not woken for each failure in a long list.
+    pub(crate) awaited: Option<ServerId>,
+    /// A server whose failed dial explains the wait.
+    pub(crate) failed: Option<ServerId>,
+}
+
+/// The servers of a [`DialScope`] at one moment.
+#[derive(Debug, Default)]
+pub(crate) struct DialProgress {
+    /// Number of servers that are connecting or ready because of the dials in question.
+    pub(crate) dialled: usize,
+    /// The first idle server that has not failed, or else the idle server whose pause has ended first.
+    pub(crate) next: Option<ServerId>,
+    /// The time at which the next failed server is idle again.
+    pub(crate) pause_ends: Option<Instant>,
+}
+
+/// A dial that has not connected.
+#[derive(Clone, Debug)]
+pub(crate) struct FailedDial {
+    pub(crate) pause: Range<Instant>,
+    /// False if the reason is the client's, such as its limit of connections.
+    pub(crate) is_servers_fault: bool,
+    pub(crate) is_refused: bool,
+}
+
+impl Subchannel {
+    fn number(&self) -> Option<DialNumber> {
+        match self {
+            Self::None => None,
+            Self::Connecting(number) | Self::Connected(number, _) => Some(*number),
+        }
+    }
+}
+
+impl Listed {
+    pub(crate) fn is_ready(&self, protocol: Protocol) -> bool {
+        matches!(&self.subchannels[protocol as usize], Subchannel::Connected(_, is_open) if is_open())
+    }
+
+    pub(crate) fn connectivity(&self, protocol: Protocol, now: Instant) -> Connectivity {
+        match &self.subchannels[protocol as usize] {
+            Subchannel::Connected(_, is_open) if is_open() => Connectivity::Ready,
+            Subchannel::Connecting(_) => Connectivity::Connecting,
+            _ if self.pause_ends().is_some_and(|end| now < end) => Connectivity::Failed,
+            _ => Connectivity::Idle,
+        }
+    }
+
+    fn pause_ends(&self) -> Option<Instant> {
+        self.health.dial_pause.as_ref().map(|pause| pause.end)
+    }
+
+    /// Notes that an attempt has found no connection to a server that seemed ready.
+    pub(crate) fn disconnected(&mut self, protocol: Protocol) {
+        if let subchannel @ Subchannel::Connected(..) = &mut self.subchannels[protocol as usize] {
+            *subchannel = Subchannel::None;
+        }
+    }
+}
+
+impl Directory {
+    /// Returns the scope of all lists of a datacenter.
+    pub(crate) fn scope_of_all(&self, datacenter: &str) -> DialScope {
+        let lists = self.datacenters.get(datacenter).map_or(0, Vec::len);
+        DialScope::Lists((0..lists).collect(), if self.has_fixed_order() { usize::MAX } else { SERVERS_MAX })
+    }
+
+    pub(crate) fn in_scope<'a>(&'a self, datacenter: &str, scope: &'a DialScope) -> Vec<&'a [Listed]> {
+        let lists = self.datacenters.get(datacenter).map_or(&[][..], Vec::as_slice);
+        match scope {
+            DialScope::Server(id) => {
+                let listed = lists.iter().flat_map(|list| &list.servers).find(|listed| listed.id == *id);
+                listed.map(std::slice::from_ref).into_iter().collect()
+            }
+            DialScope::Lists(positions, length) => {
+                let lists = positions.iter().filter_map(|at| lists.get(*at));
+                lists.map(|list| &list.servers[..list.servers.len().min(*length)]).collect()
+            }
+        }
+    }
+
+    pub(crate) fn next_dial_number(&self) -> DialNumber {
+        self.dials
+    }
+
+    /// Returns how far the dials from the number `first` on have got.
+    pub(crate) fn dial_progress(
+        &self,
+        datacenter: &str,
+        scope: &DialScope,
+        protocol: Protocol,
+        first: DialNumber,
+        now: Instant,
+    ) -> DialProgress {
+        let (mut progress, mut next) = (DialProgress::default(), None::<&Listed>);
+        for listed in self.in_scope(datacenter, scope).into_iter().flatten() {
+            match listed.connectivity(protocol, now) {
+                Connectivity::Ready | Connectivity::Connecting => {
+                    progress.dialled += usize::from(listed.subchannels[protocol as usize].number() >= Some(first));
+                }
+                Connectivity::Idle if next.is_some_and(|next| next.pause_ends() <= listed.pause_ends()) => {}
+                Connectivity::Idle => next = Some(listed),
+                Connectivity::Failed if progress.pause_ends.is_some_and(|end| Some(end) <= listed.pause_ends()) => {}
+                Connectivity::Failed => progress.pause_ends = listed.pause_ends(),
+            }
+        }
+        DialProgress { next: next.map(|listed| listed.id), ..progress }
+    }
+
+    /// Returns the idle servers that have lost their connection. As in gRPC's round robin, they are dialled before their turn comes.
+    /// Otherwise the first call of every rare caller would miss a server that has restarted.
+    ///
+    /// A server without a call for `idle_max` stays idle, because the client itself has closed that connection.
+    pub(crate) fn lost_connections(&self, idle_max: Duration, now: Instant) -> Vec<(Arc<Peer>, ServerId, Protocol)> {
+        let lists =
+            self.datacenters.values().flatten().filter(|list| list.servers.len() > 1 && !self.has_fixed_order());
+        let mut lost = Vec::new();
+        for listed in lists.flat_map(|list| list.servers.iter().take(SERVERS_MAX)) {
+            let unused_for = listed.load.waiting_since.map(|since| now.saturating_duration_since(since));
+            let is_in_use = idle_max == Duration::MAX || unused_for.is_some_and(|time| time < idle_max);
+            // Trials dial a server that is left out.
+            if is_in_use && !listed.health.is_left_out() {
+                let protocols = Protocol::ALL.into_iter().filter(|it| listed.has_connected[*it as usize]);
+                let idle = protocols.filter(|it| listed.connectivity(*it, now) == Connectivity::Idle);
+                lost.extend(idle.map(|protocol| (Arc::clone(&listed.peer), listed.id, protocol)));
+            }
+        }
+        lost
+    }
+
+    /// Begins a dial if the server is idle. Returns the server, and the number of the dial whose connection it has lost.
+    pub(crate) fn begin_dial(
+        &mut self,
+        datacenter: &str,
+        id: ServerId,
+        protocol: Protocol,
+        now: Instant,
+    ) -> Option<(Arc<Peer>, Option<DialNumber>)> {
+        let number = self.dials;
+        let listed = self.list_with(datacenter, id)?.by_id(id)?;
+        if listed.connectivity(protocol, now) != Connectivity::Idle {
+            return None;
+        }
+        let earlier = std::mem::replace(&mut listed.subchannels[protocol as usize], Subchannel::Connecting(number));
+        let begun = (Arc::clone(&listed.peer), earlier.number());
+        self.dials += 1;
+        Some(begun)
+    }
+}
+
+impl ServerList {
+    /// Learns the result of a dial. Returns whether the server is left out from now on, or no longer.
+    pub(crate) fn dial_ended(
+        &mut self,
+        id: ServerId,
+        protocol: Protocol,
+        result: Result<IsOpen, FailedDial>,
+        now: Instant,
+    ) -> Option<BreakerChange> {
+        let Listed { health, subchannels, has_connected, .. } = self.by_id(id)?;
+        let (was_left_out, subchannel) = (health.is_left_out(), &mut subchannels[protocol as usize]);
+        let number = std::mem::take(subchannel).number()?;
+        let mut has_returned = false;
+        match result {
+            Ok(is_open) => {
+                has_returned = std::mem::replace(&mut has_connected[protocol as usize], true);
+                *subchannel = Subchannel::Connected(number, is_open);
+                health.answers(now);
+            }
+            Err(FailedDial { pause, is_servers_fault, is_refused }) => {
+                health.dial_pause = Some(pause);
+                if is_servers_fault {
+                    health.dial_failed(is_refused, now);
+                }
+            }
+        }
+        let change = BreakerChange::between(was_left_out, health.is_left_out());
+        // All clients have passed over the same server, which puts their round robins in step. So the next round has a random order,
+        // as each new picker of gRPC begins at a random server.
+        if has_returned && matches!(self.balance, Some(Balance::LeastRequest | Balance::StickyWrites)) {
+            self.active().iter_mut().for_each(|listed| listed.turn.leave());
+        }
+        change
+    }
+}
+
+impl fmt::Debug for Subchannel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::None => f.write_str("None"),
+            Self::Connecting(number) => write!(f, "Connecting({number})"),
+            Self::Connected(number, _) => write!(f, "Connected({number})"),
+        }
+    }
+}

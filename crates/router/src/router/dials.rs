@@ -1,0 +1,299 @@
+//! Dials a service's servers beside its calls. A dial belongs to its server: it goes on, and its result counts, whether or not a call
+//! still waits. `directory/connectivity.rs` has the states.
+//!
+//! | servers are dialled | when | how many |
+//! |---|---|---|
+//! | by [`Connector::dial`] | the turn of an idle server comes, and a ready server takes the call | that server |
+//! | by a [`Race`] | calls or `wait_for_connection` wait, because no server is ready | the idle servers of their scope |
+//! | by the maintenance | a server has lost its connection, or is left out and due for a trial | that server |
+use std::{
+    sync::{Arc, Weak},
+    time::{Duration, Instant},
+};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use proconsul_budget::standby::spawn;
+use proconsul_yamux::OpenError;
+use tokio::{task::AbortHandle, time::timeout};
+
+use super::{HOLD, Inner, record::log_breaker_change};
+use crate::{
+    Cause, Outcome, Peer, ServerId,
+    directory::{DialNumber, DialScope, FailedDial, IsOpen, Protocol},
+    liveness::{PING_TIMEOUT, SILENCE, now, sleep_until},
+    policy::ServerEffect,
+};
+
+/// Time without a result after which a race dials one more server, as in gRFC A61.
+pub(super) const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+
+/// The cause for a connection that has closed before it took a call.
+pub(super) const CLOSED_AT_ONCE: Cause = Cause::Open(OpenError::Over);
+
+type Connect = dyn Fn(&Arc<Inner>, Arc<Peer>) -> BoxFuture<'static, Result<IsOpen, Cause>> + Send + Sync;
+
+/// Connects to a router's servers with one protocol. The transports share their dials, and use a connection that they already have.
+#[derive(Clone)]
+pub(crate) struct Connector {
+    router: Weak<Inner>,
+    pub(super) protocol: Protocol,
+    connect: Arc<Connect>,
+}
+
+impl Connector {
+    pub(super) fn net_rpc(router: Weak<Inner>) -> Self {
+        let connect = |router: &Arc<Inner>, server| {
+            let pool = router.pool.clone();
+            Box::pin(async move {
+                let session = Arc::downgrade(&pool.connect(&server).await?);
+                Ok(Box::new(move || matches!(session.upgrade(), Some(it) if !it.session.is_over())) as IsOpen)
+            }) as _
+        };
+        Self { router, protocol: Protocol::NetRpc, connect: Arc::new(connect) }
+    }
+
+    #[cfg(feature = "grpc")]
+    pub(crate) fn http2(router: &Arc<Inner>, settings: Arc<crate::http2::settings::Http2Settings>) -> Self {
+        let connect = move |router: &Arc<Inner>, server| {
+            let connections = router.grpc.connections(&server, router, &settings);
+            Box::pin(async move {
+                let shared = Arc::downgrade(&connections.get(&()).await?.shared);
+                Ok(Box::new(move || matches!(shared.upgrade(), Some(it) if it.takes_calls())) as IsOpen)
+            }) as _
+        };
+        Self { router: Arc::downgrade(router), protocol: Protocol::Http2, connect: Arc::new(connect) }
+    }
+
+    /// `dial` leaves its connection in the pool of idle connections.
+    #[cfg(feature = "grpc")]
+    pub(crate) fn http1(
+        router: &Arc<Inner>,
+        dial: impl Fn(Arc<Peer>) -> BoxFuture<'static, Result<(), Cause>> + Send + Sync + 'static,
+    ) -> Self {
+        let connect =
+            move |_: &Arc<Inner>, server| dial(server).map(|it| it.map(|()| Box::new(|| true) as IsOpen)).boxed();
+        Self { router: Arc::downgrade(router), protocol: Protocol::Http1, connect: Arc::new(connect) }
+    }
+
+    /// Dials a server if it is idle, and suspects it once the dial has taken longer than `patience`.
+    ///
+    /// A race passes the number of its first dial. If one of its connections has already closed, that counts as a failed dial. Otherwise
+    /// the race would dial a server that closes each new connection in a loop without a pause.
+    pub(super) fn dial(&self, datacenter: &str, id: ServerId, patience: Duration, race: Option<DialNumber>) {
+        let Some(router) = self.router.upgrade() else { return };
+        let begun = router.directory.lock().begin_dial(datacenter, id, self.protocol, now());
+        let Some((server, closed)) = begun else { return };
+        router.connectors[self.protocol as usize].get_or_init(|| self.clone());
+        let mut dial = Dial { router: Weak::clone(&self.router), server, id, protocol: self.protocol };
+        if race.is_some() && closed >= race {
+            return dial.end(Err(CLOSED_AT_ONCE));
+        }
+        let mut connecting = (self.connect)(&router, Arc::clone(&dial.server));
+        // A trial may have left a connection.
+        if let Some(result) = (&mut connecting).now_or_never() {
+            return dial.end(result);
+        }
+        spawn(async move {
+            let result = match timeout(patience, &mut connecting).await {
+                Ok(result) => result,
+                Err(_) => {
+                    dial.overdue();
+                    connecting.await
+                }
+            };
+            dial.end(result);
+        });
+    }
+}
+
+/// A dial in progress. It fails if it is dropped, as with its runtime.
+struct Dial {
+    /// It dangles once the dial has ended.
+    router: Weak<Inner>,
+    server: Arc<Peer>,
+    id: ServerId,
+    protocol: Protocol,
+}
+
+impl Dial {
+    fn overdue(&self) {
+        if let Some(router) = self.router.upgrade() {
+            router.suspect_server(&self.server, self.id);
+            router.activity.note();
+            router.dial_events.signal(self.id);
+        }
+    }
+
+    fn end(&mut self, result: Result<IsOpen, Cause>) {
+        let Some(router) = std::mem::take(&mut self.router).upgrade() else { return };
+        let (now, failure) = (now(), result.as_ref().err().cloned());
+        let result = result.map_err(|cause| FailedDial {
+            pause: router.pause_dials(self.id, &cause, router.policy.redial, now),
+            is_servers_fault: ServerEffect::of(&cause) != ServerEffect::None,
+            is_refused: cause.is_refused_or_closed(),
+        });
+        let mut directory = router.directory.lock();
+        let has_breaker = directory.has_breaker;
+        let change = directory.list_with(&self.server.datacenter, self.id).and_then(|list| {
+            if let Some(listed) = list.by_id(self.id).filter(|_| failure.is_some()) {
+                listed.series.get_or_insert_with(|| router.metrics.series(&self.server)).attempted(Outcome::Failed);
+            }
+            list.dial_ended(self.id, self.protocol, result, now)
+        });
+        drop(directory);
+        log_breaker_change(&self.server, change.filter(|_| has_breaker), failure.as_ref());
+        if failure.is_some() {
+            router.activity.note();
+            router.unreachable.notify_one();
+            router.dial_events.signal(self.id);
+            router.dials_due.notify_waiters();
+        } else {
+            router.servers_changed.notify_waiters();
+        }
+    }
+}
+
+impl Drop for Dial {
+    fn drop(&mut self) {
+        self.end(Err(Cause::Closed));
+    }
+}
+
+/// How fast a race dials.
+#[derive(Clone, Copy)]
+pub(super) struct Pace {
+    /// Number of servers that are dialled at once.
+    pub(super) at_first: usize,
+    /// The time for which the first waiter can wait. However many servers are silent, the last one is dialled within half of it.
+    pub(super) limit: Duration,
+    /// Time after which a dial is overdue.
+    pub(super) patience: Duration,
+}
+
+/// Dials the idle servers of a scope for as long as a waiter holds it: some at first, one more after each delay, and the next one at
+/// once after a failure. Dialling all of a long list would leave a client with connections that its calls never use.
+pub(super) struct Race {
+    dials: Arc<RaceDials>,
+    task: AbortHandle,
+}
+
+struct RaceDials {
+    connector: Connector,
+    datacenter: Box<str>,
+    scope: DialScope,
+    pace: Pace,
+    delay: Duration,
+    began: Instant,
+    first_dial: DialNumber,
+}
+
+impl Inner {
+    /// Returns the race for these servers, which all their waiters share. A new race dials `first` before the other servers.
+    pub(super) fn race(
+        &self,
+        connector: &Connector,
+        datacenter: &str,
+        scope: DialScope,
+        first: Option<ServerId>,
+        pace: Pace,
+    ) -> Arc<Race> {
+        let mut races = self.races.lock();
+        races.retain(|race| race.strong_count() > 0);
+        let is_same = |Race { dials, task }: &Race| {
+            (dials.connector.protocol, &*dials.datacenter, &dials.scope) == (connector.protocol, datacenter, &scope)
+                && dials.pace.at_first == pace.at_first
+                && !task.is_finished()
+        };
+        if let Some(race) = races.iter().filter_map(Weak::upgrade).find(|race| is_same(race)) {
+            // The list may have changed, or a connection may have closed.
+            self.dials_due.notify_waiters();
+            return race;
+        }
+        let directory = self.directory.lock();
+        let servers: usize = directory.in_scope(datacenter, &scope).iter().map(|servers| servers.len()).sum();
+        let first_dial = directory.next_dial_number();
+        drop(directory);
+        let dials = Arc::new(RaceDials {
+            connector: connector.clone(),
+            datacenter: datacenter.into(),
+            scope,
+            pace,
+            delay: CONNECTION_ATTEMPT_DELAY.min(pace.limit / 2 / u32::try_from(servers.max(1)).unwrap_or(u32::MAX)),
+            began: now(),
+            first_dial,
+        });
+        first.into_iter().for_each(|first| dials.dial(first));
+        dials.dial_due();
+        let (running, dials_due) = (Arc::clone(&dials), Arc::clone(&self.dials_due));
+        let task = spawn(async move {
+            loop {
+                let woken = dials_due.notified();
+                let next = running.dial_due();
+                tokio::select! {
+                    biased;
+                    () = woken => {}
+                    () = sleep_until(next) => {}
+                }
+            }
+        });
+        let race = Arc::new(Race { dials, task: task.abort_handle() });
+        races.push(Arc::downgrade(&race));
+        race
+    }
+
+    /// Dials the servers that have [lost their connection](crate::Directory::lost_connections).
+    pub(super) fn reconnect(&self) {
+        let lost = self.directory.lock().lost_connections(self.options.pool.idle_max, now());
+        for (server, id, protocol) in lost {
+            if let Some(connector) = self.connectors[protocol as usize].get() {
+                connector.dial(&server.datacenter, id, self.dial_patience(None), None);
+            }
+        }
+    }
+
+    /// Returns the time after which a dial is overdue, for a caller that waits no longer than `send_within` for a server. Half of that
+    /// time is for a failover.
+    pub(super) fn dial_patience(&self, send_within: Option<Duration>) -> Duration {
+        let usual = self.options.pool.dial_patience.min(SILENCE + PING_TIMEOUT);
+        send_within.map_or(usual, |limit| usual.min(limit / 2))
+    }
+}
+
+impl Pace {
+    /// Number of servers that are dialled at once for a call.
+    const FIRST_DIALS: usize = 8;
+
+    /// Returns the pace for a call with this much time left.
+    pub(super) fn of_call(time_left: Option<Duration>, patience: Duration) -> Self {
+        Self { at_first: Self::FIRST_DIALS, limit: time_left.map_or(HOLD, |left| left.min(HOLD)), patience }
+    }
+}
+
+impl RaceDials {
+    fn dial(&self, id: ServerId) {
+        self.connector.dial(&self.datacenter, id, self.pace.patience, Some(self.first_dial));
+    }
+
+    /// Begins the dials that are due, and returns the time of the next one, unless only a failure or a new list can make it due.
+    fn dial_due(&self) -> Option<Instant> {
+        let Self { connector, datacenter, scope, pace, delay, began, first_dial } = self;
+        let (router, now) = (connector.router.upgrade()?, now());
+        let delays = now.saturating_duration_since(*began).as_nanos() / delay.as_nanos().max(1);
+        let allowed = pace.at_first.saturating_add(delays.try_into().unwrap_or(usize::MAX));
+        loop {
+            let progress =
+                router.directory.lock().dial_progress(datacenter, scope, connector.protocol, *first_dial, now);
+            match progress.next {
+                Some(id) if progress.dialled < allowed => self.dial(id),
+                Some(_) => return began.checked_add(delay.checked_mul(u32::try_from(delays + 1).ok()?)?),
+                None => return progress.pause_ends,
+            }
+        }
+    }
+}
+
+impl Drop for Race {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}

@@ -1,0 +1,107 @@
+//! The wait of a service's call for a ready server. The call chooses again only when something has changed that may give it one.
+use std::time::{Duration, Instant};
+
+use futures_util::future::OptionFuture;
+use proconsul_trace::Span;
+use tokio::sync::futures::OwnedNotified;
+
+use super::{
+    RoutedCall,
+    call::NotPicked,
+    dials::{CLOSED_AT_ONCE, Connector, Pace},
+};
+use crate::{
+    Cause, Pick,
+    attempts::FailedAttempt,
+    directory::Unready,
+    liveness::{now, sleep_until},
+    policy::{Classification, Remedy},
+};
+
+/// What a call waits for.
+pub(super) struct Wait {
+    pub(super) unready: Unready,
+    pub(super) connector: Connector,
+    /// Resolves when the dial of the [awaited](Unready::awaited) server has failed or is overdue.
+    pub(super) dial_event: Option<OwnedNotified>,
+}
+
+impl RoutedCall<'_> {
+    /// Waits until the call has a ready server, and lets its servers be dialled meanwhile.
+    ///
+    /// # Errors
+    /// The deadline has passed, no server is listed, or the dials of all servers have failed and the hold time is over.
+    pub(super) async fn wait_for_server(&self) -> Result<Pick, FailedAttempt> {
+        let mut span = Span::child("connect");
+        let picked = self.wait_and_pick().await;
+        match &picked {
+            Ok(pick) if span.is_recording() => span.set("consul.server.name", pick.server.name.to_string()),
+            Ok(_) => {}
+            Err(_) => span.set_error(Some("no_server")),
+        }
+        picked
+    }
+
+    async fn wait_and_pick(&self) -> Result<Pick, FailedAttempt> {
+        let Self { router, driver, .. } = self;
+        let (plan, began, is_hedge) = (&driver.plan, now(), driver.is_hedging());
+        driver.attempts().servers.waits_since.get_or_insert(began);
+        let limits = [driver.deadline(began).zip(plan.timeout), driver.send_deadline().zip(plan.send_within)];
+        let limit = limits.into_iter().flatten().min();
+        let deadline = limit.map(|(deadline, _)| deadline);
+        let time_left = deadline.map(|deadline| deadline.saturating_duration_since(began));
+        let pace = Pace::of_call(time_left, router.dial_patience(plan.send_within));
+        let mut _race = None;
+        loop {
+            if driver.is_hedge_needless() {
+                return Err(Cause::Avoided.into());
+            }
+            let (changed, now) = (router.servers_changed.notified(), now());
+            let Wait { unready, connector, dial_event } = match self.choose_server(now) {
+                Ok(mut pick) => {
+                    pick.has_waited = true;
+                    return Ok(pick);
+                }
+                Err(NotPicked::Failed(cause)) => return Err(cause.into()),
+                Err(NotPicked::Waits(wait)) => *wait,
+            };
+            let failure =
+                |cause: Cause| FailedAttempt { server: Some(unready.chosen.clone()), was_sent: false, ..cause.into() };
+            let dial_error = unready.failed.map(|server| router.dial_error(server).unwrap_or(CLOSED_AT_ONCE));
+            if let Some((_, limit)) = limit.filter(|(deadline, _)| *deadline <= now) {
+                dial_error.into_iter().for_each(|cause| driver.attempts().last_cause = Some(cause));
+                return Err(failure(Cause::TimedOut(limit)));
+            }
+            let mut hold_ends = None;
+            if unready.awaited.is_none() {
+                let failure = failure(dial_error.unwrap_or(CLOSED_AT_ONCE));
+                // The driver decides when a hedged request is tried again, and which servers it may then use.
+                hold_ends = if is_hedge { return Err(failure) } else { self.hold(failure, now)? };
+            }
+            _race = Some(router.race(&connector, self.datacenter(), unready.scope, Some(unready.chosen.0), pace));
+            tokio::select! {
+                biased;
+                () = changed => {}
+                Some(()) = OptionFuture::from(dial_event) => {}
+                () = sleep_until(deadline.into_iter().chain(hold_ends).min()) => {}
+            }
+        }
+    }
+
+    /// Returns the end of the hold time of a call whose servers have all failed their dials. `None`: it has no end.
+    ///
+    /// # Errors
+    /// The hold time is over, so this failure ends the call.
+    fn hold(&self, failure: FailedAttempt, now: Instant) -> Result<Option<Instant>, FailedAttempt> {
+        let class = self.classify(&failure.cause);
+        let hold_left = match self.is_final_in_split(&failure.cause) {
+            true => Duration::ZERO,
+            false => self.driver.attempts().hold_left(&self.driver.plan, &class, now),
+        };
+        if hold_left.is_zero() {
+            let class = Box::new(Classification { remedy: Remedy::Report, ..class });
+            return Err(FailedAttempt { class: class.into(), ..failure });
+        }
+        Ok(now.checked_add(hold_left))
+    }
+}
