@@ -1,4 +1,4 @@
-//! Whether a service's server has a connection, and which server is dialled next. The states are those of a gRPC subchannel.
+//! Whether a service's server has a connection, and which server is dialled next. A gRPC subchannel has the same states.
 //!
 //! ```text
 //!          ┌──────────────── the connection closes, or is silent for long ────────────────┐

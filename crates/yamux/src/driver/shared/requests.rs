@@ -2,7 +2,7 @@
 //!
 //! A caller hands its whole request over, and is next woken by the response. So a call goes on while its future is not polled, and a
 //! burst of calls costs no wake-ups while it waits for acknowledgements, for room in the output, or for window. Each time that the driver
-//! takes the output, it appends two groups of frames to those of the streams' own writes:
+//! takes the output, it appends two groups of frames after the streams' own writes:
 //!
 //! 1. The first frames of the queued requests, in the order of their arrival. A new stream is opened only now.
 //! 2. One further frame of each request that has begun, in turn.
