@@ -71,8 +71,9 @@ async fn vectors_of_numbers_are_limited_by_their_size_and_others_by_their_elemen
         .service(Method::once("A.Texts", async |_, list: Vec<String>| Ok(list.len())));
     let server = server.bind(ANY_PORT).await.unwrap();
     let client = Client::connect(server.address()).await.unwrap();
-    // The head of the list has five bytes.
-    assert_eq!(client.call::<usize>("A.Bytes", &vec![1_u8; 699_995]).await.unwrap(), 699_995);
+    // The head of a packed list has seven bytes, and each element has one, whatever its value.
+    assert_eq!(client.call::<usize>("A.Bytes", &vec![200_u8; 699_993]).await.unwrap(), 699_993);
+    assert_not_run(client.call::<usize>("A.Bytes", &vec![200_u8; 699_994]).await, "larger than 700000 bytes");
     assert_not_run(client.call::<usize>("A.Bytes", &"x".repeat(699_996)).await, "larger than 700000 bytes");
     assert_not_run(client.call::<usize>("A.Texts", &vec![""; 530_000]).await, "too many strings");
     assert_not_run(client.call::<usize>("A.Bytes", &[-1]).await, "a negative integer (-1)");
