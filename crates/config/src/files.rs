@@ -117,7 +117,7 @@ pub struct NotText {
 /// # Errors
 /// It has a zero byte, or an invalid byte anywhere but in a comment of HCL.
 pub fn decode_text(bytes: &[u8]) -> Result<String, NotText> {
-    let (decoded, _, has_invalid_bytes) = encoding_rs::UTF_8.decode(bytes);
+    let (decoded, encoding, has_invalid_bytes) = encoding_rs::UTF_8.decode(bytes);
     // In a file whose lines end in a bare CR, the first comment would hide all that follows.
     let decoded = if decoded.contains('\n') { decoded } else { decoded.replace('\r', "\n").into() };
     let line_of = |letter| decoded.lines().position(|line| line.contains(letter)).map(|index| index + 1);
@@ -132,7 +132,12 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, NotText> {
             Err(_) => line_of(char::REPLACEMENT_CHARACTER),
         };
         if let Some(line) = line {
-            return Err(NotText { line, text: "not UTF-8 text: the file is in an older encoding, save it as UTF-8" });
+            let text = if encoding == encoding_rs::UTF_8 {
+                "not UTF-8 text: the file is in an older encoding, save it as UTF-8"
+            } else {
+                "damaged UTF-16 text: the file may have been cut short, save it again as UTF-8"
+            };
+            return Err(NotText { line, text });
         }
     }
     Ok(decoded.into_owned())

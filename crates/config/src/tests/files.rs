@@ -36,6 +36,8 @@ fn a_byte_order_mark_decides_the_encoding_and_only_a_comment_may_have_an_invalid
     for bytes in [units().flat_map(u16::to_le_bytes).collect::<Vec<_>>(), units().flat_map(u16::to_be_bytes).collect()]
     {
         assert_eq!(decode_text(&bytes).unwrap(), "a = \"ä\"");
+        let error = decode_text(&bytes[..bytes.len() - 1]).unwrap_err().to_string();
+        assert!(error.starts_with("line 1: damaged UTF-16"), "{error}");
     }
     assert_eq!(decode_text(b"# a\rb = 1").unwrap(), "# a\nb = 1");
     assert!(decode_text(b"# \xe4\na = 1 /* \xe4 */ // \xe4").is_ok());
