@@ -5,19 +5,28 @@ use crate::config::Code;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
 
 /// The version of an extension of the protocol on the streams that both sides know. Each version includes the earlier ones, and 0 is none.
+///
+/// Every idle session has this value, so the version and the state of the offer share one byte.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Extension {
-    /// This side accepts the peer's offers up to this version.
-    supported: u8,
-    /// This side's pings offer the supported versions.
-    is_offered: bool,
-    /// What a pong has accepted of this side's offer.
-    accepted: u8,
-}
+pub(super) struct Extension(u8);
 
 impl Extension {
+    /// This side's pings offer the versions up to its own.
+    const OFFERED: u8 = 0x40;
+    /// A pong has accepted the offer, and the version is the agreed one.
+    const ACCEPTED: u8 = 0x80;
+
+    /// Returns the latest version that this side accepts.
+    fn version(self) -> u8 {
+        self.0 & !(Self::OFFERED | Self::ACCEPTED)
+    }
+
+    fn is(self, state: u8) -> bool {
+        self.0 & state != 0
+    }
+
     pub(super) fn of_ping(self) -> Flags {
-        if self.is_offered { self.of_pong(Flags(u16::MAX)) } else { Flags::NONE }
+        if self.is(Self::OFFERED) { self.of_pong(Flags(u16::MAX)) } else { Flags::NONE }
     }
 
     /// Returns the flags for the pong of a ping with these flags.
@@ -26,15 +35,15 @@ impl Extension {
     }
 
     pub(super) fn on_pong(&mut self, pong: Flags) {
-        if self.is_offered {
-            self.accepted = self.shared(pong).count() as u8;
-            self.is_offered = self.accepted == 0;
+        let agreed = self.shared(pong).count() as u8;
+        if self.is(Self::OFFERED) && agreed > 0 {
+            *self = Self(Self::ACCEPTED | agreed);
         }
     }
 
     /// Returns the flag of each version that this side supports and that `flags` have.
     fn shared(self, flags: Flags) -> impl Iterator<Item = Flags> {
-        Flags::EXTENSIONS.into_iter().take(self.supported.into()).take_while(move |flag| flags.contains(*flag))
+        Flags::EXTENSIONS.into_iter().take(self.version().into()).take_while(move |flag| flags.contains(*flag))
     }
 }
 
@@ -81,15 +90,17 @@ impl<T> AdditionsExt for Session<T> {
     }
 
     fn support_extension(&mut self, version: u8) {
-        self.extension.supported = version;
+        self.extension = Extension(version);
     }
 
     fn offer_extension(&mut self, version: u8) {
-        self.extension = Extension { supported: version, is_offered: self.extension.accepted == 0, ..self.extension };
+        if !self.extension.is(Extension::ACCEPTED) {
+            self.extension = Extension(Extension::OFFERED | version);
+        }
     }
 
     fn accepted_extension(&self) -> u8 {
-        self.extension.accepted
+        if self.extension.is(Extension::ACCEPTED) { self.extension.version() } else { 0 }
     }
 
     fn announce_drained(&mut self) {
