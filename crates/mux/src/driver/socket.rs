@@ -6,6 +6,7 @@
 //! acknowledgement.
 use std::{
     io::{self, Read},
+    mem::MaybeUninit,
     pin::Pin,
     task::{Context, Poll, ready},
 };
@@ -17,6 +18,9 @@ use super::transport::Transport;
 
 /// Size of a read above which the next read does not peek. Larger transfers are acknowledged anyway, and would be copied twice.
 const SMALL_READ_BYTES: usize = 2048;
+
+/// Least number of peeked bytes that one system call may discard.
+const DISCARD_BYTES: usize = 2048;
 
 #[derive(Debug)]
 pub(super) struct Socket {
@@ -42,8 +46,15 @@ impl Socket {
     /// It asks for one byte more. If there is none, the short read tells the runtime that the queue is empty, which saves a system call.
     /// Otherwise that byte is appended to `into`.
     fn poll_discard(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        // A read of a frame's header may follow a peek of a whole window, and has room for only a few bytes.
+        let mut spare = [MaybeUninit::uninit(); DISCARD_BYTES];
         while self.peeked > 0 {
-            let mut scratch = into.take(self.peeked + 1);
+            let wanted = self.peeked + 1;
+            let mut scratch = if into.remaining() < wanted.min(DISCARD_BYTES) {
+                ReadBuf::uninit(&mut spare[..wanted.min(DISCARD_BYTES)])
+            } else {
+                into.take(wanted)
+            };
             ready!(Pin::new(&mut self.transport).poll_read(cx, &mut scratch))?;
             let (count, next) = (scratch.filled().len(), scratch.filled().get(self.peeked).copied());
             self.peeked = if count == 0 { 0 } else { self.peeked.saturating_sub(count) };
