@@ -19,7 +19,7 @@ pub(super) type Modules = BTreeMap<String, String>;
 
 /// Compiled `.proto` files of a crate.
 pub(super) struct Compiled {
-    /// Encoded descriptor set of these files, those of the crates before, and all imports, with the leading comments.
+    /// Encoded descriptor set of these files, the earlier crates' files and all imports, with the leading comments.
     pub(super) descriptors: Vec<u8>,
     /// The same descriptors, indexed by name, and with all source positions.
     pool: DescriptorPool,

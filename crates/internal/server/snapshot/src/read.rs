@@ -22,7 +22,7 @@ const HEADERS_BYTES_MAX: usize = 8192;
 
 /// Length of a gzip header's fixed part, in bytes.
 const GZIP_HEADER_BYTES: usize = 10;
-/// Size of the pieces in which the state is passed on, in bytes.
+/// Size of the pieces in which the state is copied, in bytes.
 const PIECE_BYTES: usize = 64 * 1024;
 
 /// Reads a file, and passes the state to `state` piece by piece. The state is valid only if this returns the metadata.
