@@ -1,8 +1,11 @@
 //! Errors of calls, with advice on a retry.
 use std::{fmt, sync::Arc};
 
-use proconsul_router::{ErrorChain, internal::original_text};
-use proconsul_types::{Advice, Operation, WireText, internal::token_limit};
+use proconsul_router::{
+    ErrorChain,
+    internal::{is_denial, is_final_rejection},
+};
+use proconsul_types::{Advice, Operation, WireText};
 
 use crate::Cause;
 
@@ -25,7 +28,7 @@ pub struct CallError {
 impl CallError {
     /// Returns false only if no server can have applied the call, so that a write is safe to send again.
     pub fn may_have_run(&self) -> bool {
-        self.has_reached_handler && !self.is_rejection()
+        self.has_reached_handler && !is_final_rejection(&self.cause)
     }
 
     /// Advice on a retry. A write is not repeated once a server may have applied it.
@@ -43,17 +46,7 @@ impl CallError {
 
     /// Returns true if a server has denied the call's token, so that the call has not run and a retry is of no use.
     pub(crate) fn is_denial(&self) -> bool {
-        let denials = [WireText::PERMISSION_DENIED, WireText::ACL_NOT_FOUND];
-        original_text(&self.cause).is_some_and(|text| denials.iter().any(|denial| text.starts_with(denial.as_str())))
-    }
-
-    /// Returns true if a server's error shows that the call was not applied, although it has passed the dispatch.
-    fn is_rejection(&self) -> bool {
-        let without_route = [WireText::NO_PATH_TO_DATACENTER, WireText::DATACENTER_NOT_AVAILABLE];
-        self.is_denial()
-            || original_text(&self.cause).is_some_and(|text| {
-                token_limit::is_error(text.as_bytes()) || without_route.iter().any(|known| text == known.as_str())
-            })
+        is_denial(&self.cause)
     }
 
     /// The error with its causes in one line, for logs.
@@ -76,7 +69,7 @@ mod tests {
             ("rpc error making call: EOF", false),
             ("apply failed: Permission denied", false),
         ] {
-            let cause = Cause::Answered(WireText::other(text));
+            let cause = Cause::from(WireText::other(text));
             let error =
                 CallError { method: "KVS.Apply", peer: "a".into(), attempts: 1, cause, has_reached_handler: true };
             assert_eq!(error.may_have_run(), !is_rejection, "{text}");
@@ -85,7 +78,7 @@ mod tests {
 
     #[test]
     fn an_error_says_what_failed_where_and_why() {
-        let cause = Cause::Answered(WireText::PERMISSION_DENIED);
+        let cause = Cause::from(WireText::PERMISSION_DENIED);
         let error = CallError {
             method: "KVS.Get",
             peer: "10.0.0.1:8300".into(),

@@ -66,6 +66,7 @@ pub(crate) mod in_words; // TLS errors with cause and remedy as text
 pub(crate) mod lingering_close; // lingering close: the client can read why it is refused
 pub(crate) mod log; // limits repeated log lines to one a minute
 mod own; // protocols of the embedder
+pub(crate) mod peer_alert; // a peer's TLS alert among I/O errors
 #[cfg(all(feature = "tls", feature = "tonic"))]
 pub(crate) mod peer_certs; // the value behind tonic's `Request::peer_certs`
 pub(crate) mod port; // a port with the user's routes

@@ -3,7 +3,7 @@
 pub use crate::{
     answer::{SendAnswer, reply_to},
     extras::{Arity, Form, Payload, Payloads},
-    fault::REFUSED_PREFIX,
+    fault::{FaultExt, REFUSED_PREFIX},
     header::{
         RequestHeader, ResponseHeader, read_request_header, write_error, write_request_header, write_response_header,
     },

@@ -58,7 +58,7 @@ impl From<Cause> for FailedAttempt {
 
 impl FailedAttempt {
     pub(crate) fn class(&self, plan: &CallPlan<'_>) -> &Classification {
-        self.class.get_or_init(|| Box::new(plan.classify(&self.cause, false)))
+        self.class.get_or_init(|| Box::new(plan.classify(&self.cause)))
     }
 
     fn server_id(&self) -> Option<ServerId> {

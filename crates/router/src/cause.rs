@@ -1,17 +1,21 @@
 //! Causes of failed attempts to call a server, with advice on a retry.
 mod code; // the status codes of causes
+#[cfg(feature = "grpc")]
+pub(crate) mod origin; // where a gRPC status comes from
 mod pushback; // a server's word on the next attempt
+pub(crate) mod response; // a net/rpc server's error, with its body
+pub(crate) mod texts; // what the error texts of Go's servers mean
 
-use std::{fmt, io, iter, sync::Arc, time::Duration};
+use std::{fmt, io, sync::Arc, time::Duration};
 
-use proconsul_msgpack::{DecodeError, EncodeError, GoStr};
+use proconsul_msgpack::{DecodeError, EncodeError};
 use proconsul_mux::driver::dial::{Cause as DialCause, DialError};
 use proconsul_netrpc::client;
 use proconsul_types::{Advice, Operation, RequestSeq, WireText};
 use proconsul_yamux::{ConnectionError, OpenError};
 
-pub use self::code::code_of_error;
 pub(crate) use self::pushback::Pushback;
+pub use self::{code::code_of_error, response::ErrorResponse};
 use crate::{ErrorChain, NoRoute};
 
 /// What became of a failed attempt.
@@ -43,7 +47,7 @@ impl Fact {
 pub enum Cause {
     /// The server answered with an error. Servers that forwarded the call have put their own text in front.
     #[error("it answered: {0}")]
-    Answered(WireText),
+    Answered(ErrorResponse),
     /// The server has refused the call before any handler ran, and has said so in the header of its response.
     #[error("{0}")]
     Refused(WireText),
@@ -120,23 +124,7 @@ pub enum Cause {
     Grpc(Fact, tonic::Status),
 }
 
-/// Endings of an error text which say that another server's connection closed. Go's pool takes the same ones for a lost connection.
-const LOST_ELSEWHERE: &[&str] = &[": EOF", "stream closed", "session shutdown"];
-
-/// What a server of Consul, and one of Nomad, puts before the error of a call that it has forwarded.
-const FORWARDED: [&str; 2] = ["rpc error making call: ", "rpc error: "];
-
-/// Beginnings of the error of a server that got no stream to the server to which it had to forward a call. Consul has a prefix of its
-/// own for that. Nomad uses its prefix of forwarded errors, so the cause has to tell them apart.
-const NOT_CONNECTED: [&str; 3] =
-    ["rpc error getting client: ", "rpc error: failed to get conn: ", "rpc error: failed to start stream: "];
-
 impl Cause {
-    /// Returns the cause for the error of a net/rpc response whose header marks it as a refusal.
-    pub(crate) fn refused(error: &GoStr) -> Self {
-        Self::Refused(WireText::other(error.to_string()))
-    }
-
     /// Advice on a retry. A write is not repeated once a server may have applied it.
     pub fn advice(&self, operation: Operation) -> Advice {
         match (self, operation) {
@@ -196,18 +184,6 @@ impl Cause {
         }
     }
 
-    /// Returns true if the server, or a server to which it forwarded the call, found no leader. The call was not applied, so even a write
-    /// may be made again. The whole text must match, because other errors quote names that a user chose.
-    pub(crate) fn is_no_leader(&self) -> bool {
-        original_text(self) == Some(WireText::NO_LEADER.as_str())
-    }
-
-    /// Returns true if the server knows that the datacenter of the request is down. It probes that datacenter itself, so a retry within
-    /// the hold time would only delay the caller's failover.
-    pub(crate) fn is_datacenter_down(&self) -> bool {
-        original_text(self) == Some(WireText::DATACENTER_NOT_AVAILABLE.as_str())
-    }
-
     /// Returns true if the server refused the connection or its certificate, rather than letting the dial time out.
     pub fn is_refused(&self) -> bool {
         let Self::Dial(error) = self else { return false };
@@ -235,34 +211,10 @@ impl Cause {
     /// Returns true for `UNAVAILABLE` before any message, from a gRPC server that may be a proxy. A handler may or may not have run.
     pub(crate) fn is_of_possible_proxy(&self) -> bool {
         match self {
-            // A status from the wire has no source, unless the transport has marked it as not certainly a handler's.
             #[cfg(feature = "grpc")]
-            Self::Grpc(Fact::Answered, status) => std::error::Error::source(status).is_some(),
+            Self::Grpc(Fact::Answered, status) => origin::is_of_possible_proxy(status),
             _ => false,
         }
-    }
-
-    /// Returns true if the server has forwarded the call, and has lost that connection.
-    pub(crate) fn is_lost_elsewhere(&self) -> bool {
-        matches!(self, Self::Answered(text) if LOST_ELSEWHERE.iter().any(|end| text.as_str().ends_with(end)))
-    }
-
-    /// Returns true if the server that was called has no leader itself.
-    pub(crate) fn is_own_lack_of_leader(&self) -> bool {
-        matches!(self, Self::Answered(text) if *text == WireText::NO_LEADER)
-    }
-
-    /// Returns true if the server that was called could not forward the call. Another server may have a route that it lacks.
-    pub(crate) fn is_not_forwarded(&self) -> bool {
-        let Self::Answered(text) = self else { return false };
-        [WireText::NO_LEADER, WireText::LEADER_NOT_TRACKED, WireText::DATACENTER_NOT_AVAILABLE].contains(text)
-            || self.is_not_connected()
-    }
-
-    /// Returns true if the server that was called could not connect to its leader, or to the request's datacenter.
-    pub(crate) fn is_not_connected(&self) -> bool {
-        let Self::Answered(text) = self else { return false };
-        NOT_CONNECTED.iter().any(|start| text.as_str().starts_with(start))
     }
 
     /// Returns true if the peer has refused or closed the connection, which costs a caller no timeout.
@@ -281,16 +233,10 @@ impl Cause {
     }
 }
 
-/// Returns a server's error without the words of the servers that forwarded the call.
-pub fn original_text(cause: &Cause) -> Option<&str> {
-    let Cause::Answered(text) = cause else { return None };
-    iter::successors(Some(text.as_str()), |text| FORWARDED.iter().find_map(|prefix| text.strip_prefix(prefix))).last()
-}
-
 impl From<client::CallError> for Cause {
     fn from(error: client::CallError) -> Self {
         match error {
-            client::CallError::Answered(text) => Self::Answered(WireText::other(text.to_string())),
+            client::CallError::Answered(text) => WireText::other(text.to_string()).into(),
             client::CallError::Lost(seq) => Self::Lost(seq),
             // yamux knows that the request was not read.
             client::CallError::Io(error) => {
@@ -340,7 +286,7 @@ mod tests {
     }
 
     fn answered(text: &str) -> Cause {
-        Cause::Answered(WireText::other(text.to_owned()))
+        WireText::other(text.to_owned()).into()
     }
 
     #[test]

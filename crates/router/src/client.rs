@@ -26,7 +26,8 @@ pub use self::{
     message::{Reply, Request},
 };
 use crate::{
-    Cause, Destination, Opened, Outgoing, Route, RouteError, Router, SendError, SendOptions, ServerMeta, ServerView,
+    Cause, Destination, ErrorResponse, Opened, Outgoing, Route, RouteError, Router, SendError, SendOptions, ServerMeta,
+    ServerView,
     pool::{CallExtras, TimeLimits, waits_for_news},
     router::named::named_server,
 };
@@ -153,10 +154,11 @@ impl Client {
         let timeout = request.timeout().map(|left| left.max(Duration::from_nanos(1)));
         let call = Outgoing { method, body, repeatable: is_repeatable, timeout, ..Outgoing::default() };
         let sent = self.0.send(call, SendOptions { extras: Some(&extras), ..SendOptions::default() }).await;
-        sent.map_err(|error| match (extras.response_of(&error.cause), &error.cause) {
-            (Some(response), _) => Fault::answer(response.error),
-            (None, Cause::Answered(text) | Cause::Refused(text)) => text.clone().into(),
-            (None, _) => RouteError::from(error).wire_text().into(),
+        sent.map_err(|error| match &error.cause {
+            // The server's own bytes need not be UTF-8.
+            Cause::Answered(ErrorResponse { received: Some(response), .. }) => Fault::answer(response.error.clone()),
+            Cause::Answered(_) | Cause::Refused(_) => Fault::answer(error.cause.message()),
+            _ => RouteError::from(error).wire_text().into(),
         })
     }
 

@@ -10,8 +10,9 @@ pub use self::{
     routed::BalanceKey,
 };
 pub use crate::{
+    cause::origin::{is_answer, is_unsent},
     http2::{
-        answer::{AnswerBody, is_answer, is_unsent},
+        answer::AnswerBody,
         settings::{Http2Settings, Origin},
         transport::Repeatable,
     },

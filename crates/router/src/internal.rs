@@ -9,12 +9,13 @@ pub use crate::pool::{Gateways, dial_through_from};
 #[cfg(feature = "grpc")]
 pub use crate::{
     attempts::agent_retries::with_agent_retries,
+    cause::origin::{may_have_run, with_outcome},
     grpc::{
         channel::{GrpcChannelExt, named_grpc},
         replayable::ReplayableRequest,
     },
     http2::{
-        answer::{may_have_run, status_in, with_outcome},
+        answer::status_in,
         deadline::limit_time,
         health::{HealthCall, HealthCaller, HealthReports},
         overload::Overload,
@@ -28,12 +29,16 @@ pub use crate::{
 pub use crate::{
     attempts::{Driver, FailedAttempt, Picker, Remaining},
     budget::{QUERY_ACCEPTED_AFTER, RetryBudget},
-    cause::{code_of_error, original_text},
+    cause::{
+        code_of_error,
+        response::{error_body, reply_of},
+        texts::{is_denial, is_final_rejection},
+    },
     liveness::SILENCE,
     policy::{CallRules, NOT_SERVING_KEY, PolicyExt, consul::SILENCE_WAIT},
     pool::{
         CLIENT_IDLE_STREAMS_MAX, CallExtras, INSECURE_METHODS, PoolExt, QueuedRequest, Retransmissions, RpcStream,
-        TLS_ALERT, TcpConnectExt, TimeLimits, call_alone, waits_for_news,
+        TcpConnectExt, TimeLimits, call_alone, waits_for_news,
     },
     router::{
         CALL_BACKOFF, CallObserver, Observe, OpenCall,

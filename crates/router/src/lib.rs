@@ -41,7 +41,7 @@ mod status; // final statuses, and which of them are a server's fault
 pub use attempts::{RouteError, SendError};
 pub use backoff::Backoff;
 #[cfg(feature = "driver")]
-pub use cause::{Cause, ConnectError, Fact};
+pub use cause::{Cause, ConnectError, ErrorResponse, Fact};
 #[cfg(feature = "driver")]
 pub use client::{BuildError, CallError, Client, ClientBuilder, Reply, Request};
 #[cfg(feature = "tls")]

@@ -6,7 +6,7 @@
 //! | [`CallPlan`] | once for each call | the kind of call, its limits, and what it may do |
 //! | [`Classification`] | once for each failed attempt | whether the call may have run, what is done next, and what that says about the server |
 mod classify; // what a failure means to each caller
-pub(crate) mod consul; // what Consul's error texts mean
+pub(crate) mod consul; // times that follow from Consul's own
 mod plan; // the rules of one call
 pub(crate) mod query; // what a read of Consul's asks for
 mod retry_policy; // retries that a user has configured
@@ -27,10 +27,7 @@ pub use self::{
 };
 use crate::backoff::Backoff;
 
-/// Error with which a service's `Status.Ping` reports that its server wants no calls.
-pub(crate) const NOT_SERVING: &str = "rpc: not serving";
-
-/// Key in the reply of that ping, with the list of the net/rpc services for which the server wants no calls.
+/// Key in the reply of a service's `Status.Ping`, with the list of the net/rpc services for which the server wants no calls.
 pub const NOT_SERVING_KEY: &str = "NotServing";
 
 /// The rules of a [`Router`](crate::Router) that depend on what it calls.

@@ -39,9 +39,10 @@ use parking_lot::Mutex;
 use proconsul_mux::{
     Route,
     driver::dial::{Cause as DialCause, DialError, Step},
+    internal::{PeerAlert, is_peer_alert},
 };
 use proconsul_trace::Span;
-use proconsul_yamux::OpenError;
+use proconsul_yamux::{ConnectionError, OpenError};
 pub use retransmissions::Retransmissions;
 pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions, call_alone};
 pub(crate) use table::Pooled;
@@ -358,13 +359,17 @@ impl Inner {
                     None => session.call(PING).await.map(drop),
                 }
             };
-            let failed = |why: &dyn fmt::Display| no_greeting(self.name_of(to), "yamux", Some(why));
+            let failed = |got: NoGreeting<'_>| got.cause(self.name_of(to), "yamux");
             match timeout(self.options.connect_timeout, greeting).await {
                 Ok(Ok(()) | Err(Cause::Answered(_))) => {}
-                Err(_) if self.greets => return Err(no_greeting(self.name_of(to), "yamux", None)),
+                Err(_) if self.greets => return Err(failed(NoGreeting::Silence)),
                 Ok(Err(Cause::Frozen(_))) | Err(_) => return Err(late(to, began.elapsed())),
-                Ok(Err(Cause::Connection(error))) => return Err(failed(&ErrorChain(&*error))),
-                Ok(Err(_)) => return Err(failed(&"the server closed the connection")),
+                Ok(Err(Cause::Connection(error))) => {
+                    let is_alert = matches!(&*error, ConnectionError::Io(error) if is_peer_alert(error));
+                    let why = &ErrorChain(&*error);
+                    return Err(failed(if is_alert { NoGreeting::Alert(why) } else { NoGreeting::Failure(why) }));
+                }
+                Ok(Err(_)) => return Err(failed(NoGreeting::Failure(&"the server closed the connection"))),
             }
         }
         Ok(Pooled::new(session, place))
@@ -396,21 +401,33 @@ pub(crate) fn late(to: &Peer, limit: Duration) -> Cause {
     Cause::Dial(Arc::new(DialError { server: address_or_name(to), step: Step::Connect, cause }))
 }
 
-/// The prefix of rustls's error message for a peer's alert. Under TLS 1.3, a server rejects a client certificate with an alert in place
-/// of its first frame. The transports report that alert only as a message, which already includes the remedy.
-pub const TLS_ALERT: &str = "received fatal alert";
+/// What a new connection has delivered in place of its server's first frame.
+pub(crate) enum NoGreeting<'a> {
+    Silence,
+    /// A TLS alert, whose text already has its remedy.
+    Alert(&'a dyn fmt::Display),
+    Failure(&'a dyn fmt::Display),
+}
 
-/// Error of a connection that failed before the server's first frame, and so before any call. `None`: the server stayed silent.
-pub(crate) fn no_greeting(server: String, protocol: &str, why: Option<&dyn fmt::Display>) -> Cause {
-    let kind = if why.is_some() { io::ErrorKind::ConnectionAborted } else { io::ErrorKind::TimedOut };
-    let mut text = why.unwrap_or(&"the server has accepted the connection and stayed silent").to_string();
-    if !text.contains(TLS_ALERT) {
-        text += &format!(
-            ", before its first frame of {protocol}; check that the server is up, has room for another connection, speaks this protocol \
-             on this port, and uses TLS exactly if the client does"
-        );
+impl NoGreeting<'_> {
+    /// Returns the cause for the calls that have waited for the connection. None of them was sent.
+    pub(crate) fn cause(self, server: String, protocol: &str) -> Cause {
+        use io::ErrorKind::{ConnectionAborted, TimedOut};
+        let with_remedy = |why: &dyn fmt::Display| {
+            format!(
+                "{why}, before its first frame of {protocol}; check that the server is up, has room for another connection, speaks this \
+                 protocol on this port, and uses TLS exactly if the client does"
+            )
+        };
+        let error = match self {
+            Self::Silence => {
+                io::Error::new(TimedOut, with_remedy(&"the server has accepted the connection and stayed silent"))
+            }
+            Self::Alert(alert) => io::Error::new(ConnectionAborted, PeerAlert(alert.to_string())),
+            Self::Failure(why) => io::Error::new(ConnectionAborted, with_remedy(why)),
+        };
+        Cause::Dial(Arc::new(DialError { server, step: Step::Connect, cause: DialCause::Io(error) }))
     }
-    Cause::Dial(Arc::new(DialError { server, step: Step::Connect, cause: DialCause::Io(io::Error::new(kind, text)) }))
 }
 
 impl fmt::Debug for Pool {

@@ -189,12 +189,12 @@ impl Servers {
 }
 
 /// Judges whether a call may have run, by its last error and the number of its attempts that were sent.
-fn call_error(method: &str, error: SendError) -> CallError {
+fn call_error(error: SendError) -> CallError {
     let may_have_run = error.may_have_run();
     let cause: BoxError = match error.cause {
         // The deadline has passed during the backoff after that error.
         cause @ Cause::Answered(_) if error.is_timeout => Expired(cause).into(),
-        Cause::Answered(text) => return error_texts::read(method, text.as_str()),
+        Cause::Answered(text) => return error_texts::read(text.as_str()),
         cause @ Cause::TimedOut(_) => cause.into(),
         cause if error.is_timeout => Expired(cause).into(),
         cause => cause.into(),

@@ -1,10 +1,11 @@
 //! Errors on net/rpc's wire.
 //!
 //! An error there is a text, which a Go handler can choose freely. So only the key `NotRun` of a response's header proves a refusal. This
-//! server sets it for the texts of [`refused`], and no error of a handler or a layer begins as they do.
+//! server sets it only for the errors of [`refused`].
 use std::fmt::Display;
 
-use proconsul_netrpc::Fault;
+use proconsul_netrpc::{Fault, internal::FaultExt};
+use proconsul_router::{Code, internal::code_of_error};
 use proconsul_types::WireText;
 
 use crate::{
@@ -17,15 +18,9 @@ use crate::{
 /// Beginning of every error of the RPC system itself, in Go's net/rpc too.
 const SYSTEM_PREFIX: &str = "rpc: ";
 
-const REFUSED: &str = proconsul_netrpc::internal::REFUSED_PREFIX;
-
 /// Returns the error of a call that has not reached its handler.
 pub(crate) fn refused(why: impl Display) -> Fault {
-    Fault::answer(format!("{REFUSED}{why}"))
-}
-
-pub(crate) fn is_refused(fault: &Fault) -> bool {
-    fault.text.as_bytes().starts_with(REFUSED.as_bytes())
+    Fault::refusal(why)
 }
 
 /// Returns the refusal of an argument.
@@ -58,12 +53,11 @@ pub(crate) fn of_handler(method: &str, error: &BoxError) -> Fault {
 }
 
 /// Reads an error that is not marked as a refusal.
-pub(crate) fn read(method: &str, text: &str) -> CallError {
-    if text == format!("{SYSTEM_PREFIX}{method} was not answered before its deadline") {
-        CallError::MayHaveRun(DeadlinePassed.into())
-    } else if text.starts_with(SYSTEM_PREFIX) {
-        CallError::MayHaveRun(text.into())
-    } else {
-        CallError::Failed(text.to_owned())
+pub(crate) fn read(text: &str) -> CallError {
+    match code_of_error(text, false, false) {
+        Code::Unknown => CallError::Failed(text.to_owned()),
+        Code::DeadlineExceeded => CallError::MayHaveRun(DeadlinePassed.into()),
+        // The RPC system itself has ended the call, and not its handler.
+        _ => CallError::MayHaveRun(text.into()),
     }
 }

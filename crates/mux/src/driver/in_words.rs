@@ -8,13 +8,15 @@ use std::{
 use proconsul_tls::internal::{io_in_words, tls_error};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A connection whose TLS errors have their cause and remedy as text, for layers above that pass on the text only. With TLS 1.3,
-/// a server refuses a certificate after the client's side of the handshake is done, so its alert comes with the first read.
+use super::peer_alert::{PeerAlert, is_peer_alert};
+
+/// A connection whose TLS errors have their cause and remedy as text, for layers above that report only the text.
 #[derive(Debug)]
 pub struct InWords<IO>(pub IO);
 
 fn in_words(error: io::Error) -> io::Error {
     match tls_error(&error) {
+        Some(_) if is_peer_alert(&error) => io::Error::new(error.kind(), PeerAlert(io_in_words(&error))),
         Some(_) => io::Error::new(error.kind(), io_in_words(&error)),
         None => error,
     }

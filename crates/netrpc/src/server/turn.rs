@@ -33,7 +33,6 @@ use super::{
 use crate::{
     Answer, Call, Fault, Intake, Park, Reply, Step, Then,
     call::CallContext,
-    fault::REFUSED_PREFIX,
     header::{Additions, ResponseFlags, write_error, write_extended_response},
     kept_token::KeptTokens,
 };
@@ -489,8 +488,7 @@ where
         // Together they must fit the header that a forwarding server reads.
         let hops = self.asked_hops.take(|| (sink.id(to.stream), to.seq));
         let hops = hops.filter(|hops| hops.len() + text.len() <= ERROR_TEXT_BYTES_MAX);
-        let is_refusal = is_refusal || self.has_own_services() && text.starts_with(REFUSED_PREFIX.as_bytes());
-        let flags = ResponseFlags { is_refusal, is_token_kept: to.is_token_kept };
+        let flags = ResponseFlags { is_refusal: is_refusal || fault.is_refusal, is_token_kept: to.is_token_kept };
         sink.send(to.stream, |out| {
             write_extended_response(out, &text, to.seq, name, hops.as_deref(), flags);
             out.extend_from_slice(body);

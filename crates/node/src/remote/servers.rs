@@ -314,7 +314,7 @@ impl CallFailure {
         let text = error.to_string();
         let is_transient = NOT_FORWARDED.iter().any(|phrase| text.contains(phrase))
             || token_limit::is_error(text.as_bytes())
-            || Cause::Answered(WireText::other(text)).advice(Operation::Read).may_retry();
+            || Cause::from(WireText::other(text)).advice(Operation::Read).may_retry();
         // An ACL error quotes names that a user chose, which may contain any phrase.
         Self { is_transient: is_transient && !error.kind().is_acl_error(), error, is_response: false }
     }

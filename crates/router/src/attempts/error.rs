@@ -143,7 +143,7 @@ mod tests {
         let dial = |cause| Cause::Dial(Arc::new(DialError { server: "a".into(), step: Step::Connect, cause }));
         let refused = DialCause::Io(io::ErrorKind::ConnectionRefused.into());
         for (cause, text) in [
-            (Cause::Answered(WireText::NO_LEADER), "rpc error making call: No cluster leader"),
+            (Cause::from(WireText::NO_LEADER), "rpc error making call: No cluster leader"),
             (
                 dial(refused),
                 "rpc error getting client: failed to get conn: dial tcp 127.0.0.1:1: connect: connection refused",

@@ -60,11 +60,11 @@ fn only_a_call_that_was_not_applied_is_made_again_if_it_writes() {
         (refused(), [NOW, NOW]),
         (Cause::Open(OpenError::Over), [NOW, NOW]),
         (Cause::ClosedByPeer, [NOW, None]),
-        (Cause::Answered(WireText::RATE_LIMITED), [NOW, None]),
-        (Cause::Answered(WireText::error_making_call(&WireText::NO_LEADER)), [LATER, LATER]),
-        (Cause::Answered(WireText::other("invalid session: No cluster leader")), [Some(CALL_BACKOFF.first), None]),
-        (Cause::Answered(WireText::DATACENTER_NOT_AVAILABLE), [None, None]),
-        (Cause::Answered(WireText::PERMISSION_DENIED), [None, None]),
+        (Cause::from(WireText::RATE_LIMITED), [NOW, None]),
+        (Cause::from(WireText::error_making_call(&WireText::NO_LEADER)), [LATER, LATER]),
+        (Cause::from(WireText::other("invalid session: No cluster leader")), [Some(CALL_BACKOFF.first), None]),
+        (Cause::from(WireText::DATACENTER_NOT_AVAILABLE), [None, None]),
+        (Cause::from(WireText::PERMISSION_DENIED), [None, None]),
         (Cause::TimedOut(SEC), [None, None]),
         (Cause::Busy(1), [None, None]),
     ] {
@@ -81,7 +81,7 @@ fn a_refusal_by_a_tokens_own_limit_is_neither_held_nor_repeated() {
     {
         for text in [WireText::RATE_LIMITED, WireText::RATE_LIMITED_AT_LEADER] {
             let own = WireText::other(format!("{text} (limits.token_limits)"));
-            for cause in [WireText::error_making_call(&own), own].map(Cause::Answered) {
+            for cause in [WireText::error_making_call(&own), own].map(Cause::from) {
                 assert_eq!(next(&policy, &cause), [None, None], "{cause}");
             }
         }
@@ -107,9 +107,9 @@ fn an_agent_holds_a_call_for_as_long_as_consuls_agent_retries_it() {
         (refused(), [Duration::ZERO; 2]),
         (closed(), [longer, wait]),
         (Cause::ClosedByPeer, [longer, wait]),
-        (Cause::Answered(WireText::other("rpc error making call: EOF")), [longer, wait]),
-        (Cause::Answered(WireText::RATE_LIMITED), [longer, wait]),
-        (Cause::Answered(WireText::NO_LEADER), [longer, wait]),
+        (Cause::from(WireText::other("rpc error making call: EOF")), [longer, wait]),
+        (Cause::from(WireText::RATE_LIMITED), [longer, wait]),
+        (Cause::from(WireText::NO_LEADER), [longer, wait]),
     ] {
         let held = [false, true].map(|waits| {
             let rules = CallRules { waits, timeout: Some(wait), ..read(&Policy::CONSUL_AGENT) };
@@ -128,14 +128,14 @@ fn an_agent_holds_a_call_for_as_long_as_consuls_agent_retries_it() {
 
 #[test]
 fn an_agent_does_not_hold_a_call_again_that_its_server_has_held() {
-    let (began, no_leader) = (Instant::now(), Cause::Answered(WireText::NO_LEADER));
+    let (began, no_leader) = (Instant::now(), Cause::from(WireText::NO_LEADER));
     let rules = read(&Policy::CONSUL_AGENT);
     assert_eq!(Attempts::new(began).after(&rules, &no_leader, Remaining::Tried, began + HOLD * 3 / 2, 0), None);
 }
 
 #[test]
 fn retries_for_a_leader_last_one_and_a_half_hold_times_whatever_the_pauses_and_the_first_attempt() {
-    let no_leader = Cause::Answered(WireText::NO_LEADER);
+    let no_leader = Cause::from(WireText::NO_LEADER);
     for (policy, first_attempt, expected) in [
         (Policy::CONSUL_AGENT, Duration::ZERO, HOLD * 3 / 2),
         (Policy::CONSUL_AGENT, HOLD, HOLD * 3 / 2),
@@ -155,7 +155,7 @@ fn retries_for_a_leader_last_one_and_a_half_hold_times_whatever_the_pauses_and_t
 
 #[test]
 fn an_agent_asks_another_server_after_a_lost_leader_and_holds_only_a_blocking_query() {
-    let (now, cause) = (Instant::now(), Cause::Answered(WireText::LEADER_NOT_TRACKED));
+    let (now, cause) = (Instant::now(), Cause::from(WireText::LEADER_NOT_TRACKED));
     for (left, waits, expected) in
         [(Remaining::Healthy, false, NOW), (Remaining::Tried, false, None), (Remaining::Tried, true, LATER)]
     {
@@ -166,7 +166,7 @@ fn an_agent_asks_another_server_after_a_lost_leader_and_holds_only_a_blocking_qu
 
 #[test]
 fn only_a_library_holds_a_call_that_its_server_could_not_forward() {
-    let cause = Cause::Answered(WireText::error_getting_client("failed to get conn: EOF"));
+    let cause = Cause::from(WireText::error_getting_client("failed to get conn: EOF"));
     let policies = [Policy::CONSUL, Policy::CONSUL_NAMED, Policy::CONSUL_AGENT, Policy::CONSUL_SERVER];
     assert_eq!(policies.map(|policy| next(&policy, &cause)[1]), [LATER, LATER, None, None]);
 }
@@ -185,8 +185,8 @@ fn a_write_that_consul_resends_is_made_again_only_after_its_connection_has_close
     let rules = CallRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
     for (cause, expected) in [
         (Cause::ClosedByPeer, NOW),
-        (Cause::Answered(WireText::other("rpc error making call: EOF")), NOW),
-        (Cause::Answered(WireText::other("invalid name: No cluster leader")), None),
+        (Cause::from(WireText::other("rpc error making call: EOF")), NOW),
+        (Cause::from(WireText::other("invalid name: No cluster leader")), None),
         (Cause::TimedOut(SEC), None),
     ] {
         assert_eq!(Attempts::new(now).after(&rules, &cause, Remaining::Healthy, now, 0), expected, "{cause}");
@@ -195,14 +195,14 @@ fn a_write_that_consul_resends_is_made_again_only_after_its_connection_has_close
 
 #[test]
 fn a_follower_holds_only_the_limit_that_no_other_server_can_avoid() {
-    let is_held = |text| next(&Policy::CONSUL_LEADER, &Cause::Answered(text)).map(|pause| pause.is_some());
+    let is_held = |text| next(&Policy::CONSUL_LEADER, &Cause::from(text)).map(|pause| pause.is_some());
     assert_eq!(is_held(WireText::RATE_LIMITED), [false; 2]);
     assert_eq!(is_held(WireText::RATE_LIMITED_AT_LEADER), [true; 2]);
 }
 
 #[test]
 fn an_agent_reports_the_limit_of_the_leader_at_once() {
-    assert_eq!(next(&Policy::CONSUL_AGENT, &Cause::Answered(WireText::RATE_LIMITED_AT_LEADER)), [None; 2]);
+    assert_eq!(next(&Policy::CONSUL_AGENT, &Cause::from(WireText::RATE_LIMITED_AT_LEADER)), [None; 2]);
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn an_agent_holds_a_write_only_briefly_while_all_servers_close_its_connections()
 #[test]
 fn a_servers_hold_time_counts_and_a_blocking_query_outlasts_failures_that_are_minutes_apart() {
     let began = Instant::now();
-    let no_leader = Cause::Answered(WireText::NO_LEADER);
+    let no_leader = Cause::from(WireText::NO_LEADER);
     let rules = read(&Policy::CONSUL);
     assert_eq!(Attempts::new(began).after(&rules, &no_leader, Remaining::Tried, began + HOLD, 0), None);
     let mut attempts = Attempts::new(began);

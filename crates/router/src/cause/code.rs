@@ -1,4 +1,7 @@
-//! The status code of a failed attempt. net/rpc has only texts, so this gives them gRPC's codes.
+//! The status code of a failed attempt.
+//!
+//! A response of net/rpc has no field for a status, because Go's has none. So the texts of the RPC system's own errors are protocol, and this
+//! file alone turns them into gRPC's codes.
 use proconsul_netrpc::internal::REFUSED_PREFIX;
 
 use super::{Cause, Fact};
@@ -6,6 +9,9 @@ use crate::status::{Code, FinalStatus, is_server_fault};
 
 /// Beginning of every error of the RPC system itself, in Go's net/rpc too. `proconsul-rpc` lets no handler's error begin so.
 const SYSTEM_PREFIX: &str = "rpc: ";
+
+/// Error with which a service's `Status.Ping` reports that its server wants no calls.
+const NOT_SERVING: &str = "rpc: not serving";
 
 /// Beginning of the refusal of a built net/rpc server at which too many calls wait.
 const OVERLOADED: &str = "rpc: server is overloaded";
@@ -37,10 +43,10 @@ pub fn code_of_error(text: &str, is_refusal: bool, is_declared: bool) -> Code {
 }
 
 impl Cause {
-    /// Returns the status code of the attempt. `is_declared`: a net/rpc error has a value of the method's own type.
-    pub(crate) fn code(&self, is_declared: bool) -> Code {
+    /// Returns the status code of the attempt.
+    pub(crate) fn code(&self) -> Code {
         match self {
-            Self::Answered(text) => Self::code_of_text(text.as_str(), is_declared),
+            Self::Answered(error) => Self::code_of_text(error.as_str(), error.is_declared()),
             Self::Refused(text) => Self::code_of_refusal(text.as_str()),
             Self::TimedOut(_) => Code::DeadlineExceeded,
             Self::Encode(_) | Self::Decode(_) | Self::Nonsense(_) => Code::Internal,
@@ -57,9 +63,14 @@ impl Cause {
         matches!(self, Self::Answered(text) if text.as_str().starts_with(SYSTEM_PREFIX))
     }
 
+    /// Returns true if a ping's server wants no calls.
+    pub(crate) fn is_not_serving(&self) -> bool {
+        matches!(self, Self::Answered(text) if text.as_str() == NOT_SERVING)
+    }
+
     /// Returns true if a layer has rejected the caller or the request itself, as every server would.
     pub(crate) fn is_layers_answer(&self) -> bool {
-        let status = FinalStatus { is_refusal: true, ..FinalStatus::new("", self.code(false)) };
+        let status = FinalStatus { is_refusal: true, ..FinalStatus::new("", self.code()) };
         // During a rolling upgrade, a newer server may decode an argument that this one cannot.
         let is_undecodable = status.code == Code::InvalidArgument
             && matches!(self, Self::Refused(_))
@@ -102,7 +113,8 @@ impl Cause {
     /// Returns the text of the server's error, or nothing.
     pub(crate) fn message(&self) -> &str {
         match self {
-            Self::Answered(text) | Self::Refused(text) => text.as_str(),
+            Self::Answered(error) => error.as_str(),
+            Self::Refused(text) => text.as_str(),
             #[cfg(feature = "grpc")]
             Self::Grpc(_, status) => status.message(),
             _ => "",
@@ -112,15 +124,17 @@ impl Cause {
 
 #[cfg(test)]
 mod tests {
+    use proconsul_netrpc::internal::Responded;
     use proconsul_types::WireText;
 
     use super::*;
 
     #[test]
     fn errors_of_netrpc_have_the_codes_of_grpc() {
-        let answered = |text: &str| Cause::Answered(WireText::other(text.to_owned()));
+        let answered = |text: &str| Cause::from(WireText::other(text.to_owned()));
         let refused = |text: &str| Cause::Refused(WireText::other(text.to_owned()));
-        assert_eq!(answered("sold out").code(true), Code::FailedPrecondition);
+        let declared = Responded { error: "sold out".into(), body: b"\x91\x01"[..].into(), is_refusal: false };
+        assert_eq!(crate::cause::response::reply_of(declared).unwrap_err().code(), Code::FailedPrecondition);
         for (cause, code) in [
             (answered("no database"), Code::Unknown),
             (answered("permission denied: passed on by a handler"), Code::Unknown),
@@ -134,7 +148,7 @@ mod tests {
             (refused("rpc: server is overloaded: more than 1 bytes of calls are waiting"), Code::ResourceExhausted),
             (Cause::ClosedByPeer, Code::Unavailable),
         ] {
-            assert_eq!(cause.code(false), code, "{cause:?}");
+            assert_eq!(cause.code(), code, "{cause:?}");
             assert_eq!(cause.is_layers_answer(), code == Code::PermissionDenied, "{cause:?}");
         }
     }
@@ -145,7 +159,7 @@ mod tests {
         use tonic::Status;
         for status in [3, 5, 6, 7, 9, 10, 11, 16].map(|code| Status::new(code.into(), "no")) {
             let cause = Cause::Refused(WireText::other(format!("{}{status}", REFUSED_PREFIX)));
-            assert_eq!(cause.code(false), status.code().into());
+            assert_eq!(cause.code(), status.code().into());
             assert!(cause.is_layers_answer());
         }
         let expired = Status::cancelled(tonic::TimeoutExpired(()).to_string());

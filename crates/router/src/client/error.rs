@@ -17,7 +17,7 @@ impl CallError {
 
     pub(super) fn of_codec(method: &'static str, cause: Cause) -> Self {
         let attempts = u32::from(matches!(cause, Cause::Decode(_)));
-        let (code, is_timeout) = (cause.code(false), false);
+        let (code, is_timeout) = (cause.code(), false);
         Self::of_router(method, SendError { cause, server: None, attempts, attempts_sent: attempts, is_timeout, code })
     }
 
@@ -34,7 +34,7 @@ impl CallError {
     /// Returns the error text that the server has responded with, such as `Permission denied`.
     pub fn answered(&self) -> Option<&str> {
         match &self.failure.cause {
-            Cause::Answered(text) | Cause::Refused(text) => Some(text.as_str()),
+            Cause::Answered(_) | Cause::Refused(_) => Some(self.failure.cause.message()),
             _ => None,
         }
     }

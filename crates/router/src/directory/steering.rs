@@ -51,11 +51,10 @@ impl Directory {
         self.best_fitness(datacenter, choice, now).unwrap_or(Fitness::Down)
     }
 
-    /// Returns true if the text of a failed dial has the address of one of a datacenter's servers.
-    pub(crate) fn has_server_named_in(&self, datacenter: &str, error: &str) -> bool {
+    /// Returns true if `is_named` accepts the address of one of a datacenter's servers. A server that was given by name has its address
+    /// as that name.
+    pub(crate) fn has_server_named(&self, datacenter: &str, is_named: impl Fn(&str) -> bool) -> bool {
         let mut servers = self.datacenters.get(datacenter).into_iter().flatten().flat_map(|list| &list.servers);
-        // Go writes `dial tcp LOCAL->REMOTE: …`. A server that was given by name has its address as that name.
-        let is_named = |address: &str| error.split([' ', '>']).any(|word| word.strip_suffix(':') == Some(address));
         servers.any(|listed| is_named(&listed.peer.address.to_string()) || is_named(&listed.peer.name))
     }
 

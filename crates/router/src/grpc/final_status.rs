@@ -6,9 +6,9 @@ use proconsul_http2::fields;
 use tonic::Status;
 
 use crate::{
-    cause::Cause,
+    cause::{Cause, origin::is_of_possible_proxy},
     directory::Origin,
-    http2::answer::{AnswerBody, BodyObserver, MessageCount, is_of_possible_proxy},
+    http2::answer::{AnswerBody, BodyObserver, MessageCount},
     liveness::now,
     router::OpenCall,
     status::Code,

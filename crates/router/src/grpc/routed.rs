@@ -14,9 +14,12 @@ use super::{AnswerBody, Http2Settings, final_status};
 use crate::{
     Cause, Destination, ErrorChain, NoRoute, Outgoing, Persistence, Policy, RetryPolicy, Router, SendError,
     SendOptions,
-    cause::Fact,
+    cause::{
+        Fact,
+        origin::{status_of_cause, with_outcome},
+    },
     http2::{
-        answer::{deadline_exceeded, status_of_cause, with_outcome},
+        answer::deadline_exceeded,
         overload::Overload,
         transport::{GrpcRequest, retryable_status},
     },

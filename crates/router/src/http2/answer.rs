@@ -1,7 +1,6 @@
 //! Response bodies, which end with the call's deadline, and the statuses of calls without a response.
 use std::{
     collections::VecDeque,
-    error::Error,
     fmt,
     future::poll_fn,
     pin::Pin,
@@ -32,7 +31,14 @@ use super::{
     replay::REPEATABLE_BYTES_MAX,
     timeouts::ResponseTimer,
 };
-use crate::{Cause, ErrorChain, cause::Fact, liveness::InFlight};
+use crate::{
+    Cause,
+    cause::{
+        Fact,
+        origin::{of_possible_proxy, with_outcome},
+    },
+    liveness::InFlight,
+};
 
 /// Metadata key with which a server's dispatch says that it has refused the call before any handler.
 const NOT_RUN_KEY: &str = "proconsul-not-run";
@@ -317,65 +323,6 @@ pub fn status_in(metadata: &HeaderMap) -> Option<Status> {
     Status::from_header_map(&metadata)
 }
 
-/// Source of a status that is not a handler's. A source never crosses the wire, so no server and no handler can forge it.
-#[derive(Debug, thiserror::Error)]
-#[error("{kind}")]
-struct NoAnswer {
-    kind: NoAnswerKind,
-    /// Some attempt may have reached a handler.
-    may_have_run: bool,
-}
-
-/// What the last attempt has got in place of a handler's response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-enum NoAnswerKind {
-    #[error("no server has answered")]
-    Nothing,
-    #[error("the server has refused the call")]
-    Refusal,
-    #[error("the status is that of the server, or of a proxy before it")]
-    PossibleProxy,
-}
-
-fn facts(status: &Status) -> Option<&NoAnswer> {
-    status.source()?.downcast_ref()
-}
-
-fn kind_of(status: &Status) -> Option<NoAnswerKind> {
-    facts(status).map(|facts| facts.kind)
-}
-
-/// Returns whether a server answered with this status; else a channel of this crate made it, since no answer came.
-pub fn is_answer(status: &Status) -> bool {
-    kind_of(status) != Some(NoAnswerKind::Nothing)
-}
-
-/// Returns true if no server can have received the call that ended with this status, because none could be connected to.
-pub fn is_unsent(status: &Status) -> bool {
-    facts(status).is_some_and(|facts| facts.kind == NoAnswerKind::Nothing && !facts.may_have_run)
-}
-
-/// Returns true for a status from [`unavailable_of_possible_proxy`].
-pub(crate) fn is_of_possible_proxy(status: &Status) -> bool {
-    kind_of(status) == Some(NoAnswerKind::PossibleProxy)
-}
-
-/// Returns whether a handler may have run, if the status is not the response of a handler.
-pub fn may_have_run(status: &Status) -> Option<bool> {
-    facts(status).map(|facts| facts.may_have_run)
-}
-
-/// Marks a status as not the handler's, and records whether a handler may have run.
-pub fn with_outcome(status: Status, may_have_run: bool) -> Status {
-    let kind = kind_of(&status).unwrap_or(NoAnswerKind::Nothing);
-    marked(status, kind, may_have_run)
-}
-
-fn marked(mut status: Status, kind: NoAnswerKind, may_have_run: bool) -> Status {
-    status.set_source(Arc::new(NoAnswer { kind, may_have_run }));
-    status
-}
-
 /// Status of a call without an answer.
 pub(crate) fn no_answer(code: Code, why: impl Into<String>) -> Status {
     with_outcome(Status::new(code, why), true)
@@ -399,17 +346,6 @@ pub(crate) fn missing_status(deadline: Option<Instant>) -> Status {
     no_answer(Code::Unavailable, "the response has ended without a gRPC status: its server or a proxy may have stopped")
 }
 
-/// Returns the status of a call whose last attempt has failed with this cause.
-pub(crate) fn status_of_cause(cause: Cause, may_have_run: bool) -> Status {
-    let kind = if cause.fact() == Fact::Refused { NoAnswerKind::Refusal } else { NoAnswerKind::Nothing };
-    let status = match cause {
-        Cause::Grpc(Fact::Answered, status) => return status,
-        Cause::Grpc(_, status) => status,
-        cause => Status::unavailable(ErrorChain(&cause).to_string()),
-    };
-    marked(status, kind, may_have_run)
-}
-
 fn is_due(deadline: Option<Instant>) -> bool {
     deadline.is_some_and(|deadline| deadline <= Instant::now() + DEADLINE_SLACK)
 }
@@ -420,7 +356,7 @@ fn is_due(deadline: Option<Instant>) -> bool {
 /// a peer that may be a proxy, this status does not say whether a handler has run.
 pub(crate) fn unavailable_of_possible_proxy(fields: &HeaderMap) -> Option<Status> {
     fields::find(fields, "grpc-status").filter(|code| *code == "14")?;
-    Some(marked(Status::from_header_map(fields)?, NoAnswerKind::PossibleProxy, true))
+    Some(of_possible_proxy(Status::from_header_map(fields)?))
 }
 
 /// Returns the status for the head of a response that is no gRPC server's, such as the error page of a proxy.

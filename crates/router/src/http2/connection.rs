@@ -21,7 +21,6 @@ use super::{Http2Settings, connections::OnMaxAge, health::HealthWatches};
 use crate::{
     Cause, Io,
     liveness::{Liveness, now},
-    pool::no_greeting,
 };
 
 /// A connection whose server has sent its SETTINGS. It closes when its pool and all its calls have dropped it.
@@ -82,9 +81,7 @@ impl Connection {
             request_header_bytes_max: AtomicU32::new(u32::MAX),
         });
         let mut driver = Box::new(Driver::new(io, Arc::clone(&shared), settings.is_consul_port));
-        poll_fn(|cx| driver.poll_handshake(cx))
-            .await
-            .map_err(|failure| no_greeting(server.to_owned(), "HTTP/2", Some(&failure)))?;
+        poll_fn(|cx| driver.poll_handshake(server, cx)).await?;
         let handshake = now() - began;
         let marks_refusals = shared.state.lock().session.marks_refusals();
         let is_known = marks_refusals || settings.is_consul_port;

@@ -18,7 +18,7 @@ use super::{Http2Settings, connection::Connection};
 use crate::{
     Cause, Peer, Pool, Route,
     liveness::{Standing, now},
-    pool::{Progress, no_greeting},
+    pool::{NoGreeting, Progress},
 };
 
 /// Time after which a call that waits for a dial checks the existing connections again.
@@ -158,7 +158,7 @@ impl Connections {
                     let left = limit.saturating_sub(now() - began);
                     let started =
                         timeout(left, Connection::start(Box::new(io), &this.server, &this.settings, began)).await;
-                    started.unwrap_or_else(|_| Err(no_greeting(this.server.to_string(), "HTTP/2", None)))
+                    started.unwrap_or_else(|_| Err(NoGreeting::Silence.cause(this.server.to_string(), "HTTP/2")))
                 }
                 Ok(Err(cause)) => Err(cause),
                 Err(_) => Err(this.failure(DialCause::TimedOut(limit))),

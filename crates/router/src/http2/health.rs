@@ -28,6 +28,7 @@ use super::{
 };
 use crate::{
     Backoff, Cause,
+    cause::origin::status_of_cause,
     liveness::{SILENCE, now},
 };
 
@@ -159,7 +160,7 @@ impl HealthCall {
     /// # Errors
     /// There is no response, or it is not gRPC's.
     pub async fn send(self, request: Request<Body>) -> Result<Response<Body>, Status> {
-        let failed = |cause: Cause| answer::status_of_cause(cause, true);
+        let failed = |cause: Cause| status_of_cause(cause, true);
         let (parts, body) = request.into_parts();
         let request = GrpcRequest::new(parts, body);
         let block = request.encode_head(

@@ -1,13 +1,13 @@
 //! What a failed attempt means to its caller. `failures.md`, beside this file, shows the result for each kind of failure and caller.
 use std::time::Duration;
 
-use proconsul_types::{Advice, Operation, WireText, internal::token_limit};
+use proconsul_types::{Advice, Operation, WireText};
 use proconsul_yamux::OpenError;
 
 use super::{CallPlan, Caller, Persistence};
 use crate::{
     Backoff, Code,
-    cause::{Cause, Fact, Pushback},
+    cause::{Cause, Fact, Pushback, texts::is_denial},
 };
 
 /// Shortest time limit whose expiry says something about the server and not about the caller.
@@ -138,8 +138,8 @@ impl ServerEffect {
 }
 
 impl CallPlan<'_> {
-    /// Classifies a failure of this call. `is_declared`: a net/rpc error has a value of the method's own type.
-    pub(crate) fn classify(&self, cause: &Cause, is_declared: bool) -> Classification {
+    /// Classifies a failure of this call.
+    pub(crate) fn classify(&self, cause: &Cause) -> Classification {
         let caller = self.policy.caller;
         let (fact, remedy) = (caller.fact(cause), caller.remedy(cause));
         let is_rejection = caller.is_consuls() && cause.is_rejection();
@@ -151,9 +151,9 @@ impl CallPlan<'_> {
             remedy,
             server: caller.effect_on_server(cause),
             code: match cause {
-                _ if caller.is_consuls() && cause.is_whole_denial() => Code::PermissionDenied,
+                _ if caller.is_consuls() && is_denial(cause) => Code::PermissionDenied,
                 _ if is_rejection => Code::ResourceExhausted,
-                _ => cause.code(is_declared),
+                _ => cause.code(),
             },
             is_refusal,
             is_result: cause.fact() == Fact::Answered && !cause.is_of_dispatch() && remedy == Remedy::Report,
@@ -265,8 +265,7 @@ impl Caller {
             ServerEffect::Late => ServerEffect::LateAndLosesPlace,
             ServerEffect::Responded if cause.is_own_lack_of_leader() => ServerEffect::LacksLeader,
             ServerEffect::Responded if cause.is_unable_to_serve() => ServerEffect::CannotServe,
-            // A token's own limit follows the token to every server.
-            ServerEffect::Responded if token_limit::is_error(cause.message().as_bytes()) => ServerEffect::Responded,
+            ServerEffect::Responded if cause.is_token_limit() => ServerEffect::Responded,
             ServerEffect::Responded if self.is_program() && cause.is_acl_denial() => ServerEffect::Responded,
             ServerEffect::Responded => ServerEffect::LosesPlace,
             effect => effect,

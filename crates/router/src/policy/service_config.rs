@@ -2,13 +2,13 @@
 //! [`GrpcOptions::retries`](crate::grpc::GrpcOptions::retries). Pure.
 use std::time::Duration;
 
-use proconsul_types::{Operation, WireText, internal::token_limit};
-use tonic::{Code, Status};
+use proconsul_types::WireText;
+use tonic::Code;
 
 use super::{Caller, Policy, Remedy};
 use crate::{
     Backoff, NoRoute,
-    cause::{Cause, Fact, Pushback},
+    cause::{Cause, Fact, Pushback, texts::is_transient},
 };
 
 /// Number of attempts of a call, the first one included; as in Consul's agents.
@@ -45,23 +45,6 @@ fn only_reads(path: &str) -> bool {
 /// Returns true if the response of one of Consul's reads is a stream of changes.
 fn is_subscription(path: &str) -> bool {
     only_reads(path) && (path.contains("/Watch") || path.ends_with("/Subscribe"))
-}
-
-/// Returns false for the errors that each attempt would get again, such as `ACL not found`.
-fn is_transient(status: &Status) -> bool {
-    let text = WireText::other(status.message().to_owned());
-    match status.code() {
-        _ if text == WireText::NO_SERVERS || token_limit::is_error(text.as_str().as_bytes()) => false,
-        // Only this text proves that no handler has run, so that a write may be made again too.
-        Code::ResourceExhausted => text == WireText::RATE_LIMITED,
-        // The first two are the codes of a stream that was reset.
-        Code::Cancelled | Code::Internal | Code::DeadlineExceeded | Code::Unavailable => true,
-        _ if text == WireText::NO_PATH_TO_DATACENTER => true,
-        _ => {
-            let as_on_netrpc = Cause::Answered(text);
-            as_on_netrpc.is_not_forwarded() || as_on_netrpc.advice(Operation::Read).may_retry()
-        }
-    }
 }
 
 /// The service config, as it applies to one call.
@@ -181,6 +164,8 @@ fn may_retry(is_listed: bool, code: Code) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tonic::Status;
+
     use proconsul_proto::methods;
 
     use super::*;

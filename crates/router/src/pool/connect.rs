@@ -3,12 +3,8 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use proconsul_mux::{Route, driver::dial::DialError};
-use proconsul_netrpc::{
-    client::CallError,
-    internal::{Metadata, Payloads, RequestBody, RequestParts, Responded},
-};
+use proconsul_netrpc::internal::{Metadata, Payloads, RequestBody, RequestParts};
 use proconsul_types::{Secret, WireText};
 
 use crate::{
@@ -81,7 +77,7 @@ pub struct Call<'a> {
     pub caller: Option<SocketAddr>,
 }
 
-/// Additions to the header of one call's requests, and the body of its error, for which a [`Cause`] has no room.
+/// Additions to the header of one call's requests.
 #[derive(Debug)]
 pub struct CallExtras<'a> {
     /// Takes the place of the call's body. `None`: the call forwards another caller's body.
@@ -89,20 +85,18 @@ pub struct CallExtras<'a> {
     /// Takes the place of the session's token.
     pub(crate) token: Option<&'a Arc<Secret>>,
     pub(crate) metadata: &'a Metadata,
-    /// The last response with an error.
-    failed: Mutex<Option<Responded>>,
 }
 
 impl<'a> CallExtras<'a> {
     /// Returns the extras of a call that has had no response yet.
     #[inline]
     pub fn new(payloads: &'a dyn Payloads, token: Option<&'a Arc<Secret>>, metadata: &'a Metadata) -> Self {
-        Self { payloads: Some(payloads), token, metadata, failed: Mutex::new(None) }
+        Self { payloads: Some(payloads), token, metadata }
     }
 
     /// Returns the extras of a call whose body is another caller's, and has not been checked against the method's type.
     pub(crate) fn forwarded() -> Self {
-        Self { payloads: None, token: None, metadata: Metadata::NONE, failed: Mutex::new(None) }
+        Self { payloads: None, token: None, metadata: Metadata::NONE }
     }
 
     pub(super) fn is_forwarded(&self) -> bool {
@@ -128,36 +122,5 @@ impl<'a> CallExtras<'a> {
         request.metadata = self.metadata;
         request.passes_baggage = true;
         Ok(request)
-    }
-
-    /// Returns the reply of a response, or keeps the body of its error.
-    ///
-    /// # Errors
-    /// [`Cause::Refused`] if the response's header says so, and otherwise [`Cause::Answered`].
-    pub fn reply_of(&self, response: Responded) -> Result<Bytes, Cause> {
-        if response.error.is_empty() {
-            return Ok(response.body);
-        }
-        if response.is_refusal {
-            return Err(Cause::refused(&response.error));
-        }
-        Err(CallError::Answered(self.failed.lock().insert(response).error.clone()).into())
-    }
-
-    /// Returns true if `cause` stands for a response with a declared error. The body of any other error is an empty map, in one byte.
-    pub(crate) fn is_declared(&self, cause: &Cause) -> bool {
-        let Cause::Answered(text) = cause else { return false };
-        self.failed.lock().as_ref().is_some_and(|it| it.body.len() > 1 && it.error.to_str_lossy() == text.as_str())
-    }
-
-    /// Returns the body of the response that `cause` stands for.
-    pub fn body_of(&self, cause: &Cause) -> Option<Bytes> {
-        self.response_of(cause).map(|response| response.body)
-    }
-
-    /// Returns the response that `cause` stands for. Its error has the server's own bytes, which need not be UTF-8.
-    pub(crate) fn response_of(&self, cause: &Cause) -> Option<Responded> {
-        let response = self.failed.lock().take()?;
-        matches!(cause, Cause::Answered(text) if response.error.to_str_lossy() == text.as_str()).then_some(response)
     }
 }

@@ -35,6 +35,7 @@ use super::{
 };
 use crate::{
     Cause, Io,
+    cause::response::reply_of,
     liveness::{Liveness, PING_TIMEOUT, Standing, Timing},
 };
 
@@ -247,11 +248,7 @@ impl RpcSession {
             }
             Ok(response) => {
                 progress.finish();
-                match extras {
-                    Some(extras) => extras.reply_of(response),
-                    None if response.is_refusal => Err(Cause::refused(&response.error)),
-                    None => Err(client::CallError::Answered(response.error).into()),
-                }
+                reply_of(response)
             }
             Err(error) => {
                 drop(progress);

@@ -60,7 +60,7 @@ fn target_of(name: &str) -> Option<(&str, Option<u16>)> {
 impl ErrorType for Cause {
     fn error_type(&self) -> &'static str {
         match self {
-            Self::Answered(text) | Self::Refused(text) => error_type(text.as_str().as_bytes()),
+            Self::Answered(_) | Self::Refused(_) => error_type(self.message().as_bytes()),
             Self::Unreachable(_) | Self::Dial(_) => "unreachable",
             Self::Open(_) | Self::Lost(_) | Self::Stream(_) | Self::Connection(_) | Self::ClosedByPeer => {
                 "connection_lost"

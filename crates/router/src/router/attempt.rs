@@ -187,7 +187,7 @@ impl<'c> Attempt<'c> {
 
     /// Classifies and records the attempt's failure. The caller gets a `response` with an error as it is, unless another attempt may do better.
     fn fail<T>(&self, cause: Cause, response: Option<T>) -> Result<T, FailedAttempt> {
-        let (plan, class) = (self.plan(), self.call.classify(&cause));
+        let (plan, class) = (self.plan(), self.plan().classify(&cause));
         let Classification { code, is_refusal, .. } = class;
         let status = FinalStatus { method: self.call.method, code, message: cause.message(), is_refusal };
         let is_answer = self.record_failure(&cause, &class, status);

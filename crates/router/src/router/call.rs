@@ -29,7 +29,7 @@ use crate::{
     directory::{Choice, Directory, NoPick, Protocol},
     liveness::now,
     picker::Fitness,
-    policy::{CallKind, CallRules, Classification, PlanOptions},
+    policy::{CallKind, CallRules, PlanOptions},
     pool::{CallExtras, INSECURE_METHODS},
     routes::RequestHead,
 };
@@ -195,10 +195,6 @@ impl<'c> RoutedCall<'c> {
             self.finish(Some(FinalStatus::new(self.method, code)), now());
             error
         })
-    }
-
-    pub(super) fn classify(&self, cause: &Cause) -> Classification {
-        self.driver.plan.classify(cause, self.extras.is_some_and(|extras| extras.is_declared(cause)))
     }
 
     /// Reports the call's final status, once. `None`: an [`OpenCall`](super::OpenCall) reports it.

@@ -17,7 +17,7 @@ use tokio::{
 use super::{Inner, NetRpcCall, consul::cut_off, exchange::OpenRoute, now};
 use crate::{
     Cause, Outcome, Pick, Rebalance, Route,
-    policy::{NOT_SERVING, NOT_SERVING_KEY},
+    policy::NOT_SERVING_KEY,
     pool::{PING, REAP_INTERVAL},
 };
 
@@ -171,7 +171,7 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
     let result = inner.probe(&pick, &ping.call, &ping).await;
     match &result {
         Ok(reply) => set_not_serving(services_not_serving(reply).unwrap_or_default()),
-        Err(Cause::Answered(text)) if text.as_str() == NOT_SERVING => set_not_serving(vec![String::new()]),
+        Err(cause) if cause.is_not_serving() => set_not_serving(vec![String::new()]),
         Err(Cause::Answered(_) | Cause::Refused(_)) => set_not_serving(Vec::new()),
         // Without a response, the last report holds.
         Err(_) => {}

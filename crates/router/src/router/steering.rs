@@ -287,7 +287,7 @@ impl RoutedCall<'_> {
     pub(super) fn remaining(&self, failure: &mut FailedAttempt) -> Remaining {
         let (plan, Destination::Datacenter(datacenter)) = (&self.driver.plan, self.to) else { return Remaining::Tried };
         let is_unforwarded = failure.cause.is_not_connected() && failure.class(plan).fact == Fact::Refused;
-        if is_unforwarded && self.may_be_for_other_datacenter(failure.cause.message()) {
+        if is_unforwarded && self.may_be_for_other_datacenter(&failure.cause) {
             return Remaining::Nothing;
         }
         let remaining = self.best_remaining(failure);
@@ -337,12 +337,13 @@ impl RoutedCall<'_> {
 
     /// Returns true if a server that could not connect onwards may have tried another datacenter, and not its leader.
     /// No election helps then. A client need not know its datacenter's name, so a listed address in the error decides too.
-    fn may_be_for_other_datacenter(&self, error: &str) -> bool {
+    fn may_be_for_other_datacenter(&self, cause: &Cause) -> bool {
         let names_other =
             datacenter_of(self.request.body).is_some_and(|named| named.to_str_lossy() != self.datacenter());
         // Some datacenters may have applied a write that goes to all of them.
         self.driver.plan.goes_to_all_datacenters()
-            || names_other && !self.router.directory.lock().has_server_named_in(self.datacenter(), error)
+            || names_other
+                && !self.router.directory.lock().has_server_named(self.datacenter(), |name| cause.names_dialled(name))
     }
 
     /// Returns true if this failure ends the call as soon as its split has no untried server.

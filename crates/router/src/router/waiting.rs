@@ -93,7 +93,7 @@ impl RoutedCall<'_> {
     /// # Errors
     /// The hold time is over, so this failure ends the call.
     fn hold(&self, failure: FailedAttempt, now: Instant) -> Result<Option<Instant>, FailedAttempt> {
-        let class = self.classify(&failure.cause);
+        let class = self.driver.plan.classify(&failure.cause);
         let hold_left = match self.is_final_in_split(&failure.cause) {
             true => Duration::ZERO,
             false => self.driver.attempts().hold_left(&self.driver.plan, &class, now),

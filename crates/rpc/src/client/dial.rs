@@ -20,13 +20,10 @@ use proconsul_mux::internal::DialledExt as _;
 use proconsul_mux::{
     Route,
     driver::dial::{Cause, DialError, Step, Via, dial_from},
-    internal::connect_from,
+    internal::{connect_from, is_peer_alert},
     preamble,
 };
-use proconsul_router::{
-    Io, Peer,
-    internal::{SERVICE_DIAL_TIMEOUT, TLS_ALERT},
-};
+use proconsul_router::{Io, Peer, internal::SERVICE_DIAL_TIMEOUT};
 use tokio::{io::AsyncWriteExt, net::ToSocketAddrs, time::timeout};
 #[cfg(feature = "tls")]
 use {
@@ -218,7 +215,7 @@ pub(super) fn is_wrong_certificate(step: Step, error: &io::Error) -> bool {
         return true;
     }
     // An alert during the handshake may also come from a server that has not understood net/rpc's type byte.
-    if step == Step::Handshake { error.kind() == WRONG_CERTIFICATE } else { error.to_string().contains(TLS_ALERT) }
+    if step == Step::Handshake { error.kind() == WRONG_CERTIFICATE } else { is_peer_alert(error) }
 }
 
 /// Adds the method that fixes a failed handshake to its cause.

@@ -6,7 +6,7 @@ use proconsul_compact::lending;
 use proconsul_netrpc::Encode;
 use proconsul_router::{
     Destination,
-    internal::{CallExtras, INSECURE_METHODS, TimeLimits, open_stream, options_with_extras},
+    internal::{CallExtras, INSECURE_METHODS, TimeLimits, error_body, open_stream, options_with_extras},
 };
 use serde::de::DeserializeOwned;
 
@@ -175,7 +175,7 @@ impl Servers {
         } else {
             self.router.send(to, call, sending).await.map(Returned::Reply)
         };
-        result.map_err(|error| Failure { value: extras.body_of(&error.cause), error: call_error(method, error) })
+        result.map_err(|error| Failure { value: error_body(&error.cause), error: call_error(error) })
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) enum HeldBack {
     Stream(Box<Opened>),
     /// A query that will wait is not sent yet, so that it uses up neither the time nor the permits of the layers.
     Query(CallOptions),
-    /// The text and the body of an error.
+    /// A handler's error, and its body. Layers get a [`CallError::Failed`], which has no room for the body, and may replace it.
     TypedError(String, Bytes),
 }
 
@@ -179,8 +179,8 @@ impl Outgoing {
             }
             (Ok(Response(Reply::NetRpc(reply))), _) => Ok(Returned::Reply(reply)),
             (Ok(_), _) => Err(Failure::unknown(FOREIGN_RESPONSE)),
-            (Err(error), Some(HeldBack::TypedError(text, value))) if text == error.to_string() => {
-                Err(Failure { error, value: Some(value) })
+            (Err(CallError::Failed(text)), Some(HeldBack::TypedError(own, value))) if text == own => {
+                Err(Failure { error: CallError::Failed(text), value: Some(value) })
             }
             (Err(error), _) => Err(error.into()),
         }
@@ -236,10 +236,10 @@ async fn send_netrpc(
         match servers.call(&head, body, &options, &mut { options.limits }).await {
             Ok(Returned::Reply(reply)) => (Ok(reply), None),
             Ok(Returned::Stream(opened)) => (Ok(Bytes::new()), Some(HeldBack::Stream(opened))),
-            Err(Failure { error, value }) => {
-                let left = value.map(|value| HeldBack::TypedError(error.to_string(), value));
-                (Err(error), left)
+            Err(Failure { error: CallError::Failed(text), value: Some(value) }) => {
+                (Err(CallError::Failed(text.clone())), Some(HeldBack::TypedError(text, value)))
             }
+            Err(Failure { error, .. }) => (Err(error), None),
         }
     };
     *held_back.lock() = left;

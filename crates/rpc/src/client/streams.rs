@@ -61,7 +61,7 @@ impl Opened {
             deadline.map(|end| end.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
         let mut client = stream.into_client();
         let response = request.send_on(&mut client).await?;
-        let reply = extras.reply_of(response)?;
+        let reply = proconsul_router::internal::reply_of(response)?;
         let (io, read_ahead) = client.into_parts();
         Ok(Box::new(Self { io, reply, read_ahead, deadline, call: None }))
     }
@@ -279,7 +279,7 @@ impl Replies {
                 Frame::Error(text) => {
                     let (text, value) = (String::from_utf8_lossy(&text), self.error_value.take());
                     self.report(|call| call.fail(&text, value.is_some()));
-                    return Err(Failure { error: error_texts::read(self.head.method, &text), value });
+                    return Err(Failure { error: error_texts::read(&text), value });
                 }
             }
         }

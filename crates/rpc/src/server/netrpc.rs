@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use proconsul_layers::internal::{ConnectionMemory, RpcType, Stack, StackLayer};
 use proconsul_netrpc::{
     Answer, Call, Fault, Park, Parked, Registry, ReplyTo,
-    internal::{Arity, Form, RegistryExt as _, ReplyToExt as _, ServerExt as _},
+    internal::{Arity, FaultExt, Form, RegistryExt as _, ReplyToExt as _, ServerExt as _},
     server::Server,
 };
 use proconsul_trace::Span;
@@ -366,7 +366,7 @@ impl Methods {
             return Ok(Reply::NetRpc(permitted?));
         }
         match run(None).await {
-            Err(failure) if error_texts::is_refused(&failure.fault) => Ok(Reply::NetRpc(permitted?)),
+            Err(failure) if failure.fault.is_refusal() => Ok(Reply::NetRpc(permitted?)),
             result => result,
         }
     }

@@ -222,7 +222,7 @@ impl Cluster {
     async fn handle(&self, server: usize, call: Call<'_>) -> Result<Bytes, Cause> {
         self.until(server, |condition| condition != Condition::Frozen).await;
         if let Condition::Refuses(text) = self.condition(server) {
-            return Err(Cause::Answered(WireText::other(text)));
+            return Err(Cause::from(WireText::other(text)));
         }
         let index = methods::find(call.method).unwrap();
         let row = &METHODS[usize::from(index)];
@@ -259,7 +259,7 @@ impl Cluster {
             Ok(Answer::Now(Reply::Encoded(reply))) => Ok(reply),
             Ok(Answer::Now(Reply::Value(value))) => Ok(encoded(&*value).unwrap()),
             Ok(Answer::Later(_)) => unreachable!("the request has no index"),
-            Err(failure) => Err(Cause::Answered(WireText::other(failure.to_string()))),
+            Err(failure) => Err(Cause::from(WireText::other(failure.to_string()))),
         }
     }
 }

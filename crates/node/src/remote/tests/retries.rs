@@ -69,9 +69,9 @@ async fn every_method_is_retried_where_consuls_agent_retries_it() {
     let reference: Value = std::fs::read_to_string(REFERENCE).unwrap().parse().unwrap();
     let methods = reference["methods"].as_array().unwrap();
     assert!(!methods.is_empty());
-    let forwarded = |text: WireText| Cause::Answered(WireText::error_making_call(&text));
+    let forwarded = |text: WireText| Cause::from(WireText::error_making_call(&text));
     let rejections = [WireText::NO_LEADER, WireText::PLEASE_RECHUNK, WireText::RATE_LIMITED];
-    let rejections = [rejections.clone().map(Cause::Answered), rejections.map(forwarded)].concat();
+    let rejections = [rejections.clone().map(Cause::from), rejections.map(forwarded)].concat();
     let losses = ["EOF", "stream closed", "session shutdown"].map(|text| forwarded(WireText::other(text)));
     // The two methods of the insecure route enroll an agent. Consul calls them without its router and its retries.
     for method in methods.iter().filter(|method| method["listener"] == "rpc") {
@@ -84,6 +84,6 @@ async fn every_method_is_retried_where_consuls_agent_retries_it() {
         for cause in losses.iter().chain([&Cause::ClosedByPeer]) {
             assert_eq!(is_retried(name, cause).await, is_read && !NEVER_RESENT.contains(&name), "{name} after {cause}");
         }
-        assert!(!is_retried(name, &Cause::Answered(WireText::PERMISSION_DENIED)).await, "{name}");
+        assert!(!is_retried(name, &Cause::from(WireText::PERMISSION_DENIED)).await, "{name}");
     }
 }

@@ -19,6 +19,7 @@ use proconsul_http2::{
     client::{Failure, Session},
     socket::{Input, Reader, Writer, with_read_buffer},
 };
+use proconsul_mux::internal::is_peer_alert;
 use tokio::{
     io::AsyncWrite,
     runtime::{Handle, RuntimeFlavor},
@@ -28,8 +29,9 @@ use tokio::{
 
 use super::{Shared, State};
 use crate::{
-    Io,
+    Cause, Io,
     liveness::{Timing, now},
+    pool::NoGreeting,
 };
 
 /// Time that a connection without users has to write its last frames.
@@ -64,6 +66,8 @@ pub(super) struct Driver {
     owes_write: bool,
     /// The connection has closed, or has lost all its users.
     is_closing: bool,
+    /// It has closed with the server's TLS alert.
+    has_alert: bool,
 }
 
 impl Driver {
@@ -83,17 +87,21 @@ impl Driver {
             has_yielded: false,
             owes_write: false,
             is_closing: false,
+            has_alert: false,
         }
     }
 
     /// Writes the preface, and waits for the server's SETTINGS.
-    pub(super) fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Failure>> {
+    pub(super) fn poll_handshake(&mut self, server: &str, cx: &mut Context<'_>) -> Poll<Result<(), Cause>> {
         // A failed write is repeated in the turn, which reports it.
         let _preface = self.writer.poll_write(&mut self.io, &mut self.unwritten, cx);
         let _closed = self.poll_turn(cx);
         let session = &self.shared.state.lock().session;
         match session.refusal() {
-            Some(failure) => Poll::Ready(Err(failure.clone())),
+            Some(why) => {
+                let got = if self.has_alert { NoGreeting::Alert(why) } else { NoGreeting::Failure(why) };
+                Poll::Ready(Err(got.cause(server.to_owned(), "HTTP/2")))
+            }
             None if session.has_settings() => Poll::Ready(Ok(())),
             None => Poll::Pending,
         }
@@ -240,6 +248,7 @@ impl Driver {
     }
 
     fn disconnect(&mut self, error: Option<io::Error>) {
+        self.has_alert |= error.as_ref().is_some_and(is_peer_alert);
         self.end(|session| session.disconnect(error.map(|error| error.to_string().into())));
     }
 

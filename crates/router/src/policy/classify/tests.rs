@@ -8,10 +8,9 @@ use crate::{HOLD, NoRoute, Policy, policy::*, router::CALL_BACKOFF};
 
 fn failures() -> Vec<(&'static str, Cause)> {
     let dial = |cause| Cause::Dial(Arc::new(DialError { server: "a".into(), step: Step::Connect, cause }));
-    let answered = |text: &str| Cause::Answered(WireText::other(text.to_owned()));
+    let answered = |text: &str| Cause::from(WireText::other(text.to_owned()));
     let grpc = |code| Cause::Grpc(Fact::Answered, tonic::Status::new(code, ""));
-    let mut of_proxy = tonic::Status::unavailable("");
-    of_proxy.set_source(Arc::new(std::fmt::Error));
+    let of_proxy = crate::cause::origin::of_possible_proxy(tonic::Status::unavailable(""));
     vec![
         ("no server is listed", Cause::NoRoute(NoRoute::NoServer)),
         ("a dial is refused", dial(DialCause::Io(io::ErrorKind::ConnectionRefused.into()))),
@@ -24,16 +23,16 @@ fn failures() -> Vec<(&'static str, Cause)> {
         ("the server is cut off from its leader", Cause::CutOff),
         ("the server marks a refusal", Cause::Refused(WireText::other("rpc: refused: overloaded"))),
         ("a handler's error", answered("no such order")),
-        ("a denial", Cause::Answered(WireText::PERMISSION_DENIED)),
-        ("no cluster leader", Cause::Answered(WireText::NO_LEADER)),
-        ("the leader is not tracked", Cause::Answered(WireText::LEADER_NOT_TRACKED)),
+        ("a denial", Cause::from(WireText::PERMISSION_DENIED)),
+        ("no cluster leader", Cause::from(WireText::NO_LEADER)),
+        ("the leader is not tracked", Cause::from(WireText::LEADER_NOT_TRACKED)),
         ("a leadership transfer", answered("raft apply failed: leadership transfer in progress")),
         ("no longer the leader", answered("raft apply failed: node is not the leader")),
-        ("a server's rate limit", Cause::Answered(WireText::RATE_LIMITED)),
-        ("the leader's rate limit", Cause::Answered(WireText::RATE_LIMITED_AT_LEADER)),
-        ("the server cannot connect onwards", Cause::Answered(WireText::error_getting_client("no route to host"))),
+        ("a server's rate limit", Cause::from(WireText::RATE_LIMITED)),
+        ("the leader's rate limit", Cause::from(WireText::RATE_LIMITED_AT_LEADER)),
+        ("the server cannot connect onwards", Cause::from(WireText::error_getting_client("no route to host"))),
         ("the server's own connection is lost", answered("rpc error making call: EOF")),
-        ("the datacenter is down", Cause::Answered(WireText::DATACENTER_NOT_AVAILABLE)),
+        ("the datacenter is down", Cause::from(WireText::DATACENTER_NOT_AVAILABLE)),
         ("gRPC's `UNAVAILABLE`", grpc(tonic::Code::Unavailable)),
         ("the same from a possible proxy", Cause::Grpc(Fact::Answered, of_proxy)),
         ("gRPC's `RESOURCE_EXHAUSTED`", grpc(tonic::Code::ResourceExhausted)),
@@ -61,8 +60,7 @@ fn the_table_shows_each_failure_as_each_caller_classifies_it() {
             let (persistence, hold, backoff) = (Persistence::Hold, HOLD, CALL_BACKOFF);
             let rules =
                 CallRules { policy, is_repeatable: true, waits: false, persistence, hold, backoff, timeout: None };
-            let Classification { fact, remedy, server, .. } =
-                rules.plan(PlanOptions::default()).classify(&cause, false);
+            let Classification { fact, remedy, server, .. } = rules.plan(PlanOptions::default()).classify(&cause);
             let server =
                 if matches!(cause, Cause::NoRoute(_)) { "there is none".into() } else { format!("{server:?}") };
             let cells = format!("{} | {remedy:?} | {server}", if fact.may_have_run() { "yes" } else { "no" });

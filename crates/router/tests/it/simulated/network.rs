@@ -273,9 +273,7 @@ impl Connection {
                 self.network.with(self.address, |machine| machine.leader.clone()).filter(|_| self.has_leader());
             return Ok(proconsul_msgpack::to_vec(&leader.unwrap_or_default()).expect("a string is encoded").into());
         }
-        refusal
-            .filter(|_| call.method == READ || write.is_some())
-            .map_or(Ok(Bytes::new()), |text| Err(Cause::Answered(text)))
+        refusal.filter(|_| call.method == READ || write.is_some()).map_or(Ok(Bytes::new()), |text| Err(text.into()))
     }
 
     fn has_leader(&self) -> bool {
@@ -290,7 +288,7 @@ impl Connection {
             match method {
                 WATCH if !self.has_leader() || self.network.world().applied.is_empty() => {}
                 READ | WRITE if !self.has_leader() && began.elapsed() < HOLD => {}
-                READ | WRITE if !self.has_leader() => return Err(Cause::Answered(WireText::NO_LEADER)),
+                READ | WRITE if !self.has_leader() => return Err(Cause::from(WireText::NO_LEADER)),
                 _ => return Ok(()),
             }
             sleep(Duration::from_millis(250)).await;

@@ -10,12 +10,12 @@ use std::{
 };
 
 use proconsul_layers::internal::{CallTimer, MethodMetrics, RpcType, server_span, set_server_status};
-use proconsul_netrpc::{Answer, Call, Fault};
+use proconsul_netrpc::{Answer, Call, Fault, internal::FaultExt};
 use proconsul_router::{Code, internal::code_of_error};
 use proconsul_trace::Span;
 use proconsul_types::Outcome;
 
-use crate::{Method, error_texts, method::Failure};
+use crate::{Method, method::Failure};
 
 /// The series of a server's methods.
 pub(super) struct Series {
@@ -59,7 +59,7 @@ pub(super) fn status_of(failure: &Failure) -> Code {
 }
 
 pub(super) fn status_of_fault(fault: &Fault) -> Code {
-    code_of_error(&String::from_utf8_lossy(fault.text.as_bytes()), error_texts::is_refused(fault), false)
+    code_of_error(&String::from_utf8_lossy(fault.text.as_bytes()), fault.is_refusal(), false)
 }
 
 #[derive(Clone)]
@@ -126,7 +126,7 @@ impl<F: Future<Output = Result<Answer, Fault>> + Unpin> Future for MeasuredFutur
             }
             // Without streams, only a typed error is parked.
             Ok(Answer::Later(_)) => (Code::FailedPrecondition, false),
-            Err(fault) => (status_of_fault(fault), error_texts::is_refused(fault)),
+            Err(fault) => (status_of_fault(fault), fault.is_refusal()),
         };
         timer.into_iter().for_each(|mut timer| timer.finish(code as usize));
         set_server_status(span.context(), code as usize, is_refusal);

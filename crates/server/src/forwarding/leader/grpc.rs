@@ -83,7 +83,7 @@ impl LeaderTransport for GrpcCall<'_> {
             Err(status) if is_unsent(&status) => failed(status, UNSENT),
             Err(status) => failed(status.clone(), Cause::Grpc(Fact::Lost, status)),
             Ok(response) => match Status::from_header_map(response.headers()).and_then(|it| self.rejection(&it)) {
-                Some(text) => (Forwarded::Response(response.map(|_| Body::empty())), Some(Cause::Answered(text))),
+                Some(text) => (Forwarded::Response(response.map(|_| Body::empty())), Some(text.into())),
                 None => (Forwarded::Response(response.map(Body::new)), None),
             },
         }

@@ -56,7 +56,7 @@ impl LeaderTransport for NetRpcCall<'_> {
             self.forwarder.servers.send(Destination::Server { datacenter: &datacenter, address }, self.call).await;
         let cause = sent.as_ref().err().map(|error| match error {
             ForwardError::NotSent(_) => UNSENT,
-            ForwardError::Failed(fault) => Cause::Answered(WireText::other(fault.text.to_string())),
+            ForwardError::Failed(fault) => Cause::from(WireText::other(fault.text.to_string())),
             ForwardError::UnknownDatacenter => Cause::Closed,
         });
         (sent.map(reply).map_err(Failure::from), cause)

@@ -1,0 +1,82 @@
+//! Where a gRPC status comes from, if it is not a handler's. tonic's `Status` has no field for that, so it is the status's typed source.
+use std::{error::Error, sync::Arc};
+
+use tonic::Status;
+
+use super::{Cause, Fact};
+use crate::ErrorChain;
+
+/// Source of a status that is not a handler's. A source never crosses the wire, so no server and no handler can forge it.
+#[derive(Debug, thiserror::Error)]
+#[error("{kind}")]
+struct NoAnswer {
+    kind: NoAnswerKind,
+    /// Some attempt may have reached a handler.
+    may_have_run: bool,
+}
+
+/// What the last attempt has got in place of a handler's response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum NoAnswerKind {
+    #[error("no server has answered")]
+    Nothing,
+    #[error("the server has refused the call")]
+    Refusal,
+    #[error("the status is that of the server, or of a proxy before it")]
+    PossibleProxy,
+}
+
+fn facts(status: &Status) -> Option<&NoAnswer> {
+    status.source()?.downcast_ref()
+}
+
+fn kind_of(status: &Status) -> Option<NoAnswerKind> {
+    facts(status).map(|facts| facts.kind)
+}
+
+/// Returns whether a server answered with this status; else a channel of this crate made it, since no answer came.
+pub fn is_answer(status: &Status) -> bool {
+    kind_of(status) != Some(NoAnswerKind::Nothing)
+}
+
+/// Returns true if no server can have received the call that ended with this status, because none could be connected to.
+pub fn is_unsent(status: &Status) -> bool {
+    facts(status).is_some_and(|facts| facts.kind == NoAnswerKind::Nothing && !facts.may_have_run)
+}
+
+/// Marks `UNAVAILABLE` before any message, from a peer that may be a proxy.
+pub(crate) fn of_possible_proxy(status: Status) -> Status {
+    marked(status, NoAnswerKind::PossibleProxy, true)
+}
+
+/// Returns true for a status from [`of_possible_proxy`].
+pub(crate) fn is_of_possible_proxy(status: &Status) -> bool {
+    kind_of(status) == Some(NoAnswerKind::PossibleProxy)
+}
+
+/// Returns whether a handler may have run, if the status is not the response of a handler.
+pub fn may_have_run(status: &Status) -> Option<bool> {
+    facts(status).map(|facts| facts.may_have_run)
+}
+
+/// Marks a status as not the handler's, and records whether a handler may have run.
+pub fn with_outcome(status: Status, may_have_run: bool) -> Status {
+    let kind = kind_of(&status).unwrap_or(NoAnswerKind::Nothing);
+    marked(status, kind, may_have_run)
+}
+
+fn marked(mut status: Status, kind: NoAnswerKind, may_have_run: bool) -> Status {
+    status.set_source(Arc::new(NoAnswer { kind, may_have_run }));
+    status
+}
+
+/// Returns the status of a call whose last attempt has failed with this cause.
+pub(crate) fn status_of_cause(cause: Cause, may_have_run: bool) -> Status {
+    let kind = if cause.fact() == Fact::Refused { NoAnswerKind::Refusal } else { NoAnswerKind::Nothing };
+    let status = match cause {
+        Cause::Grpc(Fact::Answered, status) => return status,
+        Cause::Grpc(_, status) => status,
+        cause => Status::unavailable(ErrorChain(&cause).to_string()),
+    };
+    marked(status, kind, may_have_run)
+}
