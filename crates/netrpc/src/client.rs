@@ -25,7 +25,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 pub use self::multiplexed::MultiplexedClient;
-use self::request::{RequestBody, RequestParts, Responded};
+use self::request::{CallHeader, RequestBody, RequestParts, Responded};
 use crate::{
     HEADER_BYTES_MAX,
     extras::Payload,
@@ -169,7 +169,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         timeout: Option<Duration>,
         caller: Option<SocketAddr>,
     ) -> Result<Bytes, CallError> {
-        let request = RequestParts { timeout, caller, ..RequestParts::new(method, RequestBody::Plain(body)) };
+        let header = CallHeader { caller, ..CallHeader::new(method) };
+        let request = RequestParts { timeout, ..RequestParts::new(&header, RequestBody::Plain(body)) };
         let Responded { error, body, .. } = self.send(&request).await?;
         if error.as_bytes().is_empty() { Ok(body) } else { Err(CallError::Answered(error)) }
     }
@@ -182,11 +183,11 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         self.seq += 1;
         let seq = RequestSeq(self.seq);
         self.broken = true;
-        let token_use = self.support.plan(&mut self.kept_token, parts.token);
+        let token_use = self.support.plan(&mut self.kept_token, parts.header.token);
         let is_sent = {
             let takes_parts = self.submit.is_some() || self.io.is_write_vectored();
             let copied = parts.body.whole().filter(|body| body.len() <= COPY_BYTES_MAX || !takes_parts);
-            let token = parts.token.or(self.token.as_ref());
+            let token = parts.header.token.or(self.token.as_ref());
             let token = token.filter(|_| token_use != TokenUse::Same).map(|token| token.reveal().as_bytes());
             let header_bytes = HEADER_ROOM_BYTES + token.map_or(0, <[u8]>::len);
             let mut request = Vec::with_capacity(header_bytes + copied.map_or(0, <[u8]>::len));
@@ -219,7 +220,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         }
         if token_use == TokenUse::Keep {
             self.support.note(is_token_kept);
-            self.kept_token = parts.token.filter(|_| is_token_kept).cloned();
+            self.kept_token = parts.header.token.filter(|_| is_token_kept).cloned();
         }
         let reply = self.value(seq, REPLY_BYTES_MAX).await?;
         self.broken = !is_sent;

@@ -14,7 +14,7 @@ pub use crate::{
 pub use crate::{
     client::{
         idle_streams::{IdleStreams, StreamLease},
-        request::{RequestBody, RequestParts, Responded, submitting_client},
+        request::{CallHeader, RequestBody, RequestParts, Responded, submitting_client},
     },
     server::{
         connection::ConnectionExt,

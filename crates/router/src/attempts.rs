@@ -4,15 +4,20 @@ pub(crate) mod agent_retries; // the unary gRPC calls of an agent's HTTP API
 mod count; // how many attempts a call has left
 mod dial_pause; // the pause between dials, which all calls to a server share
 mod driver; // starts and polls the attempts of a call
+mod end; // every way in which a call ends
 mod error; // errors of calls
+mod events; // what a picker reports between the ends of attempts
 mod schedule; // when the next attempt is due
 mod servers; // which servers a call has used
-mod state; // when a call is sent again, and when it ends
+mod state; // when a call is sent again
 
 use std::sync::{Arc, OnceLock};
 
-use self::state::Decision;
-pub(crate) use self::{dial_pause::DialPause, state::Attempts};
+use self::state::{Attempts, Decision};
+pub(crate) use self::{
+    dial_pause::DialPause,
+    end::{End, is_final_response},
+};
 pub use self::{
     driver::{Driver, Picker},
     error::{RouteError, SendError},
@@ -33,6 +38,8 @@ pub struct FailedAttempt {
     pub(crate) is_answer: bool,
     /// A picker that gives only a cause leaves this to the driver.
     pub(crate) class: OnceLock<Box<Classification>>,
+    /// The picker already knows that no attempt follows.
+    pub(crate) end: Option<End>,
 }
 
 /// The best server that remains for a call after a failed attempt.
@@ -52,13 +59,17 @@ pub enum Remaining {
 
 impl From<Cause> for FailedAttempt {
     fn from(cause: Cause) -> Self {
-        Self { was_sent: !cause.is_unsent(), is_answer: false, cause, server: None, class: OnceLock::new() }
+        Self { was_sent: !cause.is_unsent(), is_answer: false, cause, server: None, class: OnceLock::new(), end: None }
     }
 }
 
 impl FailedAttempt {
     pub(crate) fn class(&self, plan: &CallPlan<'_>) -> &Classification {
         self.class.get_or_init(|| Box::new(plan.classify(&self.cause)))
+    }
+
+    pub(crate) fn ending(self, end: End) -> Self {
+        Self { end: Some(end), ..self }
     }
 
     fn server_id(&self) -> Option<ServerId> {

@@ -28,8 +28,9 @@ pub use self::{
 use crate::{
     Cause, Destination, ErrorResponse, Opened, Outgoing, Route, RouteError, Router, SendError, SendOptions, ServerMeta,
     ServerView,
-    pool::{CallExtras, TimeLimits, waits_for_news},
-    router::named::named_server,
+    pool::{TimeLimits, waits_for_news},
+    request::{Content, RpcRequest, Target},
+    router::{ext::RouterExt, named::named_server},
 };
 
 /// Most attempts of a read that may have run. A request that crashes its server would do the same to each further server.
@@ -121,7 +122,7 @@ impl Client {
     pub async fn send(&self, request: Request) -> Result<Reply, CallError> {
         let Request { method, ref body, is_read, timeout, key } = request;
         let call = Outgoing { method, body, repeatable: is_read, timeout, ..Outgoing::default() };
-        match self.0.send(call, SendOptions { key, ..SendOptions::default() }).await {
+        match self.0.send(self.0.request(call, SendOptions { key, ..SendOptions::default() })).await {
             Ok(body) => Ok(Reply { method, body }),
             Err(error) => Err(CallError::of_router(method, error)),
         }
@@ -149,11 +150,14 @@ impl Client {
     /// The error for the request's caller: the server's error unchanged, or else the text with which a Consul server reports a call that
     /// it could not forward, so that an agent retries what it may.
     pub async fn forward(&self, request: &proconsul_netrpc::Request, is_repeatable: bool) -> Result<Bytes, Fault> {
-        let (method, body, extras) = (request.method(), request.body(), CallExtras::forwarded());
+        let (method, body) = (request.method(), request.body());
         // Zero would mean no limit.
         let timeout = request.timeout().map(|left| left.max(Duration::from_nanos(1)));
         let call = Outgoing { method, body, repeatable: is_repeatable, timeout, ..Outgoing::default() };
-        let sent = self.0.send(call, SendOptions { extras: Some(&extras), ..SendOptions::default() }).await;
+        let sent = self
+            .0
+            .send(RpcRequest { content: Content::Forwarded(body), ..self.0.request(call, SendOptions::default()) })
+            .await;
         sent.map_err(|error| match &error.cause {
             // The server's own bytes need not be UTF-8.
             Cause::Answered(ErrorResponse { received: Some(response), .. }) => Fault::answer(response.error.clone()),
@@ -200,15 +204,19 @@ impl Client {
 }
 
 impl Inner {
-    /// Sends a call with the client's limits, unless it has its own timeout.
-    async fn send(&self, call: Outgoing<'_>, options: SendOptions<'_>) -> Result<Bytes, SendError> {
+    /// Returns the record of a call with the client's limits, unless it has its own timeout.
+    fn request<'a>(&'a self, call: Outgoing<'a>, options: SendOptions<'a>) -> RpcRequest<'a> {
         // The codec also reads a list as a struct, so a tuple that begins with a number would pass for `MinQueryIndex`.
         let is_map = matches!(call.body.first(), Some(0x80..=0x8f | 0xde | 0xdf));
         let row = MethodRow { blocking: is_map, ..MethodRow::bare("") };
         let timeout = call.timeout.or_else(|| self.limits.of(&row, call.body)).filter(|limit| !limit.is_zero());
         let call = Outgoing { waits: waits_for_news(&row, call.body), timeout, ..call };
-        let options = SendOptions { runs_max: Some(RUNS_MAX), ..options };
-        Box::pin(self.router.send(Destination::Datacenter(&self.datacenter), call, options)).await
+        RpcRequest { runs_max: RUNS_MAX, ..RpcRequest::new(Target::Datacenter(&self.datacenter), call, options) }
+    }
+
+    /// The router's future is large, and is boxed so that it does not enlarge the user's futures.
+    fn send<'a>(&'a self, request: RpcRequest<'a>) -> BoxFuture<'a, Result<Bytes, SendError>> {
+        Box::pin(async move { self.router.send_request(&request).await })
     }
 
     fn server(&self, name: String) -> Result<ServerMeta, BuildError> {

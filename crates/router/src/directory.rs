@@ -465,19 +465,25 @@ impl Pick {
     fn new(area: Area, listed: &mut Listed, now: Instant) -> Self {
         let is_trial = listed.health.begin(now);
         listed.load.begin(now);
+        let is_suspected = listed.health.is_suspected;
+        Self { area, id: listed.id, is_suspected, is_trial, ..Self::unlisted(&listed.peer, now) }
+    }
+
+    /// Returns the pick of a server that has no record. No list has its ID, so the directory ignores all reports about it.
+    pub(crate) fn unlisted(server: &Arc<Peer>, now: Instant) -> Self {
         Self {
-            server: Arc::clone(&listed.peer),
-            area,
-            id: listed.id,
+            server: Arc::clone(server),
+            area: Area::Lan,
+            id: ServerId(u64::MAX),
             began: now,
-            is_suspected: listed.health.is_suspected,
+            is_suspected: false,
             has_peers: false,
             headers: None,
             route: None,
             passed_over: None,
             has_waited: false,
             sticky_call: None,
-            is_trial,
+            is_trial: false,
             waits: AtomicBool::new(false),
         }
     }

@@ -31,22 +31,23 @@ pub use crate::{
     budget::{QUERY_ACCEPTED_AFTER, RetryBudget},
     cause::{
         code_of_error,
-        response::{error_body, reply_of},
+        response::error_body,
         texts::{is_denial, is_final_rejection},
     },
     liveness::SILENCE,
-    policy::{CallRules, NOT_SERVING_KEY, PolicyExt, consul::SILENCE_WAIT},
+    policy::{NOT_SERVING_KEY, PolicyExt, consul::SILENCE_WAIT},
     pool::{
-        CLIENT_IDLE_STREAMS_MAX, CallExtras, INSECURE_METHODS, PoolExt, QueuedRequest, Retransmissions, RpcStream,
-        TcpConnectExt, TimeLimits, call_alone, waits_for_news,
+        CLIENT_IDLE_STREAMS_MAX, INSECURE_METHODS, Retransmissions, RpcStream, TcpConnectExt, TimeLimits, call_alone,
+        waits_for_news,
     },
+    request::{Content, Purpose, RpcRequest, Target},
     router::{
         CALL_BACKOFF, CallObserver, Observe, OpenCall,
         connected::{Unconnected, wait_for_session},
         consul::cut_off::{LEADER_CHECK, has_leader, until_stream_moves},
-        ext::{RouterExt, open_stream},
+        ext::RouterExt,
         named::{dial_errors, named_server, open_session},
-        options_with_extras,
+        open_stream::{OpenedStream, open_stream},
     },
 };
 pub use crate::{

@@ -33,6 +33,8 @@ mod policy; // what differs between callers, and Consul's rules
 #[cfg(feature = "driver")]
 mod pool; // sessions with servers
 #[cfg(feature = "driver")]
+mod request; // the one record of an outgoing call
+#[cfg(feature = "driver")]
 mod router; // joins the directory, the attempts and the transports
 mod routes; // routes, which choose the splits of a call
 mod status; // final statuses, and which of them are a server's fault
@@ -58,12 +60,12 @@ pub use no_route::NoRoute;
 pub use peer::{Peer, ServerId};
 pub use picker::{Balance, Balancer, Candidate, Order, Priority, Split, key_of};
 #[cfg(feature = "driver")]
-pub use policy::{Persistence, Policy, RetryPolicy};
+pub use policy::Policy;
 #[cfg(feature = "driver")]
 pub use pool::{
     CLIENT_IDLE_MAX, CONNECT_TIMEOUT, Call, Connect, ConnectByName, DATACENTER_CALLS_MAX, DATACENTER_CONNECTIONS_MAX,
     DATACENTER_OPENED_MAX, DIAL_PATIENCE, IDLE_STREAMS_MAX, Opened, Pool, PoolOptions, RpcSession, RpcSessionOptions,
-    SERVER_IDLE_MAX, Session, SessionView, TcpConnect,
+    SERVER_IDLE_MAX, Session, SessionRequest, SessionView, TcpConnect,
 };
 pub use proconsul_members::{BuildVersion, ServerMeta};
 #[cfg(feature = "driver")]
@@ -79,5 +81,7 @@ pub use proconsul_mux::{
 pub use proconsul_tls as tls;
 pub use proconsul_types::{Advice, Operation, RpcMethod, Secret, WireText};
 #[cfg(feature = "driver")]
-pub use router::{Destination, HOLD, Outgoing, Router, RouterOptions, SendOptions};
+pub use request::{Destination, Outgoing, Persistence, RetryPolicy, SendOptions};
+#[cfg(feature = "driver")]
+pub use router::{HOLD, Router, RouterOptions};
 pub use status::{Code, FinalStatus, is_server_fault};

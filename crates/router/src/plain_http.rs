@@ -16,7 +16,7 @@ use tonic::{Status, body::Body};
 pub use self::body::HttpBody;
 use self::body::Source;
 use crate::{
-    Cause, Destination, Outgoing, Peer, Router, SendError, SendOptions,
+    Cause, Outgoing, Peer, Router, SendError, SendOptions,
     http2::{
         settings::Http2Settings,
         timeouts::ResponseTimer,
@@ -24,6 +24,7 @@ use crate::{
     },
     liveness::now,
     pool::Progress,
+    request::{Content, Purpose, RpcRequest, Target},
     router::{Attempt, Connector, Exchange, MethodName, OpenCall, RoutedCall},
 };
 
@@ -87,14 +88,16 @@ impl HttpChannel {
         waited: Duration,
     ) -> Result<Response<HttpBody>, SendError> {
         let exchange = HttpCall { channel: self, request: GrpcRequest::plain_http(request, timeout) };
-        let (router, outgoing) = (&*self.router.0, Outgoing::default());
-        let to = Destination::Datacenter(&self.datacenter);
-        let mut call = RoutedCall::new(router, &router.policy, to, &outgoing, &SendOptions::default());
-        call.driver.plan.send_within = timeout.map(|timeout| timeout.saturating_sub(waited));
-        call.driver.plan.fails_with_split = true;
-        call.route_by(&exchange.request.parts);
+        let request = RpcRequest {
+            content: Content::Http(&exchange.request.parts),
+            purpose: Purpose::ProxiedRequest,
+            send_within: timeout.map(|timeout| timeout.saturating_sub(waited)),
+            ..self.request(Outgoing::default())
+        };
         let is_http2 = exchange.request.parts.version == Version::HTTP_2;
-        call.connect_by(if is_http2 { &self.http2_connector } else { &self.http1_connector });
+        let connector = if is_http2 { &self.http2_connector } else { &self.http1_connector };
+        let router = &*self.router.0;
+        let call = RoutedCall::new(router, &router.policy, &request, Some(connector));
         let result = call.run(&exchange).await;
         exchange.request.body.settle();
         result
@@ -111,13 +114,14 @@ impl HttpChannel {
         dial: impl Fn(Arc<Peer>) -> F + Sync,
     ) -> Result<T, SendError> {
         // The time of a dial is no sample of its server's latency, and dials have no limit of attempts.
-        let outgoing = Outgoing { repeatable: true, waits: true, ..Outgoing::default() };
-        let (router, to) = (&*self.router.0, Destination::Datacenter(&self.datacenter));
-        let mut call = RoutedCall::new(router, &router.policy, to, &outgoing, &SendOptions::default());
-        call.driver.plan.send_within = Some(limit);
-        call.driver.plan.fails_with_split = true;
-        call.driver.plan.stays = true;
-        call.run(&BareDial(dial)).await
+        let call = Outgoing { repeatable: true, waits: true, ..Outgoing::default() };
+        let request =
+            RpcRequest { purpose: Purpose::ProxiedConnection, send_within: Some(limit), ..self.request(call) };
+        RoutedCall::new(&self.router.0, &self.router.0.policy, &request, None).run(&BareDial(dial)).await
+    }
+
+    fn request<'a>(&'a self, call: Outgoing<'a>) -> RpcRequest<'a> {
+        RpcRequest::new(Target::Datacenter(&self.datacenter), call, SendOptions::default())
     }
 }
 

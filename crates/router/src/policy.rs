@@ -9,7 +9,7 @@ mod classify; // what a failure means to each caller
 pub(crate) mod consul; // times that follow from Consul's own
 mod plan; // the rules of one call
 pub(crate) mod query; // what a read of Consul's asks for
-mod retry_policy; // retries that a user has configured
+mod rules; // the choices that a plan has for each rule
 #[cfg(feature = "grpc")]
 pub(crate) mod service_config; // gRPC methods, and Consul's channels to one server
 
@@ -19,11 +19,8 @@ use proconsul_mux::driver::dial::SERVICE_DIAL_TIMEOUT;
 
 pub(crate) use self::{
     classify::{Classification, Remedy, ServerEffect},
-    plan::{CallKind, CallPlan, PlanOptions},
-};
-pub use self::{
-    plan::{CallRules, Persistence},
-    retry_policy::RetryPolicy,
+    plan::CallPlan,
+    rules::{Affinity, CallKind, Commit, Dialling, Evidence, Failover, Retries, Throttling, WaitForReady},
 };
 use crate::backoff::Backoff;
 

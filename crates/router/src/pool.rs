@@ -15,6 +15,7 @@ pub(crate) mod spans; // the span of an attempt
 mod table; // sessions and dials by server
 mod tcp; // connections over TCP
 mod time_limits; // default time limits of calls
+mod unrouted; // calls on one connection, without a router
 mod wrong_port; // errors of a port that is no RPC port
 
 use std::{
@@ -24,8 +25,7 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
-pub use connect::{Call, Connect, Session};
+pub use connect::{Connect, Session, SessionRequest};
 pub use connect_by_name::ConnectByName;
 use futures_util::{FutureExt, future::join_all};
 #[cfg(feature = "tls")]
@@ -44,7 +44,7 @@ use proconsul_mux::{
 use proconsul_trace::Span;
 use proconsul_yamux::{ConnectionError, OpenError};
 pub use retransmissions::Retransmissions;
-pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions, call_alone};
+pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions};
 pub(crate) use table::Pooled;
 use table::{Dial, Dialled, Table};
 pub use tcp::{TcpConnect, TcpConnectExt};
@@ -54,11 +54,15 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-pub use self::{connect::CallExtras, queued::QueuedRequest, rpc_stream::RpcStream};
 pub(crate) use self::{
     options::REAP_INTERVAL,
-    progress::{Progress, Unrouted},
-    queued::Queued,
+    progress::Progress,
+    queued::{Queued, QueuedRequest},
+    unrouted::send_alone,
+};
+pub use self::{
+    rpc_stream::RpcStream,
+    unrouted::{Call, call_alone},
 };
 use crate::{Cause, ErrorChain, Peer, liveness::now};
 
@@ -72,7 +76,7 @@ pub(crate) const PING: Call<'_> =
 /// The upper half of the addresses that RFC 6666 reserves for discarded traffic.
 const DISCARD_PREFIX: u128 = 0x0100 << 48;
 
-/// Sessions with servers. Clones are the same pool.
+/// Sessions with servers, which a router leases for its attempts. Clones are the same pool.
 ///
 /// Calls share one session a server. It is dialled at the first call, by one dial for all calls that wait. A session that is over,
 /// has no stream left, or whose server is leaving, is replaced at the next call; calls on the old one go on. Each datacenter has a
@@ -115,49 +119,16 @@ impl Pool {
         Self(Arc::new(Inner { connect: Box::new(connect), options, greets, table: Mutex::default() }))
     }
 
-    async fn send(&self, to: &Arc<Peer>, call: Call<'_>, progress: Unrouted) -> Result<Bytes, Cause> {
-        // No router steers this call away from a suspected server. It waits unsent for a new session, which has to respond first.
-        if !progress.follows_writes
-            && let Some(session) = self.0.table.lock().session(to).as_ref().and_then(|it| it.session.as_rpc_session())
-        {
-            session.give_up_if_suspected();
-        }
-        let began = Instant::now();
-        let attempt = || async {
-            if INSECURE_METHODS.contains(&call.method) {
-                return Box::pin(self.call_insecure(to, call, &progress)).await;
-            }
-            let send = || async {
-                let lease = self.lease(to, &progress).await?;
-                let timeout = call.timeout.map(|limit| limit.saturating_sub(began.elapsed()));
-                let result = lease.pooled.session.call(Call { timeout, ..call }).await;
-                result.inspect_err(|cause| self.failed(to, &lease, cause))
-            };
-            match send().await {
-                Err(Cause::Open(_)) => Box::pin(send()).await,
-                result => result,
-            }
-        };
-        let limited = async {
-            match call.timeout {
-                None => attempt().await,
-                Some(limit) => timeout(limit, attempt()).await.unwrap_or(Err(Cause::TimedOut(limit))),
-            }
-        };
-        spans::attempt(to, call.method).instrument_fallible(limited).await
-    }
-
-    /// Calls one of the [`INSECURE_METHODS`].
-    pub(crate) async fn call_insecure(
+    /// Returns a connection for one call of the [`INSECURE_METHODS`], with the attempt's place among the calls of its datacenter.
+    pub(crate) async fn lease_insecure(
         &self,
         to: &Arc<Peer>,
-        call: Call<'_>,
         progress: &dyn Progress,
-    ) -> Result<Bytes, Cause> {
-        let (_place, _) = self.0.enter(to, false)?;
+    ) -> Result<(Opened, Arc<()>), Cause> {
+        let (place, _) = self.0.enter(to, false)?;
         let io = self.open_for_calls(to, Route::RpcInsecure).await?;
         progress.sending(None)?;
-        call_alone(io, call).await
+        Ok((io, place))
     }
 
     /// Returns the session for one attempt at a server. Report the attempt's failure to [`failed`](Self::failed).
@@ -221,9 +192,9 @@ impl Pool {
         self.0.table.lock().session(with).is_some()
     }
 
-    /// Returns true if some session takes calls, and its server responds.
-    pub(crate) fn has_responsive_session(&self) -> bool {
-        self.0.table.lock().has_responsive_session()
+    /// Returns the limits on the retransmissions of the connections, if they keep writes in order.
+    pub(crate) fn retransmissions(&self) -> Option<&Retransmissions> {
+        self.0.connect.as_tcp_connect()?.retransmissions.as_ref()
     }
 
     /// Returns true if ordered writes stay on a session with this server that other calls have left for its silence.
@@ -255,45 +226,6 @@ impl Pool {
     pub async fn close(&self) {
         let closed = self.0.table.lock().close();
         join_all(closed.iter().map(|pooled| pooled.session.close())).await;
-    }
-}
-
-/// Calls through a [`Pool`] without a router, for a server's forwarding.
-pub trait PoolExt {
-    /// Calls a method of a server within [`Call::timeout`], the time for a connection included. Must be used within a tokio
-    /// runtime. Dropping the future cancels the call.
-    ///
-    /// The call is made once. If a session turns out to be over or full before anything was sent, another one is tried.
-    ///
-    /// # Errors
-    /// [`Cause`]; [`Cause::is_unsent`] tells if the server cannot have received the call.
-    fn call(&self, to: &Arc<Peer>, call: Call<'_>) -> impl Future<Output = Result<Bytes, Cause>> + Send;
-
-    /// As [`call`](Self::call), for a write that must not overtake earlier writes. It takes their session for as
-    /// long as that is open, even if the server is silent there. It waits no longer than [`PoolOptions::dial_patience`]
-    /// for a connection, because its caller tries again, and may know a better server by then.
-    ///
-    /// # Errors
-    /// As [`call`](Self::call).
-    fn call_in_order(&self, to: &Arc<Peer>, call: Call<'_>) -> impl Future<Output = Result<Bytes, Cause>> + Send;
-
-    /// See [`Connect::retransmissions`].
-    fn retransmissions(&self) -> Option<&Retransmissions>;
-}
-
-impl PoolExt for Pool {
-    async fn call(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
-        let PoolOptions { dial_patience, connect_timeout, .. } = self.0.options;
-        let patience = if call.repeatable { dial_patience } else { connect_timeout };
-        self.send(to, call, Unrouted { patience, follows_writes: false }).await
-    }
-
-    async fn call_in_order(&self, to: &Arc<Peer>, call: Call<'_>) -> Result<Bytes, Cause> {
-        self.send(to, call, Unrouted { patience: self.0.options.dial_patience, follows_writes: true }).await
-    }
-
-    fn retransmissions(&self) -> Option<&Retransmissions> {
-        self.0.connect.retransmissions()
     }
 }
 
@@ -356,7 +288,7 @@ impl Inner {
             let greeting = async {
                 match session.as_rpc_session() {
                     Some(session) => session.greet().await,
-                    None => session.call(PING).await.map(drop),
+                    None => session.send(PING.request(&PING.header())).await.map(drop),
                 }
             };
             let failed = |got: NoGreeting<'_>| got.cause(self.name_of(to), "yamux");

@@ -1,12 +1,13 @@
 //! Calls servers of any datacenter. Every call takes these steps:
 //!
-//! 1. [`Router::send`] makes a `RoutedCall` (`call.rs`), with the `Exchange` of its transport (`exchange.rs`). The policy decides the
-//!    call's rules, once (`policy/plan.rs`).
+//! 1. An entry such as [`Router::send`] builds the call's one record (`request.rs`). A `RoutedCall` (`call.rs`) borrows it, and runs the
+//!    `Exchange` of its transport (`exchange.rs`). The policy decides the call's rules, once (`policy/plan.rs`).
 //! 2. The driver (`attempts/driver.rs`) asks that call for an attempt, and the call picks a server from the directory. A service's call
 //!    takes a server that has a connection, or waits for one (`waiting.rs`), and never dials (`dials.rs`).
 //! 3. The `Attempt` (`attempt.rs`) runs the exchange, and may move the call to another server (`steering.rs`).
 //! 4. A reply ends the call. A failure is classified, once (`policy/classify.rs`), and recorded for its server (`record.rs`).
-//! 5. After a failure or a suspicion, `Attempts` (`attempts/state.rs`) decides whether and when the driver returns to step 2.
+//! 5. After a failure or a suspicion, `Attempts` (`attempts/state.rs`) decides whether and when the driver returns to step 2,
+//!    or why the call ends (`attempts/end.rs`).
 mod attempt; // one attempt at a listed server
 mod call; // one call, which takes the server of each attempt from the directory
 pub(crate) mod connected; // the wait for a first connection
@@ -22,6 +23,7 @@ mod metrics; // metrics by datacenter and server
 pub(crate) mod named; // servers that are dialled by name
 mod open_call; // a call whose final status is still to come
 mod open_span; // a span whose final status is still to come
+pub(crate) mod open_stream; // net/rpc calls that keep their own stream
 mod options; // settings
 mod record; // what the end of an attempt says about its server
 mod signals; // wakes the calls that wait for an event at one server
@@ -57,7 +59,7 @@ pub(crate) use self::{
     attempt::Attempt,
     call::RoutedCall,
     dials::Connector,
-    exchange::{Exchange, NetRpcCall},
+    exchange::{Exchange, NetRpc},
     open_call::MethodName,
     open_span::OpenSpan,
 };
@@ -68,16 +70,16 @@ use self::{
 pub use self::{
     finished::{CallObserver, Observe},
     open_call::OpenCall,
-    options::{CALL_BACKOFF, Destination, HOLD, Outgoing, RouterOptions, SendOptions, options_with_extras},
+    options::{CALL_BACKOFF, HOLD, RouterOptions},
 };
 use crate::{
-    Area, Backoff, Cause, Connect, Directory, Misfit, Opened, Peer, Pick, Policy, Pool, RouteError, SendError,
-    ServerId, ServerView,
+    Area, Backoff, Cause, Connect, Destination, Directory, Misfit, Opened, Outgoing, Peer, Persistence, Pick, Policy,
+    Pool, RouteError, SendError, SendOptions, ServerId, ServerView,
     attempts::DialPause,
     directory::{Finished, Protocol, removes_server},
     liveness::now,
     picker::{Priority, Split},
-    policy::Persistence,
+    request::{Purpose, RpcRequest, Target},
 };
 
 /// Calls servers of any datacenter. Clones are the same router.
@@ -202,12 +204,12 @@ impl Inner {
     pub(crate) async fn probe<E: Exchange>(
         &self,
         pick: &Pick,
-        request: &Outgoing<'_>,
+        call: Outgoing<'_>,
         exchange: &E,
     ) -> Result<E::Output, Cause> {
-        let to = Destination::Server { datacenter: &pick.server.datacenter, address: pick.server.address };
-        let options = SendOptions { is_probe: true, ..SendOptions::default() };
-        let call = RoutedCall::new(self, &self.policy, to, request, &options);
+        let to = Target::Listed(&pick.server.datacenter, pick.server.address);
+        let request = RpcRequest { purpose: Purpose::Probe, ..RpcRequest::new(to, call, SendOptions::default()) };
+        let call = RoutedCall::new(self, &self.policy, &request, None);
         Attempt::new(&call, pick.copy()).run(exchange).await.map_err(|failure| failure.cause)
     }
 }
@@ -274,7 +276,7 @@ impl Router {
     /// # Errors
     /// [`RouteError`]: there is no server, or the last attempt failed.
     pub async fn call(&self, to: Destination<'_>, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
-        Ok(self.send(to, call, SendOptions::default()).await?)
+        Ok(self.send_request(&RpcRequest::new(to, call, SendOptions::default())).await?)
     }
 
     /// As [`call`](Self::call), with options for this call, and with an error that says whether the call may have run.
@@ -287,10 +289,7 @@ impl Router {
         call: Outgoing<'_>,
         options: SendOptions<'_>,
     ) -> Result<Bytes, SendError> {
-        let exchange = NetRpcCall { call, extras: options.extras };
-        let mut routed = RoutedCall::new(&self.0, &self.0.policy, to, &exchange.call, &options);
-        routed.connect_by(&self.0.sessions);
-        routed.run(&exchange).await
+        self.send_request(&RpcRequest::new(to, call, options)).await
     }
 
     /// Opens a connection on a route of the port to a server of a datacenter, for example for snapshots and gRPC.

@@ -53,7 +53,7 @@ pub(crate) use self::{
     datacenters::KnownDatacenters,
     grpc::GrpcDatacenters,
     leader::GrpcToLeader,
-    servers::{DELIVERY_TIME_MAX, OtherServers, to_other_servers},
+    servers::{DELIVERY_TIME_MAX, OtherServers, router_of_writes, to_other_servers},
 };
 use crate::cluster::LeaderPresence;
 

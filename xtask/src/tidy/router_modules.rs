@@ -13,7 +13,9 @@ const SOURCES: &str = "crates/router/src/";
 const VOCABULARY: [&str; 7] = ["backoff", "budget", "error_chain", "no_route", "peer", "routes", "status"];
 
 /// Each further module with the modules that it may import. A row names only earlier rows, so there is no cycle.
-const IMPORTS: [(&str, &[&str]); 14] = [
+const IMPORTS: [(&str, &[&str]); 15] = [
+    // The record of a call, which every later step borrows.
+    ("request", &[]),
     // Where an attempt goes. These two know neither attempts nor transports.
     ("picker", &[]),
     ("directory", &["picker"]),
@@ -21,19 +23,38 @@ const IMPORTS: [(&str, &[&str]); 14] = [
     ("cause", &[]),
     ("liveness", &[]),
     ("dialler", &[]),
-    ("pool", &["cause", "liveness", "dialler"]),
+    ("pool", &["request", "cause", "liveness", "dialler"]),
     ("http2", &["cause", "liveness", "dialler", "pool"]),
     // Whether there is another attempt. These two know neither lists nor transports.
-    ("policy", &["cause"]),
-    ("attempts", &["cause", "liveness", "policy"]),
+    ("policy", &["request", "cause"]),
+    ("attempts", &["request", "cause", "liveness", "policy"]),
     // What joins them.
-    ("router", &["picker", "directory", "cause", "liveness", "dialler", "pool", "http2", "policy", "attempts"]),
-    ("client", &["picker", "directory", "cause", "dialler", "pool", "policy", "attempts", "router"]),
-    ("grpc", &["picker", "directory", "cause", "liveness", "dialler", "pool", "http2", "policy", "attempts", "router"]),
-    ("plain_http", &["cause", "liveness", "pool", "http2", "attempts", "router"]),
+    (
+        "router",
+        &["request", "picker", "directory", "cause", "liveness", "dialler", "pool", "http2", "policy", "attempts"],
+    ),
+    ("client", &["request", "picker", "directory", "cause", "dialler", "pool", "policy", "attempts", "router"]),
+    (
+        "grpc",
+        &[
+            "request",
+            "picker",
+            "directory",
+            "cause",
+            "liveness",
+            "dialler",
+            "pool",
+            "http2",
+            "policy",
+            "attempts",
+            "router",
+        ],
+    ),
+    ("plain_http", &["request", "cause", "liveness", "pool", "http2", "attempts", "router"]),
     (
         "internal",
         &[
+            "request",
             "picker",
             "directory",
             "cause",

@@ -32,23 +32,38 @@ pub struct Responded {
     pub is_refusal: bool,
 }
 
-/// A request, apart from its number.
+/// The keys of a request's header that its caller chooses. They are the same in each attempt of a call.
 #[derive(Clone, Copy, Debug)]
-pub struct RequestParts<'a> {
+pub struct CallHeader<'a> {
     /// `Service.Method`.
     pub method: &'a str,
-    /// The argument.
-    pub body: RequestBody<'a>,
-    /// The [parts](crate::extras::Payloads::continuation) that follow the tail of a payload.
-    pub continuation: &'a [Payload],
-    /// Time that the caller waits.
-    pub timeout: Option<Duration>,
     /// Address of the program that made the call, if it is forwarded for another.
     pub caller: Option<SocketAddr>,
     /// Takes the place of the stream's token.
     pub token: Option<&'a Arc<Secret>>,
     /// `Metadata`.
     pub metadata: &'a Metadata,
+}
+
+impl<'a> CallHeader<'a> {
+    /// Returns a header that has only the method.
+    #[inline]
+    pub fn new(method: &'a str) -> Self {
+        Self { method, caller: None, token: None, metadata: Metadata::NONE }
+    }
+}
+
+/// One attempt's request, apart from its number.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestParts<'a> {
+    /// The caller's keys.
+    pub header: &'a CallHeader<'a>,
+    /// The argument, in the form that this attempt's server understands.
+    pub body: RequestBody<'a>,
+    /// The [parts](crate::extras::Payloads::continuation) that follow the tail of a payload.
+    pub continuation: &'a [Payload],
+    /// Time that the caller still waits.
+    pub timeout: Option<Duration>,
     /// `Arguments` and `Streams`.
     pub form: Form,
     /// The server is a user's service, so `Metadata` gets the baggage of the current trace.
@@ -56,21 +71,11 @@ pub struct RequestParts<'a> {
 }
 
 impl<'a> RequestParts<'a> {
-    /// Returns a request whose header has only the method, and the form of a payload.
+    /// Returns a request without a timeout, with the form of its payload.
     #[inline]
-    pub fn new(method: &'a str, body: RequestBody<'a>) -> Self {
+    pub fn new(header: &'a CallHeader<'a>, body: RequestBody<'a>) -> Self {
         let form = if let RequestBody::Payload(payload) = body { payload.form } else { Form::default() };
-        Self {
-            method,
-            body,
-            continuation: &[],
-            timeout: None,
-            caller: None,
-            token: None,
-            metadata: Metadata::NONE,
-            form,
-            passes_baggage: false,
-        }
+        Self { header, body, continuation: &[], timeout: None, form, passes_baggage: false }
     }
 
     /// Sends the request, and waits for its response. An error of the server is a response here.
@@ -89,30 +94,30 @@ impl<'a> RequestParts<'a> {
     pub(super) fn write_header(&self, out: &mut Vec<u8>, seq: RequestSeq, token: Option<&[u8]>, token_use: TokenUse) {
         let trace = proconsul_trace::Context::current();
         let additions = Written {
-            caller: self.caller,
+            caller: self.header.caller,
             token,
             token_use,
             traceparent: trace.as_ref().map(|trace| trace.parent().to_bytes()),
             tracestate: trace.as_ref().and_then(|trace| trace.state()),
             wants_hops: trace.as_ref().is_some_and(|trace| trace.hops().is_some()),
-            metadata: Some(self.metadata),
+            metadata: Some(self.header.metadata),
             form: self.form,
         };
         // The caller's own baggage wins, and inherited baggage must not make the header too long for the server.
         if let Some(baggage) =
             trace.as_ref().and_then(|trace| trace.baggage_to_forward()).filter(|_| self.passes_baggage)
-            && self.metadata.values(proconsul_trace::internal::BAGGAGE_KEY).next().is_none()
+            && self.header.metadata.values(proconsul_trace::internal::BAGGAGE_KEY).next().is_none()
         {
-            let (start, mut metadata) = (out.len(), self.metadata.clone());
+            let (start, mut metadata) = (out.len(), self.header.metadata.clone());
             metadata.push(proconsul_trace::internal::BAGGAGE_KEY, baggage);
             let additions = Written { metadata: Some(&metadata), ..additions };
-            write_header_with_additions(out, self.method, seq, self.timeout, additions);
+            write_header_with_additions(out, self.header.method, seq, self.timeout, additions);
             if out.len() - start <= HEADER_BYTES_MAX {
                 return;
             }
             out.truncate(start);
         }
-        write_header_with_additions(out, self.method, seq, self.timeout, additions);
+        write_header_with_additions(out, self.header.method, seq, self.timeout, additions);
     }
 }
 

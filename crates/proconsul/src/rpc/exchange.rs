@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use proconsul_mux::{Route, driver::dial::dial, internal::InWords};
 use proconsul_netrpc::{
     client::{CallError, Client},
-    internal::{Form, Metadata, RequestBody, RequestParts, Responded},
+    internal::{CallHeader, Form, Metadata, RequestBody, RequestParts, Responded},
 };
 use proconsul_types::Secret;
 use proconsul_yamux::{Config, Connection, ConnectionError, Side};
@@ -135,12 +135,15 @@ impl<'a> Session<'a> {
         limit: Option<Duration>,
         extras: &Extras,
     ) -> Result<Responded> {
-        let parts = RequestParts {
-            timeout: limit,
+        let header = CallHeader {
             token: extras.token.as_ref(),
             metadata: &extras.metadata,
+            ..CallHeader::new(self.callee.method)
+        };
+        let parts = RequestParts {
+            timeout: limit,
             form: extras.form,
-            ..RequestParts::new(self.callee.method, RequestBody::Plain(request))
+            ..RequestParts::new(&header, RequestBody::Plain(request))
         };
         match parts.send_on(&mut self.client).await {
             Ok(response) => Ok(response),

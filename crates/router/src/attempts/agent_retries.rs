@@ -5,14 +5,12 @@ use parking_lot::Mutex;
 use tonic::Status;
 
 use crate::{
-    Cause, Persistence,
+    Cause, Outgoing, SendOptions,
     attempts::{Driver, FailedAttempt, Picker},
     budget::RetryBudget,
     cause::Fact,
-    policy::{
-        CallRules,
-        service_config::{ATTEMPT_PAUSES, GrpcMethod, ServiceConfig},
-    },
+    policy::service_config::{ATTEMPT_PAUSES, GrpcMethod, ServiceConfig},
+    request::{RpcRequest, Target},
 };
 
 /// Calls the method with this path under the service config of Consul's agents. `attempt` is told whether it is a retry.
@@ -24,16 +22,10 @@ where
     F: Future<Output = Result<T, Status>> + Send,
 {
     let GrpcMethod { policy, is_repeatable, .. } = ServiceConfig::method_of_agent(path);
-    let driver = Driver::new(CallRules {
-        policy: &policy,
-        is_repeatable,
-        waits: false,
-        persistence: Persistence::Hold,
-        // The number of attempts ends the call, and no time does.
-        hold: Duration::MAX,
-        backoff: ATTEMPT_PAUSES,
-        timeout: None,
-    });
+    let call = Outgoing { repeatable: is_repeatable, ..Outgoing::default() };
+    let request = RpcRequest::new(Target::Datacenter(""), call, SendOptions::default());
+    // The number of attempts ends the call, and no time does.
+    let driver = Driver::new(&policy, &request, Duration::MAX, ATTEMPT_PAUSES);
     driver.run(&AgentCall(Mutex::new(attempt))).await.map_err(|error| match error.cause {
         Cause::Grpc(_, status) => status,
         other => Status::unavailable(other.to_string()),

@@ -71,11 +71,11 @@ mod tests {
     use proconsul_yamux::OpenError;
 
     use super::{super::tests::read, *};
-    use crate::{Policy, policy::PlanOptions};
+    use crate::Policy;
 
     #[test]
     fn only_an_attempt_that_a_server_has_received_uses_up_the_limit() {
-        let (plan, mut count) = (read(&Policy::SERVICE).plan(PlanOptions::default()), AttemptCount::default());
+        let (plan, mut count) = (read(&Policy::SERVICE).plan(), AttemptCount::default());
         for (cause, is_failure, made, left) in [
             (Cause::Avoided, false, 0, 3),
             (Cause::Open(OpenError::Over), false, 0, 3),

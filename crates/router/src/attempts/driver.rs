@@ -1,6 +1,7 @@
 //! The one driver of all outgoing calls: it starts their attempts, polls them, and does what [`Attempts`] decides.
 use std::{
     future::poll_fn,
+    ops::Deref,
     pin::pin,
     sync::{
         OnceLock,
@@ -16,15 +17,14 @@ use proconsul_trace::Span;
 use proconsul_types::metric;
 use tokio::time::sleep;
 
-use super::{
-    Attempts, Decision, FailedAttempt, Remaining, SendError,
-    state::{costs_budget, ends_call},
-};
+use super::{Attempts, Decision, End, FailedAttempt, Remaining, SendError, end::is_result, state::costs_budget};
 use crate::{
+    Backoff, Policy,
     budget::RetryBudget,
     cause::Fact,
     liveness::{SILENCE, now},
-    policy::{CallPlan, CallRules, PlanOptions, Remedy},
+    policy::{CallPlan, Remedy, Throttling},
+    request::RpcRequest,
 };
 
 /// Interval at which a suspected blocking query looks for a server to hedge with.
@@ -75,7 +75,7 @@ pub trait Picker: Sync {
 /// Suspicion is a guess, so the driver never cancels an attempt for it. It only starts a hedged request beside the suspected attempts.
 #[derive(Debug)]
 pub struct Driver<'p> {
-    pub(crate) plan: CallPlan<'p>,
+    plan: CallPlan<'p>,
     pub(crate) began: Instant,
     /// Attempts in flight that are suspected. Only attempts that are being polled change this, so it needs no waker.
     suspected: AtomicUsize,
@@ -89,9 +89,9 @@ struct Suspicion<'d>(&'d AtomicUsize);
 type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
 
 impl<'p> Driver<'p> {
-    /// Begins a call.
-    pub fn new(rules: CallRules<'p>) -> Self {
-        Self::with_plan(rules.plan(PlanOptions::default()))
+    /// Begins a call that is retried for `hold`, with this backoff.
+    pub fn new(policy: &'p Policy, request: &RpcRequest<'p>, hold: Duration, backoff: Backoff) -> Self {
+        Self::with_plan(CallPlan::new(policy, request, hold, backoff, None))
     }
 
     pub(crate) fn with_plan(plan: CallPlan<'p>) -> Self {
@@ -128,13 +128,22 @@ impl<'p> Driver<'p> {
         Suspicion(&self.suspected)
     }
 
-    pub(crate) fn attempts(&self) -> MutexGuard<'_, Attempts> {
-        self.attempts.get_or_init(|| Box::new(Mutex::new(Attempts::new(self.began)))).lock()
+    pub(crate) fn plan(&self) -> &CallPlan<'p> {
+        &self.plan
+    }
+
+    /// Lends the state of the attempts for reading. Other modules report [events](super::events) to change it.
+    pub(crate) fn attempts(&self) -> impl Deref<Target = Attempts> {
+        self.attempts_mut()
     }
 
     /// As [`attempts`](Self::attempts()), but a call [at its first attempt](Self::is_first) gets no state for it.
-    pub(crate) fn earlier_attempts(&self) -> Option<MutexGuard<'_, Attempts>> {
+    pub(crate) fn earlier_attempts(&self) -> Option<impl Deref<Target = Attempts>> {
         self.attempts.get().map(|attempts| attempts.lock())
+    }
+
+    pub(super) fn attempts_mut(&self) -> MutexGuard<'_, Attempts> {
+        self.attempts.get_or_init(|| Box::new(Mutex::new(Attempts::new(self.began)))).lock()
     }
 
     /// Returns the deadline of an attempt that begins `now`.
@@ -168,16 +177,16 @@ impl<'p> Driver<'p> {
                 Some((_, Ok(reply))) => return Ok(reply),
                 Some((position, Err(failure))) => {
                     let (can_send_again, random) = (picker.can_send_again(), || picker.random());
-                    let decision = self.attempts().failed(&self.plan, failure, position == 0, can_send_again, random);
+                    let decision =
+                        self.attempts_mut().failed(&self.plan, failure, position == 0, can_send_again, random);
                     match decision {
                         Decision::Fail(error) => return Err(error),
                         Decision::AwaitOthers => continue,
                         Decision::Resend => {}
                         Decision::RetryByPolicy(failure, backoff) => {
                             uses_budget = picker.with_budget(|budget| budget.is_configured);
-                            // As in gRPC, a throttled call gets its status at once.
                             if uses_budget && !self.withdraw(picker, Fact::Answered) {
-                                return Err(self.error(failure, false));
+                                return Err(self.error(failure, End::Throttled));
                             }
                             self.wait_by_policy(picker, failure, backoff).await?;
                         }
@@ -195,16 +204,16 @@ impl<'p> Driver<'p> {
         picker: &'a P,
         uses_budget: bool,
     ) -> BoxFuture<'a, Result<P::Reply, FailedAttempt>> {
-        self.attempts().count.begin();
-        let is_retry = self.attempts().count.is_retry();
+        self.attempts_mut().count.begin();
+        let is_retry = self.attempts_mut().count.is_retry();
         Box::pin(async move {
             let result = picker.attempt(self).await;
             if is_retry && uses_budget && result.as_ref().err().is_none_or(|failure| failure.was_sent) {
                 // `NOT_FOUND` shows as well as a reply does that the server can take retries.
-                let is_served = |it: &FailedAttempt| it.is_answer && ends_call(&self.plan, it, true);
+                let is_served = |it: &FailedAttempt| it.is_answer && is_result(&self.plan, it, true);
                 let has_succeeded = result.as_ref().err().is_none_or(is_served);
                 picker.with_budget(|budget| budget.retried(has_succeeded, now()));
-                if has_succeeded && self.plan.takes_first_result {
+                if has_succeeded && self.plan.throttling == Throttling::FailedRetries {
                     picker.with_budget(RetryBudget::refund);
                 }
             }
@@ -218,7 +227,7 @@ impl<'p> Driver<'p> {
         picker: &P,
         running: &mut Running<'_, P::Reply>,
     ) -> Option<(usize, Result<P::Reply, FailedAttempt>)> {
-        let pause = self.attempts().hedge_pause(&self.plan, || picker.random());
+        let pause = self.attempts_mut().hedge_pause(&self.plan, || picker.random());
         let mut timer = pause.filter(|pause| !pause.is_zero()).map(|pause| Box::pin(sleep(pause)));
         poll_fn(move |cx| {
             for at in 0..running.len() {
@@ -237,7 +246,7 @@ impl<'p> Driver<'p> {
                     return Poll::Ready(None);
                 }
                 // Any server may become usable, even one that is excluded. Blocking queries check more rarely, because they are many.
-                self.attempts().servers.excluded.clear();
+                self.attempts_mut().servers.excluded.clear();
                 timer =
                     Some(Box::pin(sleep(pause.max(if self.plan.waits { QUERY_RECHECK_INTERVAL } else { SILENCE }))));
             }
@@ -254,17 +263,22 @@ impl<'p> Driver<'p> {
         let plan = &self.plan;
         let remaining = picker.remaining(&mut failure);
         let class = *failure.class(plan);
-        let mut next = self.attempts().next(plan, &failure, remaining, now(), picker.random());
+        let mut next = self.attempts_mut().next(plan, &failure, remaining, now(), picker.random());
         loop {
-            let fits = |pause: &Duration| !plan.reports_last_error || *pause < self.time_left();
-            let Some(pause) = next.filter(fits) else { return Err(self.error(failure, false)) };
+            let pause = match next {
+                Ok(pause) if plan.reports_last_error() && pause >= self.time_left() => {
+                    return Err(self.error(failure, End::PauseTooLong));
+                }
+                Ok(pause) => pause,
+                Err(end) => return Err(self.error(failure, end)),
+            };
             let is_new_server = !pause.is_zero() && self.pause(picker, pause, class.remedy).await;
             if self.time_left().is_zero() {
-                return Err(self.error(failure, true));
+                return Err(self.error(failure, End::Deadline));
             }
-            let is_paid_by_pause = plan.refusals_are_free && class.is_paced && !pause.is_zero();
+            let is_paid_by_pause = plan.throttling == Throttling::ExceptRefusals && class.is_paced && !pause.is_zero();
             let is_free = !costs_budget(plan, &failure.cause) || is_new_server || is_paid_by_pause;
-            let mut attempts = self.attempts();
+            let mut attempts = self.attempts_mut();
             if is_free || self.withdraw(picker, class.fact) {
                 tracing::debug!(cause = %failure.cause, attempts = attempts.count.made, "retrying a call");
                 attempts.last_cause = Some(failure.cause);
@@ -279,7 +293,7 @@ impl<'p> Driver<'p> {
     async fn pause(&self, picker: &impl Picker, pause: Duration, remedy: Remedy) -> bool {
         let span = Span::child(if remedy == Remedy::AwaitLeader { "wait for a leader" } else { "pause before retry" });
         let is_new_server = span.instrument(picker.pause(pause.min(self.time_left()))).await;
-        self.attempts().schedule.round_began = now();
+        self.attempts_mut().schedule.round_began = now();
         is_new_server
     }
 
@@ -295,10 +309,10 @@ impl<'p> Driver<'p> {
     ) -> Result<(), SendError> {
         Span::child("pause before retry").instrument(sleep(backoff.min(self.time_left()))).await;
         if self.time_left().is_zero() {
-            return Err(self.error(failure, true));
+            return Err(self.error(failure, End::Deadline));
         }
         let has_fixed_server = picker.has_fixed_server();
-        let mut attempts = self.attempts();
+        let mut attempts = self.attempts_mut();
         tracing::debug!(
             code = failure.class(&self.plan).code.name(),
             attempts = attempts.count.made,
@@ -323,8 +337,8 @@ impl<'p> Driver<'p> {
         deadline.map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(now))
     }
 
-    fn error(&self, failure: FailedAttempt, has_expired: bool) -> SendError {
-        self.attempts().error(&self.plan, failure, has_expired)
+    fn error(&self, failure: FailedAttempt, end: End) -> SendError {
+        self.attempts_mut().error(&self.plan, failure, end)
     }
 }
 

@@ -1,32 +1,24 @@
-//! When a call is sent again, and when it ends. This is pure: the driver reports events, with the time and with random numbers, and
-//! carries out what is decided here.
+//! When a call is sent again. This is pure: the driver reports events, with the time and with random numbers, and carries out what is
+//! decided here. [`End`] lists the reasons why a call is not.
 //!
 //! **A write is sent again** only in one of these cases. A write is a call that is not declared as repeatable.
 //!
 //! - It was not sent, its connection has not read it, or a server has refused it before any handler ([`is_safe_to_repeat`]).
 //! - The user's retry policy lists its status ([`Attempts::failed`]).
 //! - It has `Persistence::HoldAndResend`, like the few writes that Consul's agent resends, and its connection has closed.
-//!
-//! **A call ends** with its first reply that is not out of date, when its caller drops it, or when its time limit expires. It also ends:
-//!
-//! - with a handler's error or a middleware's denial, unless another attempt in flight may do better ([`ends_call`]);
-//! - with the failure of its last attempt: it is at its limit, a pushback forbids more, or its request is no longer buffered
-//!   ([`Attempts::failed`]);
-//! - if it is not safe to repeat, has no retries, nothing would help, its datacenter is down, or a pushback outlasts its hold time
-//!   ([`Attempts::next`]);
-//! - if no untried server is left or the retry budget is empty, and it may not pause or its hold time is over ([`Attempts::pause`]).
-//!   The retry of a user's policy never pauses for the budget;
-//! - if it waits for a ready server, the dials of all its servers have failed, and its hold time is over ([`Attempts::hold_left`]).
 use std::time::{Duration, Instant};
 
-use super::{FailedAttempt, Remaining, SendError, count::AttemptCount, schedule::Schedule, servers::UsedServers};
+use super::{
+    End, FailedAttempt, Remaining, SendError, count::AttemptCount, end::is_result, schedule::Schedule,
+    servers::UsedServers,
+};
 #[cfg(feature = "grpc")]
 use crate::policy::service_config::pause_after_attempts;
 use crate::{
     Cause, Code, ServerId,
     cause::{Fact, Pushback},
     liveness::SILENCE,
-    policy::{CallPlan, Classification, Remedy, ServerEffect},
+    policy::{CallPlan, Classification, Commit, Failover, Remedy, Retries, ServerEffect},
 };
 
 /// The attempts of one call so far.
@@ -36,7 +28,7 @@ pub(crate) struct Attempts {
     pub(crate) count: AttemptCount,
     pub(crate) schedule: Schedule,
     /// The latest failure, which explains a call that then times out before it is sent.
-    pub(crate) last_cause: Option<Cause>,
+    pub(super) last_cause: Option<Cause>,
     /// A handler's error that has not ended the call, because other attempts were in flight.
     handlers_error: Option<FailedAttempt>,
 }
@@ -57,22 +49,7 @@ pub(super) enum Decision {
 
 /// Returns true if another attempt cannot make the call run more often than it may.
 fn is_safe_to_repeat(plan: &CallPlan<'_>, class: &Classification) -> bool {
-    !class.fact.may_have_run() || plan.is_repeatable() || plan.resends_after_close && class.has_closed
-}
-
-/// Returns true if this failure is the call's result, whatever other attempts are in flight. `is_oldest`: no earlier one is.
-pub(super) fn ends_call(plan: &CallPlan<'_>, failure: &FailedAttempt, is_oldest: bool) -> bool {
-    let class = failure.class(plan);
-    if !(class.is_result || failure.is_answer && class.is_layers_answer) {
-        return false;
-    }
-    if plan.takes_first_result {
-        // These are gRFC A6's non-fatal codes: another server may do better.
-        return class.code != Code::Unavailable && !plan.is_retryable(&failure.cause, class.code);
-    }
-    // Another server of Consul or of a watch may lag, and an error has no index that would show it. So only the error of the oldest
-    // attempt counts, which waiting alone would have brought too.
-    is_oldest
+    !class.fact.may_have_run() || plan.is_repeatable() || plan.resends_after_close() && class.has_closed
 }
 
 /// Returns true if the retry after this failure adds to the servers' load, and so has to be paid from the retry budget.
@@ -91,7 +68,7 @@ impl Attempts {
     }
 
     /// Notes that this server's reply is older than what the caller has seen. `has_waited`: a blocking query has spent its wait there.
-    pub(crate) fn lags(&mut self, server: ServerId, has_waited: bool) {
+    pub(super) fn lags(&mut self, server: ServerId, has_waited: bool) {
         self.servers.excluded.push(server);
         self.servers.has_waited |= has_waited;
         if self.count.is_hedging() {
@@ -115,18 +92,21 @@ impl Attempts {
             self.note_failure(&failure, &class, has_rival);
         }
         let can_retry = can_send_again && self.count.allows_another(plan);
-        let is_last = !has_rival && !can_retry;
-        if is_last || ends_call(plan, &failure, is_oldest) {
+        let end = match is_result(plan, &failure, is_oldest) {
+            true => Some(End::Result),
+            false => (!has_rival && !can_retry).then_some(End::LastAttempt),
+        };
+        if let Some(end) = end {
             // No attempt is left to fetch a hedged request's status again, and it says more than a lost connection.
             let is_lost = class.fact == Fact::Lost && class.code == Code::Unavailable;
             let reported = self.handlers_error.take_if(|_| is_lost).unwrap_or(failure);
-            return Decision::Fail(self.error(plan, reported, false));
+            return Decision::Fail(self.error(plan, reported, end));
         }
         let retry = plan.retry.filter(|_| plan.is_retryable(&failure.cause, class.code));
         let backoff = retry.map(|retry| self.schedule.policy_backoff(retry, class.pushback, random()));
         if has_rival {
             self.schedule.hedge_backoff = backoff;
-            if plan.takes_first_result && class.is_result {
+            if plan.commit == Commit::FirstFatalStatus && class.is_result {
                 self.handlers_error = Some(failure);
             }
             return Decision::AwaitOthers;
@@ -153,15 +133,15 @@ impl Attempts {
         let mut pause = self.schedule.hedge_pause(random);
         // Servers that fall silent together are suspected one after the other. Without a pause, a call could run ahead of those
         // suspicions, and spend its last attempt on a server whose ping is just about to be overdue.
-        if plan.spares_last_attempt && self.count.is_hedging() && self.count.left(plan) == 1 {
+        if plan.commit == Commit::FirstFatalStatus && self.count.is_hedging() && self.count.left(plan) == 1 {
             pause = pause.max(SILENCE);
         }
-        (plan.is_repeatable() && plan.may_move && self.count.allows_another(plan)).then_some(pause)
+        (plan.is_repeatable() && plan.failover == Failover::Hedging && self.count.allows_another(plan)).then_some(pause)
     }
 
     /// Returns the time for which a call still waits for a ready server, now that the dials of all its servers have failed.
-    pub(crate) fn hold_left(&mut self, plan: &CallPlan<'_>, class: &Classification, now: Instant) -> Duration {
-        if !plan.retries || !plan.pauses || class.remedy == Remedy::Report {
+    pub(super) fn hold_left(&mut self, plan: &CallPlan<'_>, class: &Classification, now: Instant) -> Duration {
+        if plan.retries != Retries::WithBackoff || class.remedy == Remedy::Report {
             return Duration::ZERO;
         }
         self.schedule.failed(class, now);
@@ -169,7 +149,7 @@ impl Attempts {
     }
 
     /// Decides what follows the failure of the only attempt in flight. Returns the pause before the next attempt, which is zero if another
-    /// server is asked at once. `None`: the call fails.
+    /// server is asked at once.
     pub(super) fn next(
         &mut self,
         plan: &CallPlan<'_>,
@@ -177,17 +157,19 @@ impl Attempts {
         left: Remaining,
         now: Instant,
         random: u64,
-    ) -> Option<Duration> {
+    ) -> Result<Duration, End> {
         let class = failure.class(plan);
         // Safety comes before any remedy.
-        if !is_safe_to_repeat(plan, class) || class.remedy == Remedy::Report {
-            return None;
+        if !is_safe_to_repeat(plan, class) {
+            return Err(End::NotRepeatable);
         }
-        if class.remedy == Remedy::DialOtherServer && left <= Remaining::Untried {
-            return Some(Duration::ZERO);
-        }
-        if !plan.retries || left == Remaining::Nothing {
-            return None;
+        failure.end.map_or(Ok(()), Err)?;
+        match class.remedy {
+            Remedy::Report => return Err(End::NoRemedy),
+            Remedy::DialOtherServer if left <= Remaining::Untried => return Ok(Duration::ZERO),
+            _ if plan.retries == Retries::Transparent => return Err(End::NoRetries),
+            _ if left == Remaining::Nothing => return Err(End::Down),
+            _ => {}
         }
         if plan.waits && class.fact != Fact::Unsent && self.schedule.restart_after_wait(plan, now) {
             self.count.refused = 0;
@@ -197,16 +179,18 @@ impl Attempts {
         let before_other = if backs_off { self.schedule.watch_backoff(plan, random) } else { Duration::ZERO };
         let by_remedy = match class.remedy {
             #[cfg(feature = "grpc")]
-            Remedy::ServiceConfig(fixed) => Some(pause_after_attempts(fixed, self.count.made, random)?),
+            Remedy::ServiceConfig(fixed) => {
+                Some(pause_after_attempts(fixed, self.count.made, random).ok_or(End::LastAttempt)?)
+            }
             _ if left == Remaining::WithLeader && class.server == ServerEffect::LacksLeader => Some(Duration::ZERO),
             _ => self.has_other_server(plan, class, left, now).then_some(before_other),
         };
         match class.pushback {
             // A proxy, or another library's server, has said when it wants the call again.
             Some(Pushback::RetryAfter(pause)) if class.may_be_lost => {
-                (pause <= self.schedule.hold_left(plan, class, now)).then_some(pause)
+                (pause <= self.schedule.hold_left(plan, class, now)).then_some(pause).ok_or(End::HoldOver)
             }
-            _ => by_remedy.or_else(|| self.pause(plan, class, left, now, random)),
+            _ => by_remedy.map_or_else(|| self.pause(plan, class, left, now, random), Ok),
         }
     }
 
@@ -222,7 +206,7 @@ impl Attempts {
         }
     }
 
-    /// Ends a round of attempts, and returns the pause before the next round. `None`: the call fails.
+    /// Ends a round of attempts, and returns the pause before the next round.
     pub(super) fn pause(
         &mut self,
         plan: &CallPlan<'_>,
@@ -230,16 +214,18 @@ impl Attempts {
         left: Remaining,
         now: Instant,
         random: u64,
-    ) -> Option<Duration> {
-        if !plan.pauses || matches!(class.remedy, Remedy::OtherServerOrReport | Remedy::HealthyServerOrReport) {
-            return None;
+    ) -> Result<Duration, End> {
+        if plan.retries != Retries::WithBackoff
+            || matches!(class.remedy, Remedy::OtherServerOrReport | Remedy::HealthyServerOrReport)
+        {
+            return Err(End::NoServerLeft);
         }
-        let pause = self.schedule.pause(plan, class, now, random)?;
+        let pause = self.schedule.pause(plan, class, now, random).ok_or(End::HoldOver)?;
         // A refused call asks one server after each pause, and the servers in turn.
         if !class.is_paced || left > Remaining::Healthy {
             self.servers.tried.clear();
         }
-        Some(pause)
+        Ok(pause)
     }
 
     /// Prepares the retry of a status that the user's policy lists. `has_fixed_server`: the call has a key, or its servers an order.
@@ -259,19 +245,20 @@ impl Attempts {
         self.last_cause = Some(failure.cause);
     }
 
-    /// Returns the error of a call that ends with this failure. `has_expired`: the call's time has run out since.
-    pub(super) fn error(&mut self, plan: &CallPlan<'_>, failure: FailedAttempt, has_expired: bool) -> SendError {
+    /// Returns the error of a call that ends with this failure.
+    pub(super) fn error(&mut self, plan: &CallPlan<'_>, failure: FailedAttempt, end: End) -> SendError {
+        tracing::trace!(?end, "a call has no further attempt");
         let code = failure.class(plan).code;
         let FailedAttempt { cause, server, .. } = failure;
         let attempts_sent = self.count.sent + self.count.in_flight;
         let is_timeout = matches!(cause, Cause::TimedOut(_));
-        let explains = is_timeout && attempts_sent == 0 && !plan.reports_last_error;
+        let explains = is_timeout && attempts_sent == 0 && !plan.reports_last_error();
         SendError {
             cause: self.last_cause.take_if(|_| explains).unwrap_or(cause),
             server: server.map(|(_, server)| server),
             attempts: self.count.made,
             attempts_sent,
-            is_timeout: is_timeout || has_expired,
+            is_timeout: is_timeout || end == End::Deadline,
             code,
         }
     }

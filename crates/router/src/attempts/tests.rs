@@ -10,8 +10,9 @@ use proconsul_yamux::OpenError;
 
 use super::*;
 use crate::{
-    HOLD, Persistence, Policy,
-    policy::{CallRules, PlanOptions, PolicyExt},
+    HOLD, Outgoing, Persistence, Policy,
+    policy::PolicyExt,
+    request::{RpcRequest, Target},
     router::CALL_BACKOFF,
 };
 
@@ -19,21 +20,43 @@ const SEC: Duration = Duration::from_secs(1);
 const NOW: Option<Duration> = Some(Duration::ZERO);
 const LATER: Option<Duration> = Some(Duration::from_nanos(HOLD.as_nanos() as u64 / 16));
 
-pub(super) fn read(policy: &Policy) -> CallRules<'_> {
-    let (persistence, hold, backoff) = (Persistence::Hold, HOLD, CALL_BACKOFF);
-    CallRules { policy, is_repeatable: true, waits: false, persistence, hold, backoff, timeout: None }
+/// The properties of a call that these tests vary.
+#[derive(Clone, Copy)]
+pub(super) struct Rules<'p> {
+    policy: &'p Policy,
+    is_repeatable: bool,
+    waits: bool,
+    persistence: Persistence,
+    timeout: Option<Duration>,
+}
+
+impl<'p> Rules<'p> {
+    pub(super) fn plan(self) -> CallPlan<'p> {
+        let call = Outgoing {
+            repeatable: self.is_repeatable,
+            waits: self.waits,
+            timeout: self.timeout,
+            ..Outgoing::default()
+        };
+        let request = RpcRequest::new(Target::Datacenter("dc1"), call, self.persistence.into());
+        CallPlan::new(self.policy, &request, HOLD, CALL_BACKOFF, None)
+    }
+}
+
+pub(super) fn read(policy: &Policy) -> Rules<'_> {
+    Rules { policy, is_repeatable: true, waits: false, persistence: Persistence::Hold, timeout: None }
 }
 
 impl Attempts {
     fn after(
         &mut self,
-        rules: &CallRules<'_>,
+        rules: &Rules<'_>,
         cause: &Cause,
         left: Remaining,
         now: Instant,
         random: u64,
     ) -> Option<Duration> {
-        self.next(&rules.plan(PlanOptions::default()), &cause.clone().into(), left, now, random)
+        self.next(&rules.plan(), &cause.clone().into(), left, now, random).ok()
     }
 }
 
@@ -50,7 +73,7 @@ fn closed() -> Cause {
 /// Returns what follows the first failure of a read, and of a write.
 fn next(policy: &Policy, cause: &Cause) -> [Option<Duration>; 2] {
     let now = Instant::now();
-    let rules = [true, false].map(|is_repeatable| CallRules { is_repeatable, ..read(policy) });
+    let rules = [true, false].map(|is_repeatable| Rules { is_repeatable, ..read(policy) });
     rules.map(|rules| Attempts::new(now).after(&rules, cause, Remaining::Healthy, now, 0))
 }
 
@@ -112,7 +135,7 @@ fn an_agent_holds_a_call_for_as_long_as_consuls_agent_retries_it() {
         (Cause::from(WireText::NO_LEADER), [longer, wait]),
     ] {
         let held = [false, true].map(|waits| {
-            let rules = CallRules { waits, timeout: Some(wait), ..read(&Policy::CONSUL_AGENT) };
+            let rules = Rules { waits, timeout: Some(wait), ..read(&Policy::CONSUL_AGENT) };
             let began = Instant::now();
             // What a query has waited before its first failure counts.
             let has_waited = waits && !expected[1].is_zero();
@@ -159,7 +182,7 @@ fn an_agent_asks_another_server_after_a_lost_leader_and_holds_only_a_blocking_qu
     for (left, waits, expected) in
         [(Remaining::Healthy, false, NOW), (Remaining::Tried, false, None), (Remaining::Tried, true, LATER)]
     {
-        let rules = CallRules { waits, timeout: Some(SEC * 300), ..read(&Policy::CONSUL_AGENT) };
+        let rules = Rules { waits, timeout: Some(SEC * 300), ..read(&Policy::CONSUL_AGENT) };
         assert_eq!(Attempts::new(now).after(&rules, &cause, left, now, 0), expected);
     }
 }
@@ -182,7 +205,7 @@ fn a_read_that_has_outlasted_its_hold_time_on_a_stalled_connection_only_tries_th
 fn a_write_that_consul_resends_is_made_again_only_after_its_connection_has_closed() {
     let now = Instant::now();
     let persistence = Persistence::HoldAndResend;
-    let rules = CallRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
+    let rules = Rules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
     for (cause, expected) in [
         (Cause::ClosedByPeer, NOW),
         (Cause::from(WireText::other("rpc error making call: EOF")), NOW),
@@ -209,7 +232,7 @@ fn an_agent_reports_the_limit_of_the_leader_at_once() {
 fn an_agent_holds_a_write_only_briefly_while_all_servers_close_its_connections() {
     for cause in [closed(), Cause::Open(OpenError::Over)] {
         let held = [Persistence::Hold, Persistence::HoldAsRead].map(|persistence| {
-            let rules = CallRules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
+            let rules = Rules { is_repeatable: false, persistence, ..read(&Policy::CONSUL_AGENT) };
             let began = Instant::now();
             let (mut attempts, mut now) = (Attempts::new(began), began);
             while let Some(pause) = attempts.after(&rules, &cause, Remaining::Tried, now, 0) {
@@ -229,6 +252,21 @@ fn a_servers_hold_time_counts_and_a_blocking_query_outlasts_failures_that_are_mi
     assert_eq!(Attempts::new(began).after(&rules, &no_leader, Remaining::Tried, began + HOLD, 0), None);
     let mut attempts = Attempts::new(began);
     for now in (1..4).map(|minute| began + SEC * 60 * minute) {
-        assert_eq!(attempts.after(&CallRules { waits: true, ..rules }, &no_leader, Remaining::Tried, now, 0), LATER);
+        assert_eq!(attempts.after(&Rules { waits: true, ..rules }, &no_leader, Remaining::Tried, now, 0), LATER);
+    }
+}
+
+#[test]
+fn a_call_that_is_not_retried_has_a_reason() {
+    let (now, service) = (Instant::now(), read(&Policy::SERVICE));
+    for (rules, cause, left, expected) in [
+        (Rules { is_repeatable: false, ..service }, Cause::ClosedByPeer, Remaining::Healthy, End::NotRepeatable),
+        (service, Cause::TimedOut(SEC), Remaining::Healthy, End::NoRemedy),
+        (Rules { persistence: Persistence::Once, ..service }, refused(), Remaining::Healthy, End::NoRetries),
+        (service, refused(), Remaining::Nothing, End::Down),
+        (Rules { persistence: Persistence::EachServerOnce, ..service }, refused(), Remaining::Tried, End::NoServerLeft),
+        (read(&Policy::CONSUL_AGENT), WireText::LEADER_NOT_TRACKED.into(), Remaining::Tried, End::HoldOver),
+    ] {
+        assert_eq!(Attempts::new(now).next(&rules.plan(), &cause.into(), left, now, 0), Err(expected));
     }
 }

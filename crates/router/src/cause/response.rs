@@ -22,11 +22,8 @@ impl ErrorResponse {
     }
 }
 
-/// Returns the reply of a response.
-///
-/// # Errors
-/// The response has an error.
-pub fn reply_of(response: Responded) -> Result<Bytes, Cause> {
+/// Returns the reply of a response, or its error.
+pub(crate) fn reply_of(response: Responded) -> Result<Bytes, Cause> {
     if response.error.is_empty() {
         return Ok(response.body);
     }

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Area, Choice, Directory, Listed, Peer, Pick, RetryBudget, ServerId};
+use super::{Area, Choice, Directory, Listed, Peer, Pick, Protocol, RetryBudget, ServerId};
 use crate::picker::{Balance, Fitness};
 
 /// Time between two health checks of a server that is in use, or that is not serving.
@@ -56,6 +56,13 @@ impl Directory {
     pub(crate) fn has_server_named(&self, datacenter: &str, is_named: impl Fn(&str) -> bool) -> bool {
         let mut servers = self.datacenters.get(datacenter).into_iter().flatten().flat_map(|list| &list.servers);
         servers.any(|listed| is_named(&listed.peer.address.to_string()) || is_named(&listed.peer.name))
+    }
+
+    /// Returns true if another server of an attempt's datacenter is connected for this protocol, and is not suspected.
+    pub(crate) fn has_other_ready(&self, pick: &Pick, protocol: Protocol) -> bool {
+        let mut servers =
+            self.datacenters.get(&pick.server.datacenter).into_iter().flatten().flat_map(|list| &list.servers);
+        servers.any(|listed| listed.id != pick.id && listed.is_ready(protocol) && !listed.health.is_suspected)
     }
 
     pub(crate) fn has_fixed_order(&self) -> bool {

@@ -12,8 +12,7 @@ use tonic::Status;
 
 use super::{AnswerBody, Http2Settings, final_status};
 use crate::{
-    Cause, Destination, ErrorChain, NoRoute, Outgoing, Persistence, Policy, RetryPolicy, Router, SendError,
-    SendOptions,
+    Cause, ErrorChain, NoRoute, Outgoing, Persistence, Policy, RetryPolicy, Router, SendError, SendOptions,
     cause::{
         Fact,
         origin::{status_of_cause, with_outcome},
@@ -25,6 +24,7 @@ use crate::{
     },
     policy::service_config::GrpcMethod,
     pool::Progress,
+    request::{Content, RpcRequest, Target},
     router::{Attempt, CONNECT, Connector, Exchange, MethodName, OpenCall, OpenSpan, RoutedCall},
 };
 
@@ -90,30 +90,26 @@ impl Routed {
         let method = self.policy.grpc_method(path, *is_repeatable);
         let GrpcMethod { policy, is_repeatable: repeatable, is_subscription, .. } = method;
         let waits = is_subscription || method.may_block && timeout.is_none();
-        let outgoing = Outgoing { repeatable, timeout, waits, ..Outgoing::default() };
         let key = parts.extensions.get::<BalanceKey>().map(|key| key.0);
         let retry = parts.extensions.get::<RetryPolicy>().filter(|_| method.has_choice);
         let options = SendOptions { key, retry, is_sticky: is_subscription, ..self.persistence.into() };
+        let call = Outgoing { method: path, repeatable, timeout, waits, ..Outgoing::default() };
+        let record = RpcRequest {
+            content: Content::Http(parts),
+            ..RpcRequest::new(Target::Datacenter(&self.datacenter), call, options)
+        };
         let GrpcMethod { has_choice, follows_leader, .. } = method;
         let exchange =
             GrpcCall { routed: self, request, may_move: repeatable && has_choice, is_subscription, follows_leader };
-        let to = Destination::Datacenter(&self.datacenter);
-        let mut call = RoutedCall::new(&self.router.0, &policy, to, &outgoing, &options);
-        call.set_method(path);
+        let mut call = RoutedCall::new(&self.router.0, &policy, &record, Some(&self.connector));
         call.span = span.clone();
-        call.route_by(parts);
-        call.connect_by(&self.connector);
         call.run(&exchange).await.map_err(|error| status_of(error, policy))
     }
 
     pub(super) async fn connect(&self) -> Result<(), Status> {
-        let to = Destination::Datacenter(&self.datacenter);
-        let mut call = RoutedCall::new(&self.router.0, &self.policy, to, &CONNECT, &SendOptions::default());
-        if call.driver.plan.is_direct {
-            // The only server gets one dial, which has its own time limit.
-            call.driver.plan.timeout = None;
-        }
-        call.connect_by(&self.connector);
+        let connect = Outgoing { timeout: self.policy.connect_timeout(CONNECT.timeout), ..CONNECT };
+        let request = RpcRequest::new(Target::Datacenter(&self.datacenter), connect, SendOptions::default());
+        let call = RoutedCall::new(&self.router.0, &self.policy, &request, Some(&self.connector));
         call.run(self).await.map_err(|error| status_of(error, self.policy))
     }
 }

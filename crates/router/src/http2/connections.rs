@@ -201,11 +201,6 @@ impl Connections {
         !self.state.lock().open.is_empty()
     }
 
-    /// Returns true if a connection takes calls, and is not suspected.
-    pub(crate) fn is_responsive(&self) -> bool {
-        self.state.lock().usable().any(|connection| connection.shared.liveness.standing() == Standing::Responsive)
-    }
-
     /// Returns true if streams wait on a connection that is suspected.
     pub(crate) fn has_stalled_streams(&self) -> bool {
         let is_stalled = |connection: &Arc<Connection>| {

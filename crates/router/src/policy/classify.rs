@@ -4,9 +4,9 @@ use std::time::Duration;
 use proconsul_types::{Advice, Operation, WireText};
 use proconsul_yamux::OpenError;
 
-use super::{CallPlan, Caller, Persistence};
+use super::{CallPlan, Caller};
 use crate::{
-    Backoff, Code,
+    Backoff, Code, NoRoute, Persistence,
     cause::{Cause, Fact, Pushback, texts::is_denial},
 };
 
@@ -176,6 +176,11 @@ impl CallPlan<'_> {
     /// Returns true if the user's retry policy lists this failure. The wait for a server has its own time, and no policy.
     pub(crate) fn is_retryable(&self, cause: &Cause, code: Code) -> bool {
         self.retry.is_some_and(|retry| retry.covers(code)) && !cause.is_unsent() && !matches!(cause, Cause::TimedOut(_))
+    }
+
+    /// Returns true if an empty list holds the call like an outage. Otherwise it is an error that the caller's peers expect at once.
+    pub(crate) fn holds_empty_list(&self) -> bool {
+        self.policy.caller.remedy(&Cause::NoRoute(NoRoute::NoServer)) != Remedy::Report
     }
 
     fn hold_after(&self, cause: &Cause) -> Duration {

@@ -100,6 +100,11 @@ impl Policy {
         self.caller != Caller::Service
     }
 
+    /// Returns the time limit of a request that only connects. A channel's only server gets one dial, which has its own limit.
+    pub(crate) fn connect_timeout(self, usual: Option<Duration>) -> Option<Duration> {
+        usual.filter(|_| !self.caller.is_channel())
+    }
+
     /// Returns the text that the caller's own peers expect of a gRPC call that has found no server.
     pub(crate) fn text_without_server(self, reason: NoRoute) -> Option<WireText> {
         self.caller

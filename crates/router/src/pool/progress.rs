@@ -70,19 +70,3 @@ pub(crate) trait Progress: Sync {
 
 /// A dial that belongs to no attempt.
 impl Progress for () {}
-
-/// The progress of an attempt outside a router.
-pub(crate) struct Unrouted {
-    pub(crate) patience: Duration,
-    pub(crate) follows_writes: bool,
-}
-
-impl Progress for Unrouted {
-    fn follows_writes(&self) -> bool {
-        self.follows_writes
-    }
-
-    fn patience(&self) -> Option<Duration> {
-        Some(self.patience)
-    }
-}

@@ -5,7 +5,7 @@ use proconsul_yamux::internal::RequestHandle;
 
 /// The transport fills this in when it queues the request. Until then, and for a foreign transport, the request cannot be withdrawn.
 #[derive(Default)]
-pub struct QueuedRequest(OnceLock<Queued>);
+pub(crate) struct QueuedRequest(OnceLock<Queued>);
 
 pub(crate) enum Queued {
     NetRpc(RequestHandle),

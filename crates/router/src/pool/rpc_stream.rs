@@ -7,12 +7,13 @@ use std::{
     task::{Context, Poll},
 };
 
-use proconsul_netrpc::{Client, internal::submitting_client};
+use bytes::{Bytes, BytesMut};
+use proconsul_netrpc::internal::submitting_client;
 use proconsul_yamux::{Stream, internal::ExchangeExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::{Queued, QueuedRequest, table::Pooled};
-use crate::{Cause, liveness::InFlight};
+use super::{Queued, SessionRequest, table::Pooled};
+use crate::{Cause, cause::response::reply_of, liveness::InFlight};
 
 /// A yamux stream for one long call, which its request opens. Its session stays open, and its server watched, until it is dropped.
 /// Dropping it cancels the call.
@@ -24,17 +25,21 @@ pub struct RpcStream {
 }
 
 impl RpcStream {
-    pub(crate) fn open(pooled: Arc<Pooled>, queued: &QueuedRequest) -> Result<Self, Cause> {
+    /// Opens a stream with a request, and waits for the response. Returns the stream, the reply, and the bytes that have followed it.
+    pub(crate) async fn open(
+        pooled: Arc<Pooled>,
+        request: SessionRequest<'_>,
+    ) -> Result<(Self, Bytes, BytesMut), Cause> {
         let unsupported = || Cause::Stream(Arc::new(io::ErrorKind::Unsupported.into()));
         let session = pooled.session.as_rpc_session().ok_or_else(unsupported)?;
         let (in_flight, stream) = (session.liveness().begin(), session.new_stream());
-        queued.set(Queued::NetRpc(stream.next_request()));
-        Ok(Self { stream, compact: session.compact_version(), _in_flight: in_flight, _session: pooled })
-    }
-
-    /// Returns the client that sends the call's request. [`Client::into_parts`] returns the stream after the response.
-    pub fn into_client(self) -> Client<Self> {
-        submitting_client(self, |this, request| this.stream.begin(request))
+        request.queued.inspect(|queued| queued.set(Queued::NetRpc(stream.next_request())));
+        let parts = session.parts(&request)?;
+        let this = Self { stream, compact: session.compact_version(), _in_flight: in_flight, _session: pooled };
+        let mut client = submitting_client(this, |this, request| this.stream.begin(request));
+        let reply = reply_of(parts.send_on(&mut client).await?)?;
+        let (this, read_ahead) = client.into_parts();
+        Ok((this, reply, read_ahead))
     }
 
     /// Returns the version of the compact form of values on which the server has agreed.

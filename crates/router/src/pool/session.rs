@@ -13,10 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proconsul_netrpc::{
-    client::{self, Client},
-    internal::{RequestBody, RequestParts},
-};
+use proconsul_netrpc::{client, internal::RequestParts};
 use proconsul_types::Secret;
 use proconsul_yamux::{
     Config, Connection, ConnectionError, Control, OpenError, PingError, SessionError, Side, Stream, WRITE_TIMEOUT,
@@ -29,14 +26,15 @@ use tokio::{
 
 use super::{
     calls::Calls,
-    connect::{Call, CallExtras, Session},
-    queued::{Queued, QueuedRequest},
+    connect::{Session, SessionRequest},
+    queued::Queued,
     wrong_port,
 };
 use crate::{
     Cause, Io,
     cause::response::reply_of,
     liveness::{Liveness, PING_TIMEOUT, Standing, Timing},
+    request::Content,
 };
 
 /// Number of idle streams that are kept open for the next calls. Consul's servers keep as many, its clients 32.
@@ -70,8 +68,6 @@ impl Default for RpcSessionOptions {
 pub struct RpcSession {
     control: Control,
     calls: Calls,
-    /// A caller outside a router has given the server up.
-    is_given_up: AtomicBool,
     compact_version: AtomicU8,
     /// The server is a user's service, and not Consul.
     pub(super) passes_baggage: AtomicBool,
@@ -114,7 +110,6 @@ impl RpcSession {
         Self {
             control,
             calls,
-            is_given_up: AtomicBool::new(false),
             compact_version: AtomicU8::new(0),
             passes_baggage: AtomicBool::new(false),
             idle_streams_max: options.idle_streams_max,
@@ -154,34 +149,8 @@ impl RpcSession {
         Ok(Self::after_handshake(io, options, began.elapsed()))
     }
 
-    /// Makes a call. Dropping the future cancels it: a request that has not left never leaves, and otherwise the server is told.
-    ///
-    /// # Errors
-    /// [`Cause`].
-    pub async fn call(&self, call: Call<'_>) -> Result<Bytes, Cause> {
-        // The future is created where it is awaited. A variable would take its size a second time.
-        if !call.repeatable {
-            return self.send(call, None, None).await;
-        }
-        tokio::select! {
-            biased;
-            answer = self.send(call, None, None) => answer,
-            silence = self.liveness().until(Standing::silence) => {
-                self.is_given_up.store(true, Relaxed);
-                Err(Cause::Frozen(silence))
-            }
-        }
-    }
-
     pub(crate) fn liveness(&self) -> &Arc<Liveness> {
         &self.calls.liveness
-    }
-
-    /// Takes no more calls if the server is suspected.
-    pub(super) fn give_up_if_suspected(&self) {
-        if self.liveness().standing() != Standing::Responsive {
-            self.is_given_up.store(true, Relaxed);
-        }
     }
 
     /// Returns true if the server has sent `GoAway`, and the connection is still open.
@@ -222,27 +191,25 @@ impl RpcSession {
         Ok(())
     }
 
-    async fn send(
-        &self,
-        call: Call<'_>,
-        extras: Option<&CallExtras<'_>>,
-        queued: Option<&QueuedRequest>,
-    ) -> Result<Bytes, Cause> {
-        let mut request = match extras {
-            Some(extras) => extras.request(call.method, call.body, self.compact_version())?,
-            None => RequestParts::new(call.method, RequestBody::Plain(call.body)),
-        };
-        (request.timeout, request.caller) = (call.timeout, call.caller);
-        request.passes_baggage = self.passes_baggage.load(Relaxed);
+    /// Returns a request in the form that this session's server understands.
+    #[inline]
+    pub(super) fn parts<'a>(&self, request: &SessionRequest<'a>) -> Result<RequestParts<'a>, Cause> {
+        let passes_baggage = self.passes_baggage.load(Relaxed);
+        Ok(RequestParts { passes_baggage, ..request.parts(self.compact_version())? })
+    }
+
+    /// See [`Session::send`].
+    pub(super) async fn exchange(&self, request: SessionRequest<'_>) -> Result<Bytes, Cause> {
+        let parts = self.parts(&request)?;
         let mut progress = self.calls.begin();
         let client = progress.stream.client(&self.control, self.token.as_ref());
-        if let Some(queued) = queued {
+        if let Some(queued) = request.queued {
             queued.set(Queued::NetRpc(client.get_mut().next_request()));
         }
-        match request.send_on(client).await {
+        match parts.send_on(client).await {
             Ok(response) if response.error.is_empty() => {
                 // Go's decoder can take the end of a mistyped body for the next request, which would be another caller's.
-                let is_forwarded = extras.is_some_and(CallExtras::is_forwarded);
+                let is_forwarded = matches!(request.content, Content::Forwarded(_));
                 progress.keep(if is_forwarded { 0 } else { self.idle_streams_max });
                 Ok(response.body)
             }
@@ -295,9 +262,7 @@ impl RpcSession {
     /// Returns whether the server was given up for its silence.
     pub fn is_frozen(&self) -> bool {
         let liveness = self.liveness();
-        self.is_given_up.load(Relaxed)
-            || liveness.needs_successor()
-            || matches!(liveness.standing(), Standing::Silent(_))
+        liveness.needs_successor() || matches!(liveness.standing(), Standing::Silent(_))
     }
 
     /// Closes the session, and waits until it is closed. Calls in progress fail.
@@ -337,26 +302,9 @@ async fn watch_silence(
     pending().await
 }
 
-/// Makes one call on a separate connection, without yamux, as the route for callers without a certificate has none.
-///
-/// # Errors
-/// [`Cause`].
-pub async fn call_alone(io: impl Io, call: Call<'_>) -> Result<Bytes, Cause> {
-    Ok(Client::new(io).pass_on(call.method, call.body, call.timeout, call.caller).await?)
-}
-
 impl Session for RpcSession {
-    fn call<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
-        Box::pin(self.call(call))
-    }
-
-    fn send<'a>(
-        &'a self,
-        call: Call<'a>,
-        extras: Option<&'a CallExtras<'a>>,
-        queued: &'a QueuedRequest,
-    ) -> BoxFuture<'a, Result<Bytes, Cause>> {
-        Box::pin(self.send(call, extras, Some(queued)))
+    fn send<'a>(&'a self, request: SessionRequest<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
+        Box::pin(self.exchange(request))
     }
 
     fn as_rpc_session(&self) -> Option<&RpcSession> {

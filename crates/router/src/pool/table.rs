@@ -177,12 +177,6 @@ impl Table {
         }
     }
 
-    pub(super) fn has_responsive_session(&self) -> bool {
-        let mut sessions = self.slots.values().filter_map(|slot| slot.session.as_ref()?.session.as_rpc_session());
-        sessions
-            .any(|session| !session.is_over() && session.liveness().standing() == crate::liveness::Standing::Responsive)
-    }
-
     /// Returns the dial of a server that is in progress.
     pub(super) fn dial(&self, of: &Peer) -> Option<Dial> {
         // If a dial is still listed although it has a result, its task has died.

@@ -39,7 +39,7 @@ pub struct TcpConnect {
     options: RpcSessionOptions,
     local_ping_timeout: Duration,
     local_user_timeout: Option<Duration>,
-    retransmissions: Option<Retransmissions>,
+    pub(super) retransmissions: Option<Retransmissions>,
     token: Option<Arc<Secret>>,
 }
 
@@ -190,8 +190,8 @@ impl Connect for TcpConnect {
         Box::pin(async move { Ok(Box::new(self.dial(to, route).await?) as Box<dyn Io>) })
     }
 
-    fn retransmissions(&self) -> Option<&Retransmissions> {
-        self.retransmissions.as_ref()
+    fn as_tcp_connect(&self) -> Option<&Self> {
+        Some(self)
     }
 }
 

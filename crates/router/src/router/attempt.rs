@@ -17,10 +17,10 @@ use proconsul_budget::SharedAlarm;
 use super::{OpenSpan, RoutedCall, exchange::Exchange, finished::code_of_drop, write_order::WriteOrder};
 use crate::{
     Cause, FinalStatus, Outcome, Peer, Pick, Pool,
-    attempts::FailedAttempt,
+    attempts::{FailedAttempt, is_final_response},
     directory::Protocol,
     liveness::{Liveness, SILENCE, Standing, now},
-    policy::{CallKind, CallPlan, Classification},
+    policy::{CallKind, CallPlan, Classification, Dialling, Evidence},
     pool::{Progress, QueuedRequest},
 };
 
@@ -87,7 +87,7 @@ impl<'c> Attempt<'c> {
     pub(crate) fn new(call: &'c RoutedCall<'c>, pick: Pick) -> Self {
         let deadline = call.driver.deadline(pick.began);
         if let Some(reporter) = &call.reporter {
-            reporter.attempt_started(call.method);
+            reporter.attempt_started(call.method());
         }
         call.span.set_server(&pick.server);
         let [has_dialled, has_waited, has_ended] =
@@ -108,7 +108,7 @@ impl<'c> Attempt<'c> {
     }
 
     pub(crate) fn plan(&self) -> &'c CallPlan<'c> {
-        &self.call.driver.plan
+        self.call.plan()
     }
 
     pub(crate) fn pool(&self) -> &Pool {
@@ -164,9 +164,9 @@ impl<'c> Attempt<'c> {
                 }
                 supervisor.get_or_insert_with(|| self.supervise_request(exchange)).poll_unpin(cx).map(Err)
             });
-            let mut span = exchange.span(&self.pick.server);
+            let mut span = exchange.span(self);
             // Consul's errors have classes of their own, such as `no_leader`, which say more than a status code.
-            if span.is_recording() && self.plan().follows_final_status {
+            if span.is_recording() && self.plan().evidence != Evidence::ResponseHead {
                 self.span.get_or_init(|| OpenSpan::take_over(&mut span));
             }
             span.instrument_fallible(supervised).await
@@ -187,19 +187,24 @@ impl<'c> Attempt<'c> {
 
     /// Classifies and records the attempt's failure. The caller gets a `response` with an error as it is, unless another attempt may do better.
     fn fail<T>(&self, cause: Cause, response: Option<T>) -> Result<T, FailedAttempt> {
-        let (plan, class) = (self.plan(), self.plan().classify(&cause));
+        let plan = self.plan();
+        let class = plan.classify(&cause);
         let Classification { code, is_refusal, .. } = class;
-        let status = FinalStatus { method: self.call.method, code, message: cause.message(), is_refusal };
+        let status = FinalStatus { method: self.call.method(), code, message: cause.message(), is_refusal };
         let is_answer = self.record_failure(&cause, &class, status);
-        let may_go_on = self.has_rival()
-            || (plan.is_repeatable() || is_refusal) && !class.is_result
-            || plan.is_retryable(&cause, code);
-        if let Some(response) = response.filter(|_| !may_go_on) {
+        if let Some(response) = response.filter(|_| is_final_response(plan, &cause, &class, self.has_rival())) {
             self.call.finish(Some(status), now());
             return Ok(response);
         }
         let server = Some((self.pick.id, Arc::clone(&self.pick.server)));
-        Err(FailedAttempt { cause, server, was_sent: self.is_sent(), is_answer, class: Box::new(class).into() })
+        Err(FailedAttempt {
+            cause,
+            server,
+            was_sent: self.is_sent(),
+            is_answer,
+            class: Box::new(class).into(),
+            end: None,
+        })
     }
 
     /// Returns true if the attempt was given a ready server, whose connection all calls share.
@@ -242,6 +247,10 @@ impl Progress for Attempt<'_> {
         *self.stage.lock() = Stage::Connecting(since);
         self.has_dialled.store(true, Relaxed);
         if now() < self.dial_overdue_at(since) { Ok(()) } else { self.steer_away() }
+    }
+
+    fn patience(&self) -> Option<Duration> {
+        (self.plan().dialling == Dialling::Unlisted).then_some(self.call.router.options.pool.dial_patience)
     }
 
     fn sending(&self, liveness: Option<&Arc<Liveness>>) -> Result<(), Cause> {
@@ -298,8 +307,8 @@ impl<E: Exchange> Drop for DropGuard<'_, E> {
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        if let Some(mut attempts) = self.call.driver.earlier_attempts() {
-            attempts.servers.set_busy(self.pick.id, false);
+        if !self.call.driver.is_first() {
+            self.call.driver.set_busy(self.pick.id, false);
         }
         if !*self.has_ended.get_mut() {
             let (router, now) = (self.call.router, now());
@@ -310,7 +319,7 @@ impl Drop for Attempt<'_> {
                 router.directory.lock().attempt_ended(&self.pick, Outcome::Abandoned, now);
             }
             let code = code_of_drop(self.call.driver.began, self.deadline, now);
-            self.report(&FinalStatus::new(self.call.method, code), now.saturating_duration_since(self.pick.began));
+            self.report(&FinalStatus::new(self.call.method(), code), now.saturating_duration_since(self.pick.began));
         }
     }
 }

@@ -9,7 +9,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proconsul_netrpc::internal::Metadata;
 use proconsul_trace::Span;
 use tokio::{
     runtime::Handle,
@@ -22,16 +21,15 @@ use super::{
     waiting::Wait,
 };
 use crate::{
-    Cause, Code, Destination, FinalStatus, Outgoing, Persistence, Pick, Policy, RouterOptions, SendError, SendOptions,
-    ServerId,
+    Cause, Code, FinalStatus, Pick, Policy, RouterOptions, SendError, ServerId,
     attempts::{Driver, FailedAttempt, Picker, Remaining},
     budget::RetryBudget,
     directory::{Choice, Directory, NoPick, Protocol},
     liveness::now,
     picker::Fitness,
-    policy::{CallKind, CallRules, PlanOptions},
-    pool::{CallExtras, INSECURE_METHODS},
-    routes::RequestHead,
+    policy::{Affinity, CallKind, CallPlan, Dialling, WaitForReady},
+    pool::INSECURE_METHODS,
+    request::{RpcRequest, Target},
 };
 
 /// The value of [`RoutedCall::split`] while the call has none.
@@ -40,15 +38,8 @@ const NO_SPLIT: usize = usize::MAX;
 /// A call or a connection that a router makes.
 pub(crate) struct RoutedCall<'c> {
     pub(crate) router: &'c Inner,
-    pub(crate) to: Destination<'c>,
-    pub(crate) request: &'c Outgoing<'c>,
-    /// The method of either RPC system. It is empty for a bare connection.
-    pub(crate) method: &'c str,
-    extras: Option<&'c CallExtras<'c>>,
+    pub(crate) request: &'c RpcRequest<'c>,
     pub(crate) driver: Driver<'c>,
-    /// The head of a gRPC call, or of a request of plain HTTP.
-    #[cfg(feature = "grpc")]
-    http_head: Option<&'c http::request::Parts>,
     /// The group of splits that the latest attempt's route has led to.
     pub(super) group: AtomicUsize,
     /// Position of the call's split.
@@ -61,9 +52,6 @@ pub(crate) struct RoutedCall<'c> {
     pub(crate) reporter: Option<CallReporter>,
     /// The span of a gRPC call. On net/rpc, each attempt has a span.
     pub(crate) span: OpenSpan,
-    /// See [`SendOptions::seen_index`].
-    pub(crate) seen_index: u64,
-    key: Option<u64>,
     /// Dials the call's servers. `None`: its attempts dial.
     connector: Option<&'c Connector>,
 }
@@ -75,101 +63,47 @@ pub(super) enum NotPicked {
 }
 
 impl<'c> RoutedCall<'c> {
+    /// Plans a call. `connector` dials the servers of a service for it. Without one, its attempts dial.
     pub(crate) fn new(
         router: &'c Inner,
         policy: &'c Policy,
-        to: Destination<'c>,
-        request: &'c Outgoing<'c>,
-        options: &SendOptions<'c>,
+        request: &'c RpcRequest<'c>,
+        connector: Option<&'c Connector>,
     ) -> Self {
-        let Outgoing { repeatable: is_repeatable, waits, timeout, .. } = *request;
         let RouterOptions { hold, backoff, .. } = router.options;
-        // A caller that has chosen the server also chooses the next one.
-        let has_choice = matches!(to, Destination::Datacenter(_));
-        let persistence = if has_choice { options.persistence } else { Persistence::Once };
-        let SendOptions { retry, runs_max, is_probe, is_sticky, .. } = *options;
-        let routed = has_choice.then_some((request.method, request.body));
-        let rules = CallRules { policy, is_repeatable, waits, persistence, hold, backoff, timeout };
-        let driver =
-            Driver::with_plan(rules.plan(PlanOptions { retry, runs_max, is_probe, is_sticky, request: routed }));
-        let mut call = Self {
+        let route = router.has_routes.load(Relaxed).then(|| router.directory.lock().route(|| request.head()));
+        let plan = CallPlan::new(policy, request, hold, backoff, route.flatten().and_then(|it| it.request_timeout));
+        let method = request.header.method;
+        // Consul's callers dial the server of their choice, and so does a call that needs a connection of its own.
+        let takes_ready_server =
+            plan.dialling == Dialling::InBackground && request.to.is_choice() && !INSECURE_METHODS.contains(&method);
+        let is_reported = plan.kind != CallKind::Probe && !method.is_empty();
+        Self {
             router,
-            to,
             request,
-            method: "",
-            extras: options.extras,
-            driver,
-            #[cfg(feature = "grpc")]
-            http_head: None,
+            driver: Driver::with_plan(plan),
             group: AtomicUsize::new(0),
             split: AtomicUsize::new(NO_SPLIT),
             point: AtomicU16::new(0),
             is_finished: AtomicBool::new(false),
-            reporter: None,
+            reporter: is_reported.then(|| CallReporter::new(router, method)),
             span: OpenSpan::default(),
-            seen_index: options.seen_index,
-            key: options.key,
-            connector: None,
-        };
-        call.set_method(request.method);
-        if has_choice && !waits && !request.method.is_empty() {
-            call.driver.plan.timeout = call.within_route_timeout(timeout);
+            connector: connector.filter(|_| takes_ready_server),
         }
-        call
     }
 
-    /// Names the call, which makes it one that is reported.
-    pub(crate) fn set_method(&mut self, method: &'c str) {
-        self.method = method;
-        let is_reported = self.driver.plan.kind != CallKind::Probe && !method.is_empty();
-        self.reporter = is_reported.then(|| CallReporter::new(self.router, method));
+    pub(crate) fn plan(&self) -> &CallPlan<'c> {
+        self.driver.plan()
     }
 
-    /// Lets a service's call take only a server that this connector has connected to. Consul's callers dial the server of their choice, and
-    /// so does a call that needs a connection of its own.
-    pub(crate) fn connect_by(&mut self, connector: &'c Connector) {
-        if self.driver.plan.dials_in_background
-            && matches!(self.to, Destination::Datacenter(_))
-            && !INSECURE_METHODS.contains(&self.request.method)
-        {
-            self.connector = Some(connector);
-        }
+    /// Returns the method of either RPC system. It is empty for a bare connection.
+    pub(crate) fn method(&self) -> &'c str {
+        self.request.header.method
     }
 
     /// Returns the protocol for which the call needs a ready server. `None`: its attempts dial.
     pub(super) fn connection_kind(&self) -> Option<Protocol> {
         Some(self.connector?.protocol)
-    }
-
-    /// Lets routes match on this head. The transport applies their timeouts once the request is sent.
-    #[cfg(feature = "grpc")]
-    pub(crate) fn route_by(&mut self, head: &'c http::request::Parts) {
-        self.http_head = Some(head);
-        self.driver.plan.send_within = self.within_route_timeout(self.driver.plan.send_within);
-    }
-
-    /// Returns the shorter of `limit` and the timeout of the call's route.
-    fn within_route_timeout(&self, limit: Option<Duration>) -> Option<Duration> {
-        if !self.router.has_routes.load(Relaxed) {
-            return limit;
-        }
-        let route = self.router.directory.lock().route(|| self.head());
-        route.and_then(|route| route.request_timeout).into_iter().chain(limit).min()
-    }
-
-    fn head(&self) -> RequestHead<'_> {
-        #[cfg(feature = "grpc")]
-        if let Some(head) = self.http_head {
-            return RequestHead::Http(head);
-        }
-        if self.method.is_empty() {
-            return RequestHead::Connection;
-        }
-        RequestHead::NetRpc {
-            method: self.method,
-            metadata: self.extras.map_or(Metadata::NONE, |extras| extras.metadata),
-            token: self.extras.and_then(|extras| Some(extras.token?.reveal())),
-        }
     }
 
     /// Makes the call, on the runtime of the router's connections.
@@ -192,7 +126,7 @@ impl<'c> RoutedCall<'c> {
                 error.cause = Cause::NoInstance(Arc::clone(name));
             }
             let code = if error.is_timeout { Code::DeadlineExceeded } else { error.code };
-            self.finish(Some(FinalStatus::new(self.method, code)), now());
+            self.finish(Some(FinalStatus::new(self.method(), code)), now());
             error
         })
     }
@@ -216,15 +150,15 @@ impl<'c> RoutedCall<'c> {
 
     /// Lends what the call asks of its next server.
     pub(super) fn with_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
-        let plan = &self.driver.plan;
+        let plan = self.plan();
         let first = Choice {
             any_server: plan.is_repeatable(),
-            is_sticky: plan.is_sticky,
-            ignores_suspicion: plan.stays && plan.is_sticky && other_than.is_empty(),
+            is_sticky: matches!(plan.affinity, Affinity::Sticky | Affinity::StickyWatch),
+            ignores_suspicion: plan.affinity == Affinity::StickyWatch && other_than.is_empty(),
             keeps_first_server: plan.kind == CallKind::OrderedWrite,
             waits_out_silence: self.waits_out_silence(),
-            key: self.key,
-            method: self.method,
+            key: self.request.options.key,
+            method: self.method(),
             group: self.group.load(Relaxed),
             split: self.split(),
             is_new: true,
@@ -254,7 +188,9 @@ impl<'c> RoutedCall<'c> {
     /// Returns the server of the next attempt. `None`: the call has to wait for a ready server.
     fn pick(&self, now: Instant) -> Result<Option<Pick>, Cause> {
         self.router.activity.note();
-        let mut span = Span::child("choose server");
+        // The caller of an unlisted server has made the choice, in a span of its own.
+        let is_chosen = self.plan().dialling == Dialling::Unlisted;
+        let mut span = if is_chosen { Span::default() } else { Span::child("choose server") };
         let made = self.driver.earlier_attempts().map_or(1, |attempts| attempts.count.made);
         span.set("consul.attempt", i64::from(made));
         match self.choose_server(now) {
@@ -277,13 +213,14 @@ impl<'c> RoutedCall<'c> {
     pub(super) fn choose_server(&self, now: Instant) -> Result<Pick, NotPicked> {
         let picked = self.with_unsent_choice(&[], |choice| {
             let mut directory = self.router.directory.lock();
-            let mut picked = match self.to {
-                Destination::Datacenter(name) => self.choose(&mut directory, name, choice, now),
-                Destination::Server { datacenter, address } => {
+            let mut picked = match self.request.to {
+                Target::Datacenter(name) => self.choose(&mut directory, name, choice, now),
+                Target::Listed(datacenter, address) => {
                     directory.pick_at(datacenter, address, now).map_err(|it| NotPicked::Failed(Cause::NoRoute(it)))
                 }
+                Target::Unlisted(server) => Ok(Pick::unlisted(server, now)),
             };
-            if let (Ok(pick), true) = (&mut picked, self.driver.plan.waits) {
+            if let (Ok(pick), true) = (&mut picked, self.plan().waits) {
                 directory.waits(pick);
             }
             picked
@@ -302,7 +239,7 @@ impl<'c> RoutedCall<'c> {
         choice: Choice<'_>,
         now: Instant,
     ) -> Result<Pick, NotPicked> {
-        let route = directory.route(|| self.head());
+        let route = directory.route(|| self.request.head());
         let choice = Choice { group: route.as_ref().map_or(0, |route| route.group), ..choice };
         self.group.store(choice.group, Relaxed);
         let split = directory.assign_split(choice, now);
@@ -328,12 +265,12 @@ impl<'c> RoutedCall<'c> {
     }
 
     pub(super) fn waits_out_silence(&self) -> bool {
-        self.driver.plan.waits_out_silence && self.router.has_silent_server.load(Relaxed)
+        self.plan().wait_for_ready == WaitForReady::AtSilentServer && self.router.has_silent_server.load(Relaxed)
     }
 
     /// Keys and `FirstListed` have a documented order, which only a server's health changes.
     pub(super) fn has_fixed_server(&self) -> bool {
-        self.key.is_some() || self.router.directory.lock().has_fixed_order()
+        self.request.options.key.is_some() || self.router.directory.lock().has_fixed_order()
     }
 
     pub(crate) fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T {
@@ -341,8 +278,7 @@ impl<'c> RoutedCall<'c> {
     }
 
     pub(super) fn datacenter(&self) -> &str {
-        let (Destination::Datacenter(datacenter) | Destination::Server { datacenter, .. }) = self.to;
-        datacenter
+        self.request.to.datacenter()
     }
 }
 
@@ -351,7 +287,7 @@ impl Drop for RoutedCall<'_> {
         if !*self.is_finished.get_mut() {
             let now = now();
             let code = code_of_drop(self.driver.began, self.driver.deadline(now), now);
-            self.finish(Some(FinalStatus::new(self.method, code)), now);
+            self.finish(Some(FinalStatus::new(self.method(), code)), now);
         }
     }
 }
@@ -395,7 +331,7 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
 
     async fn pause(&self, time: Duration) -> bool {
         // A server's pushback may have set the pause of the service config, so a new server does not cut it short.
-        if self.0.driver.plan.is_direct {
+        if self.0.plan().is_direct() {
             sleep(time).await;
             return false;
         }

@@ -1,14 +1,28 @@
 //! Joins an attempt to a transport, and has the exchanges of net/rpc. A transport makes one attempt and reports a fact.
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use proconsul_mux::Route;
 use proconsul_trace::Span;
 
+use super::Attempt;
 use crate::{
-    Call, Cause, Opened, Outgoing, Peer,
-    pool::{CallExtras, INSECURE_METHODS, PING, RpcStream, spans},
-    router::{Attempt, Inner, MethodName, OpenCall},
+    Cause, Opened, Outgoing, SendOptions, SessionRequest,
+    pool::{self, INSECURE_METHODS, send_alone, spans},
+    request::{Content, RpcRequest},
+};
+
+/// Time limit of a probe.
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The probe of a server's net/rpc.
+pub(super) const PING: Outgoing<'_> = Outgoing {
+    method: pool::PING.method,
+    body: pool::PING.body,
+    repeatable: true,
+    waits: false,
+    timeout: Some(PROBE_TIMEOUT),
+    caller: None,
 };
 
 /// A transport's part of a call: it makes one attempt and reports a fact. It decides nothing.
@@ -16,7 +30,7 @@ pub(crate) trait Exchange: Sync {
     type Output: Send;
 
     /// Begins the span of an attempt.
-    fn span(&self, _to: &Peer) -> Span {
+    fn span(&self, _attempt: &Attempt<'_>) -> Span {
         Span::default()
     }
 
@@ -43,7 +57,7 @@ pub(crate) trait Exchange: Sync {
         None
     }
 
-    /// Gives a response whose final status is still to come an [`OpenCall`], and returns true if it has done so.
+    /// Gives a response whose final status is still to come an [`OpenCall`](super::OpenCall), and returns true if it has done so.
     fn follow(&self, _output: &mut Self::Output, _attempt: &Attempt<'_>) -> bool {
         false
     }
@@ -56,81 +70,48 @@ pub(crate) trait Exchange: Sync {
     fn run(&self, attempt: &Attempt<'_>) -> impl Future<Output = Result<Self::Output, Cause>> + Send;
 }
 
-/// A net/rpc call.
-pub(crate) struct NetRpcCall<'a> {
-    pub(crate) call: Outgoing<'a>,
-    pub(crate) extras: Option<&'a CallExtras<'a>>,
-}
+/// The exchange of a net/rpc call with one reply.
+pub(crate) struct NetRpc;
 
-impl NetRpcCall<'static> {
-    /// Time limit of a probe.
-    pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
-
-    pub(crate) fn probe(Call { method, body, .. }: Call<'static>) -> Self {
-        let call =
-            Outgoing { method, body, repeatable: true, timeout: Some(Self::PROBE_TIMEOUT), ..Outgoing::default() };
-        Self { call, extras: None }
-    }
-}
-
-impl Exchange for NetRpcCall<'_> {
+impl Exchange for NetRpc {
     type Output = Bytes;
 
-    fn span(&self, to: &Peer) -> Span {
-        spans::attempt(to, self.call.method)
+    fn span(&self, attempt: &Attempt<'_>) -> Span {
+        spans::attempt(attempt.server(), attempt.call.method())
     }
 
     fn is_unary(&self) -> bool {
         true
     }
 
-    async fn run(&self, attempt: &Attempt<'_>) -> Result<Bytes, Cause> {
-        let without_wait = attempt.without_wait();
-        let call = || {
-            let Outgoing { method, body, repeatable, caller, .. } = self.call;
-            let body = without_wait.as_deref().unwrap_or(body);
-            Call { method, body, timeout: attempt.time_left(), repeatable, caller }
-        };
-        let pool = attempt.pool();
-        if INSECURE_METHODS.contains(&self.call.method) {
-            return Box::pin(pool.call_insecure(attempt.server(), call(), attempt)).await;
+    fn run(&self, attempt: &Attempt<'_>) -> impl Future<Output = Result<Bytes, Cause>> + Send {
+        attempt.send(attempt.call.request)
+    }
+}
+
+impl Attempt<'_> {
+    /// Returns a request as this attempt's session gets it now.
+    pub(super) fn session_request<'a>(&'a self, request: &'a RpcRequest<'a>) -> SessionRequest<'a> {
+        let RpcRequest { header, content, is_repeatable, .. } = request;
+        let (time_left, queued) = (self.time_left(), Some(&self.queued));
+        SessionRequest { header, content: *content, is_repeatable: *is_repeatable, time_left, queued }
+    }
+
+    /// Sends a net/rpc request to the attempt's server.
+    async fn send(&self, request: &RpcRequest<'_>) -> Result<Bytes, Cause> {
+        let (pool, server, without_wait) = (self.pool(), self.server(), self.without_wait());
+        if INSECURE_METHODS.contains(&request.header.method) {
+            return Box::pin(async {
+                let (io, _place) = pool.lease_insecure(server, self).await?;
+                send_alone(io, self.session_request(request)).await
+            })
+            .await;
         }
-        let lease = pool.lease(attempt.server(), attempt).await?;
-        let result = lease.pooled.session.send(call(), self.extras, &attempt.queued).await;
-        let reply = result.inspect_err(|cause| pool.failed(attempt.server(), &lease, cause))?;
-        attempt.check_current(&reply).map(|()| reply)
-    }
-}
-
-/// Opens a stream on a session, and lets the caller begin a call on it.
-pub(crate) struct OpenStream<'a, B> {
-    pub(crate) router: &'a Arc<Inner>,
-    pub(crate) method: &'static str,
-    pub(crate) begin: B,
-}
-
-impl<T: Send, F, B> Exchange for OpenStream<'_, B>
-where
-    B: Fn(RpcStream, Option<Duration>) -> F + Sync,
-    F: Future<Output = Result<T, Cause>> + Send,
-{
-    type Output = (T, Option<OpenCall>);
-
-    fn span(&self, to: &Peer) -> Span {
-        spans::attempt(to, self.method)
-    }
-
-    fn follow(&self, _has_its_open_call: &mut Self::Output, _: &Attempt<'_>) -> bool {
-        true
-    }
-
-    async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
-        let lease = attempt.pool().lease(attempt.server(), attempt).await?;
-        let result =
-            (self.begin)(RpcStream::open(Arc::clone(&lease.pooled), &attempt.queued)?, attempt.time_left()).await;
-        let stream = result.inspect_err(|cause| attempt.pool().failed(attempt.server(), &lease, cause))?;
-        let open = OpenCall::new(self.router, attempt, MethodName::NetRpc(self.method)).on_session(&lease.pooled);
-        Ok((stream, Some(open)))
+        let lease = pool.lease(server, self).await?;
+        let content = without_wait.as_deref().map_or(request.content, Content::Encoded);
+        let sending = lease.pooled.session.send(SessionRequest { content, ..self.session_request(request) });
+        let reply = sending.await.inspect_err(|cause| pool.failed(server, &lease, cause))?;
+        self.check_current(&reply).map(|()| reply)
     }
 }
 
@@ -146,7 +127,7 @@ impl Exchange for OpenRoute {
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Opened, Cause> {
         if self.pings {
-            match NetRpcCall::probe(PING).run(attempt).await {
+            match attempt.send(&RpcRequest::new(attempt.call.request.to, PING, SendOptions::default())).await {
                 Ok(_) | Err(Cause::Answered(_)) => {}
                 Err(cause) => return Err(cause),
             }

@@ -1,24 +1,32 @@
 //! What only this workspace's crates do with a router.
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 
+use bytes::Bytes;
 use proconsul_members::{Coordinate, ServerMeta};
 use proconsul_mux::Route;
 use tokio::{runtime::Handle, sync::watch};
 
 use super::{
-    Destination, NetRpcCall, Observe, OpenCall, Outgoing, RoutedCall, Router, SendOptions,
-    exchange::{OpenRoute, OpenStream},
+    NetRpc, Observe, RoutedCall, Router,
+    exchange::{OpenRoute, PROBE_TIMEOUT},
 };
 use crate::{
-    Area, Cause, Opened, Peer, Persistence, RouteError, SendError,
+    Area, Destination, Opened, Outgoing, Peer, Persistence, RouteError, SendError,
     directory::{Choice, DatacenterMap, datacenter_maps},
     liveness::now,
     picker::Fitness,
-    pool::RpcStream,
+    pool::Retransmissions,
+    request::RpcRequest,
 };
 
 /// The methods of a [`Router`] that only this workspace's crates call.
 pub trait RouterExt {
+    /// Makes a net/rpc call with one reply.
+    ///
+    /// # Errors
+    /// As [`send`](Router::send).
+    fn send_request(&self, request: &RpcRequest<'_>) -> impl Future<Output = Result<Bytes, SendError>> + Send;
+
     /// As [`open`](Router::open), with a choice of the attempts.
     ///
     /// # Errors
@@ -47,6 +55,9 @@ pub trait RouterExt {
     /// Gives further calls to a server new connections. The open ones close after their last call.
     fn retire_connections(&self, server: &Peer);
 
+    /// Returns the limits on the retransmissions of the connections, if they keep writes in order.
+    fn retransmissions(&self) -> Option<&Retransmissions>;
+
     /// Returns true if each server of a datacenter is suspected or keeps failing.
     fn is_suspected(&self, datacenter: &str) -> bool;
 
@@ -61,6 +72,10 @@ pub trait RouterExt {
 }
 
 impl RouterExt for Router {
+    async fn send_request(&self, request: &RpcRequest<'_>) -> Result<Bytes, SendError> {
+        RoutedCall::new(&self.0, &self.0.policy, request, Some(&self.0.sessions)).run(&NetRpc).await
+    }
+
     async fn open_with(
         &self,
         to: Destination<'_>,
@@ -72,11 +87,9 @@ impl RouterExt for Router {
             && matches!(to, Destination::Datacenter(_))
             && self.0.directory.lock().checks_leaders();
         // Connections last, so that they are no load of calls. Only the connecting is repeated.
-        let timeout = Some(NetRpcCall::PROBE_TIMEOUT);
-        let call = Outgoing { repeatable: true, waits: true, timeout, ..Outgoing::default() };
-        Ok(RoutedCall::new(&self.0, &self.0.policy, to, &call, &persistence.into())
-            .run(&OpenRoute { route, pings })
-            .await?)
+        let call = Outgoing { repeatable: true, waits: true, timeout: Some(PROBE_TIMEOUT), ..Outgoing::default() };
+        let request = RpcRequest::new(to, call, persistence.into());
+        Ok(RoutedCall::new(&self.0, &self.0.policy, &request, None).run(&OpenRoute { route, pings }).await?)
     }
 
     fn bind_to_runtime(&self) -> Arc<()> {
@@ -104,6 +117,10 @@ impl RouterExt for Router {
         self.0.grpc.retire(server);
     }
 
+    fn retransmissions(&self) -> Option<&Retransmissions> {
+        self.0.pool.retransmissions()
+    }
+
     fn is_suspected(&self, datacenter: &str) -> bool {
         self.0.directory.lock().alternative(datacenter, Choice::default(), now()) >= Fitness::Suspected
     }
@@ -119,23 +136,4 @@ impl RouterExt for Router {
     fn observe_calls(&self, observe: Observe) {
         self.0.observe.get_or_init(|| observe);
     }
-}
-
-/// Begins a call that keeps its own stream. Each run of `begin` is an attempt that counts as sent, and gets the time that is left.
-/// `method` is the name in `call`, for the reports that outlive it. The caller reports the stream's end to the [`OpenCall`].
-///
-/// # Errors
-/// [`SendError`].
-pub async fn open_stream<T: Send, F: Future<Output = Result<T, Cause>> + Send>(
-    router: &Router,
-    to: Destination<'_>,
-    method: &'static str,
-    call: Outgoing<'_>,
-    options: SendOptions<'_>,
-    begin: impl Fn(RpcStream, Option<Duration>) -> F + Sync,
-) -> Result<(T, Option<OpenCall>), SendError> {
-    let exchange = OpenStream { router: &router.0, method, begin };
-    let mut routed = RoutedCall::new(&router.0, &router.0.policy, to, &call, &options);
-    routed.connect_by(&router.0.sessions);
-    routed.run(&exchange).await
 }

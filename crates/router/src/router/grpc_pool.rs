@@ -3,9 +3,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
-use super::{Attempt, Exchange, Inner, Outgoing};
+use super::{Attempt, Exchange, Inner};
 use crate::{
-    Cause, Peer,
+    Cause, Outgoing, Peer,
     http2::{
         connections::{Connections, origin_of},
         settings::Http2Settings,
@@ -43,10 +43,6 @@ impl GrpcPool {
 
     pub(crate) fn is_connected(&self) -> bool {
         self.0.lock().values().any(|connections| connections.is_connected())
-    }
-
-    pub(crate) fn has_responsive_connection(&self) -> bool {
-        self.0.lock().values().any(|connections| connections.is_responsive())
     }
 
     /// Returns true if streams wait on a silent connection. Their server may respond on others, as after a NAT has forgotten this one.

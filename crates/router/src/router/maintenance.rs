@@ -14,12 +14,13 @@ use tokio::{
     time::{MissedTickBehavior, interval, timeout},
 };
 
-use super::{Inner, NetRpcCall, consul::cut_off, exchange::OpenRoute, now};
-use crate::{
-    Cause, Outcome, Pick, Rebalance, Route,
-    policy::NOT_SERVING_KEY,
-    pool::{PING, REAP_INTERVAL},
+use super::{
+    Inner, NetRpc,
+    consul::cut_off,
+    exchange::{OpenRoute, PING},
+    now,
 };
+use crate::{Cause, Outcome, Pick, Rebalance, Route, policy::NOT_SERVING_KEY, pool::REAP_INTERVAL};
 
 /// Size of the largest reply to a ping that is read for the health of services.
 const PING_REPLY_BYTES_MAX: usize = 8 * 1024;
@@ -134,7 +135,7 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
     if inner.probes_by_dialling.load(Relaxed) {
         // Only gRPC's route offers HTTP/2 in the handshake, which a server of another protocol may refuse.
         let dial = OpenRoute { route: Route::RpcSingle, pings: false };
-        return inner.probe(&pick, &NetRpcCall::probe(PING).call, &dial).await.is_ok();
+        return inner.probe(&pick, PING, &dial).await.is_ok();
     }
     let listed = inner.directory.lock().listed(&pick).map(|listed| listed.not_serving.clone());
     let (of_grpc, of_netrpc): (Vec<_>, Vec<_>) =
@@ -157,18 +158,17 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
     {
         if !has_session {
             set_not_serving(Vec::new());
-            return inner.probe(&pick, &super::CONNECT, &probe).await.is_ok();
+            return inner.probe(&pick, super::CONNECT, &probe).await.is_ok();
         }
         let mut second = inner.directory.lock().pick_server(&pick.server.datacenter, pick.id, now());
         if let Some(second) = &mut second {
             inner.directory.lock().waits(second);
-            let _the_ping_decides = inner.probe(second, &super::CONNECT, &probe).await;
+            let _the_ping_decides = inner.probe(second, super::CONNECT, &probe).await;
         }
     }
     #[cfg(not(feature = "grpc"))]
     drop(of_grpc);
-    let ping = NetRpcCall::probe(PING);
-    let result = inner.probe(&pick, &ping.call, &ping).await;
+    let result = inner.probe(&pick, PING, &NetRpc).await;
     match &result {
         Ok(reply) => set_not_serving(services_not_serving(reply).unwrap_or_default()),
         Err(cause) if cause.is_not_serving() => set_not_serving(vec![String::new()]),

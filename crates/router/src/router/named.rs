@@ -1,8 +1,12 @@
 //! Servers that a client knows by name, such as `host:port`, and dials with a [`ConnectByName`](crate::ConnectByName).
 use std::{net::SocketAddr, sync::Arc};
 
-use super::{Attempt, Destination, Exchange, Outgoing, RoutedCall, Router};
-use crate::{Cause, DialError, Persistence, SendError, ServerMeta, key_of, pool::made_up_address};
+use super::{Attempt, Exchange, RoutedCall, Router};
+use crate::{
+    Cause, DialError, Outgoing, Persistence, SendError, ServerMeta, key_of,
+    pool::made_up_address,
+    request::{RpcRequest, Target},
+};
 
 /// Returns the server with this name. A router tells servers apart by their addresses, so a name that is no address
 /// gets a made-up one.
@@ -22,8 +26,8 @@ pub fn named_server(datacenter: &str, name: &str) -> ServerMeta {
 pub async fn open_session(router: &Router, datacenter: &str) -> Result<(), SendError> {
     // The time of a dial is no sample of its server's latency.
     let call = Outgoing { waits: true, ..Outgoing::default() };
-    let to = Destination::Datacenter(datacenter);
-    RoutedCall::new(&router.0, &router.0.policy, to, &call, &Persistence::Once.into()).run(&OpenSession).await
+    let request = RpcRequest::new(Target::Datacenter(datacenter), call, Persistence::Once.into());
+    RoutedCall::new(&router.0, &router.0.policy, &request, None).run(&OpenSession).await
 }
 
 /// Returns the error of each server whose latest dial has failed, in the order in which the servers were first listed.

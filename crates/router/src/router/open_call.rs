@@ -14,6 +14,7 @@ use crate::{
     cause::Cause,
     directory::{Finished, Origin, Pick},
     liveness::now,
+    policy::Evidence,
     pool::Pooled,
     status::{Code, FinalStatus},
 };
@@ -54,7 +55,7 @@ impl OpenCall {
             pick: attempt.pick.copy(),
             call_began: attempt.call.driver.began,
             deadline: None,
-            judges_server: attempt.plan().follows_final_status,
+            judges_server: attempt.plan().evidence != Evidence::ResponseHead,
             has_messages: false,
             is_server_stopping: false,
             session: Weak::new(),
@@ -72,8 +73,7 @@ impl OpenCall {
     }
 
     /// Sets the deadline of the whole response.
-    #[must_use]
-    pub fn with_deadline(mut self, deadline: Option<tokio::time::Instant>) -> Self {
+    pub(crate) fn with_deadline(mut self, deadline: Option<tokio::time::Instant>) -> Self {
         self.deadline = deadline.map(Into::into);
         self
     }

@@ -9,7 +9,7 @@ use crate::{
     BreakerChange, Cause, Code, FinalStatus, Outcome, Peer, ServerId,
     directory::{Finished, Origin, Protocol, ServerList},
     liveness::{Standing, now},
-    policy::{CallKind, Classification, ServerEffect},
+    policy::{CallKind, Classification, Dialling, Evidence, Retries, ServerEffect, WaitForReady},
 };
 
 impl Attempt<'_> {
@@ -17,9 +17,9 @@ impl Attempt<'_> {
     pub(super) fn record_success(&self, is_open: bool) {
         let (router, plan, now) = (self.call.router, self.plan(), now());
         let latency = now.saturating_duration_since(self.pick.began);
-        let status = FinalStatus::new(self.call.method, Code::Ok);
+        let status = FinalStatus::new(self.call.method(), Code::Ok);
         let is_probe = plan.kind == CallKind::Probe;
-        let is_judged_now = !(is_probe || is_open && plan.follows_final_status);
+        let is_judged_now = !(is_probe || is_open && plan.evidence != Evidence::ResponseHead);
         let refusing = self.refusing_servers();
         let outcome = Outcome::Answered(latency);
         let (mut breaker_change, mut fault_change) = (None, None);
@@ -103,7 +103,9 @@ impl Attempt<'_> {
     fn origin_of(&self, cause: &Cause, class: &Classification) -> Origin {
         match class.code {
             // A refusal moves sticky calls once another server has accepted the call, unless no other server may be asked.
-            _ if class.is_refusal && !self.plan().retries && !class.is_layers_answer => Origin::BusyServer,
+            _ if class.is_refusal && self.plan().retries == Retries::Transparent && !class.is_layers_answer => {
+                Origin::BusyServer
+            }
             _ if class.is_refusal => Origin::Other,
             _ if cause.is_of_possible_proxy() => Origin::PossibleProxy,
             code if class.fact.is_response() => Origin::of_response(code),
@@ -117,8 +119,8 @@ impl Attempt<'_> {
     pub(super) fn record_drop(&self) {
         let is_responsive =
             matches!(&*self.stage.lock(), Stage::Sent(Some(liveness)) if liveness.standing() == Standing::Responsive);
-        if is_responsive && self.plan().blames_drop && !self.has_rival() {
-            let timeout = FinalStatus::new(self.call.method, Code::DeadlineExceeded);
+        if is_responsive && self.plan().evidence == Evidence::FinalStatusOrDrop && !self.has_rival() {
+            let timeout = FinalStatus::new(self.call.method(), Code::DeadlineExceeded);
             let change = self.call.router.directory.lock().gave_up(&self.pick, &timeout, now());
             change.into_iter().for_each(|change| change.log(&self.pick.server, &timeout));
         }
@@ -160,7 +162,7 @@ impl Attempt<'_> {
     }
 
     fn count_in_metrics(&self, list: &mut ServerList, outcome: Outcome) {
-        if !self.plan().is_direct
+        if !self.plan().is_direct()
             && let Some(listed) = list.by_id(self.pick.id)
         {
             listed.series.get_or_insert_with(|| self.call.router.metrics.series(&self.pick.server)).attempted(outcome);
@@ -187,7 +189,7 @@ impl Attempt<'_> {
             ServerEffect::Late | ServerEffect::LateAndLosesPlace | ServerEffect::NoResponse => Outcome::Failed,
             ServerEffect::Frozen => Outcome::Frozen,
         };
-        let is_untrusted_session = !self.plan().dials_in_background && self.has_dialled.load(Relaxed);
+        let is_untrusted_session = self.plan().dialling != Dialling::InBackground && self.has_dialled.load(Relaxed);
         match (&*self.stage.lock(), cause) {
             // It is another attempt's dial that has failed.
             (Stage::Paused, _) => Outcome::Abandoned,
@@ -224,9 +226,11 @@ impl Attempt<'_> {
             router.unreachable.notify_one();
         }
         // Calls that fail fast report the pause's cause, and the loss of another call is no error for them.
-        if let Some(cause) = failure.filter(|cause| cause.is_unsent() || !plan.fails_between_dials) {
-            let pause = router.pause_dials(self.pick.id, cause, plan.redial, now);
-            if let Some(listed) = router.directory.lock().listed(&self.pick).filter(|_| plan.dials_in_background) {
+        if let Some(cause) = failure.filter(|cause| cause.is_unsent() || plan.wait_for_ready != WaitForReady::Off) {
+            let pause = router.pause_dials(self.pick.id, cause, plan.redial(), now);
+            if let Some(listed) =
+                router.directory.lock().listed(&self.pick).filter(|_| plan.dialling == Dialling::InBackground)
+            {
                 listed.health.dial_pause = Some(pause);
                 // The other protocols know by themselves whether their connection is open.
                 listed.disconnected(Protocol::Http1);

@@ -29,14 +29,15 @@ use futures_util::future::OptionFuture;
 
 use super::{Attempt, RoutedCall, attempt::Stage, dials::CLOSED_AT_ONCE};
 use crate::{
-    Cause, Destination, NoRoute, ServerId,
+    Cause, NoRoute, ServerId,
     attempts::{DialPause, FailedAttempt, Remaining},
     budget::QUERY_ACCEPTED_AFTER,
     cause::Fact,
     directory::Choice,
     liveness::{SILENCE, Standing, now, sleep_until},
     picker::Fitness,
-    policy::{CallKind, consul::SILENCE_DIAL_PAUSE, query::datacenter_of},
+    policy::{CallKind, Commit, Failover, WaitForReady, consul::SILENCE_DIAL_PAUSE, query::datacenter_of},
+    request::Target,
 };
 
 /// Longest pause between dials that an attempt waits out. During a longer one, it fails at once with the error of the last dial.
@@ -61,7 +62,7 @@ impl Attempt<'_> {
             return Err(self.leave_closed_connection());
         }
         if let Some(pause) = self.dial_pause() {
-            if self.plan().fails_between_dials || self.call.is_final_in_split(&pause.cause) {
+            if self.plan().wait_for_ready == WaitForReady::Off || self.call.is_final_in_split(&pause.cause) {
                 return self.prefer_untried().and(Err(pause.cause));
             }
             let is_of_this_round = self.call.driver.attempts().schedule.round_began < pause.since;
@@ -70,7 +71,7 @@ impl Attempt<'_> {
                 return Err(pause.cause);
             }
             self.prefer_untried()?;
-            self.call.driver.attempts().last_cause = Some(pause.cause);
+            self.call.driver.waits_after(pause.cause);
             // The attempt comes back if the pause is not over, and a long pause ends early once no server is silent.
             sleep_until(Some(pause.until.min(now() + DIAL_PAUSE_WAIT_MAX))).await;
             // A server that has recovered meanwhile is better than one whose last connection has failed.
@@ -97,7 +98,7 @@ impl Attempt<'_> {
     pub(super) async fn supervise(&self) -> Cause {
         let RoutedCall { router, driver, .. } = self.call;
         let is_retry = driver.earlier_attempts().is_some_and(|attempts| attempts.count.is_retry());
-        let mut is_moved_query = is_retry && driver.plan.waits;
+        let mut is_moved_query = is_retry && driver.plan().waits;
         let (mut suspicion, mut excludes_server) = (None, false);
         loop {
             let stage = self.stage.lock().clone();
@@ -116,14 +117,14 @@ impl Attempt<'_> {
             // so a hedged request must be able to return to this server.
             if excludes_server && stage.liveness().is_some_and(|liveness| liveness.is_lost_alone()) {
                 excludes_server = false;
-                driver.attempts().servers.set_busy(self.pick.id, false);
+                driver.set_busy(self.pick.id, false);
             }
             let next_check = next_check.into_iter().chain(self.send_deadline(&stage)).min();
             // The transport is polled just before this future, so a new stage needs no waker.
             let advanced = poll_fn(|_| if self.stage.lock().is_same(&stage) { Poll::Pending } else { Poll::Ready(()) });
             tokio::select! {
                 biased;
-                () = moved => if matches!(driver.plan.kind, CallKind::Read | CallKind::Watch) && self.is_listed() {
+                () = moved => if matches!(driver.plan().kind, CallKind::Read | CallKind::Watch) && self.is_listed() {
                     return Cause::CutOff;
                 },
                 Some(()) = standing_changed => {}
@@ -151,14 +152,14 @@ impl Attempt<'_> {
                 self.check_listed()?;
                 let overdue_at = self.dial_overdue_at(*since);
                 if now < overdue_at {
-                    return Ok((self.plan().stays && self.pick.is_suspected, Some(overdue_at)));
+                    return Ok((self.plan().keeps_dial() && self.pick.is_suspected, Some(overdue_at)));
                 }
                 // The dial goes on, and another server may become usable at any time.
                 self.steer_away()?;
-                Ok((self.plan().stays, (!self.plan().stays).then_some(now + SILENCE)))
+                Ok((self.plan().keeps_dial(), (!self.plan().keeps_dial()).then_some(now + SILENCE)))
             }
             Stage::Sent(liveness) => {
-                let can_leave = || plan.holds_empty_list || self.call.alternative_to(&[self.pick.id]).is_usable();
+                let can_leave = || plan.holds_empty_list() || self.call.alternative_to(&[self.pick.id]).is_usable();
                 if plan.waits && plan.is_repeatable() && !self.is_listed() && can_leave() {
                     return Err(Cause::Unlisted);
                 }
@@ -191,7 +192,7 @@ impl Attempt<'_> {
     pub(super) fn steer_away(&self) -> Result<(), Cause> {
         self.suspect_server();
         let plan = self.plan();
-        let may_leave = !plan.stays && plan.skips_dial_pause;
+        let may_leave = !plan.keeps_dial() && plan.leaves_while_unsent();
         let has_better = || self.call.with_unsent_choice(&[self.pick.id], |it| self.call.best(it)) < Fitness::Suspected;
         if may_leave && has_better() { Err(Cause::Avoided) } else { Ok(()) }
     }
@@ -205,24 +206,25 @@ impl Attempt<'_> {
     fn prefer_untried(&self) -> Result<(), Cause> {
         // A call that has come back to this server has nowhere better to go, whatever another split has.
         let has_come_back = self.call.driver.attempts().servers.tried.contains(&self.pick.id);
-        if has_come_back || !self.plan().skips_dial_pause || self.call.best_other_than(&[self.pick.id]) > Fitness::Fresh
+        if has_come_back
+            || !self.plan().leaves_while_unsent()
+            || self.call.best_other_than(&[self.pick.id]) > Fitness::Fresh
         {
             return Ok(());
         }
         *self.stage.lock() = Stage::Starting;
-        self.call.driver.attempts().servers.tried.push(self.pick.id);
+        self.call.driver.leaves(self.pick.id);
         Err(Cause::Avoided)
     }
 
     fn suspect_server(&self) {
-        if !self.plan().is_direct {
+        if !self.plan().is_direct() {
             self.call.router.suspect(&self.pick);
         }
     }
 
     fn set_suspected(&self, is_suspected: bool, is_connected: bool) {
-        let mut attempts = self.call.driver.attempts();
-        attempts.servers.set_busy(self.pick.id, is_suspected);
+        self.call.driver.set_busy(self.pick.id, is_suspected);
         if is_suspected {
             self.suspect_server();
         } else if is_connected && let Some(listed) = self.call.router.directory.lock().listed(&self.pick) {
@@ -237,8 +239,7 @@ impl Attempt<'_> {
 
     /// Ends an unsent attempt whose server has left its list.
     pub(super) fn check_listed(&self) -> Result<(), Cause> {
-        let is_chosen_by_caller = matches!(self.call.to, Destination::Server { .. });
-        if is_chosen_by_caller || self.is_listed() { Ok(()) } else { Err(Cause::Avoided) }
+        if !self.call.request.to.is_choice() || self.is_listed() { Ok(()) } else { Err(Cause::Avoided) }
     }
 
     /// Ends an unsent attempt whose server reports that this service is not serving, unless no other server serves.
@@ -253,7 +254,7 @@ impl Attempt<'_> {
 impl RoutedCall<'_> {
     /// Returns the fitness of the best server that the call could move to from these.
     pub(crate) fn alternative_to(&self, servers: &[ServerId]) -> Fitness {
-        if self.driver.plan.may_move { self.best_other_than(servers) } else { Fitness::Down }
+        if self.plan().failover == Failover::Hedging { self.best_other_than(servers) } else { Fitness::Down }
     }
 
     /// Returns the fitness of the best other server, even if the call has no hold time.
@@ -268,24 +269,24 @@ impl RoutedCall<'_> {
     /// Returns true if the newest attempt is a hedged request that uses up the call's limit. It goes to no suspected server, because the
     /// call could then not reach the successor of its silent servers.
     pub(super) fn is_last_hedge(&self) -> bool {
-        let plan = &self.driver.plan;
-        let attempts = self.driver.earlier_attempts().filter(|_| plan.spares_last_attempt);
+        let plan = self.plan();
+        let attempts = self.driver.earlier_attempts().filter(|_| plan.commit == Commit::FirstFatalStatus);
         attempts.is_some_and(|attempts| attempts.count.is_hedging() && attempts.count.left(plan) == 0)
     }
 
     /// Returns true if there is a server for a hedged request.
     pub(super) fn can_hedge(&self) -> bool {
-        let plan = &self.driver.plan;
-        let skips_suspected = plan.spares_last_attempt && self.driver.attempts().count.left(plan) <= 1;
+        let plan = self.plan();
+        let skips_suspected = plan.commit == Commit::FirstFatalStatus && self.driver.attempts().count.left(plan) <= 1;
         let alternative = self.with_choice(&[], |choice| self.best(Choice { skips_suspected, ..choice }));
         // Suspicion is a guess, and does not override a health report: the suspected server may well be serving.
-        let any_server = Choice { method: self.method, group: self.group.load(Relaxed), ..Choice::default() };
+        let any_server = Choice { method: self.method(), group: self.group.load(Relaxed), ..Choice::default() };
         alternative < Fitness::Down && (!alternative.is_not_serving() || self.best(any_server) >= Fitness::NotServing)
     }
 
     /// See [`Picker::remaining`](crate::attempts::Picker::remaining).
     pub(super) fn remaining(&self, failure: &mut FailedAttempt) -> Remaining {
-        let (plan, Destination::Datacenter(datacenter)) = (&self.driver.plan, self.to) else { return Remaining::Tried };
+        let (plan, Target::Datacenter(datacenter)) = (self.plan(), self.request.to) else { return Remaining::Tried };
         let is_unforwarded = failure.cause.is_not_connected() && failure.class(plan).fact == Fact::Refused;
         if is_unforwarded && self.may_be_for_other_datacenter(&failure.cause) {
             return Remaining::Nothing;
@@ -299,7 +300,7 @@ impl RoutedCall<'_> {
         if remaining == Remaining::Nothing && !failure.cause.is_refused_or_closed() && is_harmless {
             *failure = Cause::NoRoute(NoRoute::NoServer).into();
         }
-        if !plan.holds_empty_list && matches!(failure.cause, Cause::NoRoute(NoRoute::NoServer)) {
+        if !plan.holds_empty_list() && matches!(failure.cause, Cause::NoRoute(NoRoute::NoServer)) {
             self.router.metrics.unavailable.increment(1);
             tracing::debug!(datacenter, "a call fails at once, because no server of its datacenter is reachable");
         }
@@ -314,7 +315,7 @@ impl RoutedCall<'_> {
         let untried = Choice {
             avoid: &attempts.servers.tried,
             protocol: self.connection_kind(),
-            method: self.method,
+            method: self.method(),
             group: self.group.load(Relaxed),
             split: self.split(),
             waits_out_silence: self.waits_out_silence(),
@@ -322,7 +323,7 @@ impl RoutedCall<'_> {
         };
         let directory = self.router.directory.lock();
         let has_other = directory.best_fitness(datacenter, untried, now()).is_some_and(Fitness::is_untried);
-        let is_ordered_write = self.driver.plan.kind == CallKind::OrderedWrite;
+        let is_ordered_write = self.plan().kind == CallKind::OrderedWrite;
         match (best, &failure.server) {
             (Some(Fitness::Down), _) => Remaining::Nothing,
             // The retry of a write must not overtake a given-up write either.
@@ -338,17 +339,17 @@ impl RoutedCall<'_> {
     /// Returns true if a server that could not connect onwards may have tried another datacenter, and not its leader.
     /// No election helps then. A client need not know its datacenter's name, so a listed address in the error decides too.
     fn may_be_for_other_datacenter(&self, cause: &Cause) -> bool {
-        let names_other =
-            datacenter_of(self.request.body).is_some_and(|named| named.to_str_lossy() != self.datacenter());
+        let names_other = datacenter_of(self.request.content.encoded())
+            .is_some_and(|named| named.to_str_lossy() != self.datacenter());
         // Some datacenters may have applied a write that goes to all of them.
-        self.driver.plan.goes_to_all_datacenters()
+        self.plan().goes_to_all_datacenters()
             || names_other
                 && !self.router.directory.lock().has_server_named(self.datacenter(), |name| cause.names_dialled(name))
     }
 
     /// Returns true if this failure ends the call as soon as its split has no untried server.
     pub(super) fn is_final_in_split(&self, cause: &Cause) -> bool {
-        self.driver.plan.fails_with_split
+        self.plan().wait_for_ready == WaitForReady::UnlessSplitFails
             && matches!(cause, Cause::Dial(_))
             && self.router.directory.lock().error_of_split(self.split()).is_some()
     }

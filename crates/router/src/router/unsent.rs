@@ -14,6 +14,7 @@ use crate::{
     Cause,
     liveness::{SILENCE, Standing},
     picker::Fitness,
+    policy::Dialling,
     pool::Queued,
 };
 
@@ -26,7 +27,7 @@ impl Attempt<'_> {
             })
         };
         // Consul's callers keep their servers, and their many blocking queries keep the smaller future.
-        if !self.plan().is_for_service() {
+        if self.plan().dialling != Dialling::InBackground {
             return supervised().boxed();
         }
         Box::pin(async move {
@@ -49,7 +50,7 @@ impl Attempt<'_> {
             liveness.until(|standing| (standing != Standing::Responsive).then_some(())).await;
             if queued.is_unsent()
                 && exchange.can_send_again()
-                && self.has_ready_alternative(queued)
+                && self.has_ready_alternative()
                 && let Err(cause) = self.leave_silent_connection()
                 && self.withdraw(exchange)
             {
@@ -61,15 +62,12 @@ impl Attempt<'_> {
         pending().await
     }
 
-    /// Returns true if another server is healthy, and a responsive connection exists. A call that left for a dial would lose its place
-    /// for a server that may be down.
-    fn has_ready_alternative(&self, queued: &Queued) -> bool {
-        let is_connected = match queued {
-            Queued::NetRpc(_) => self.pool().has_responsive_session(),
-            #[cfg(feature = "grpc")]
-            Queued::Http2(..) => self.call.router.grpc.has_responsive_connection(),
-        };
-        is_connected && self.call.alternative_to(&[self.pick.id]) == Fitness::Fresh
+    /// Returns true if another server is healthy, and one is connected. A call that left for a dial would lose its place for a server
+    /// that may be down.
+    fn has_ready_alternative(&self) -> bool {
+        let is_connected = |protocol| self.call.router.directory.lock().has_other_ready(&self.pick, protocol);
+        self.call.connection_kind().is_some_and(is_connected)
+            && self.call.alternative_to(&[self.pick.id]) == Fitness::Fresh
     }
 
     /// Takes the request back if none of it has left, and returns true if so.

@@ -1,6 +1,4 @@
 //! The wait of a service's call for a ready server. The call chooses again only when something has changed that may give it one.
-use std::time::{Duration, Instant};
-
 use futures_util::future::OptionFuture;
 use proconsul_trace::Span;
 use tokio::sync::futures::OwnedNotified;
@@ -12,10 +10,9 @@ use super::{
 };
 use crate::{
     Cause, Pick,
-    attempts::FailedAttempt,
+    attempts::{End, FailedAttempt},
     directory::Unready,
     liveness::{now, sleep_until},
-    policy::{Classification, Remedy},
 };
 
 /// What a call waits for.
@@ -44,8 +41,8 @@ impl RoutedCall<'_> {
 
     async fn wait_and_pick(&self) -> Result<Pick, FailedAttempt> {
         let Self { router, driver, .. } = self;
-        let (plan, began, is_hedge) = (&driver.plan, now(), driver.is_hedging());
-        driver.attempts().servers.waits_since.get_or_insert(began);
+        let (plan, began, is_hedge) = (driver.plan(), now(), driver.is_hedging());
+        driver.waits_for_server(began);
         let limits = [driver.deadline(began).zip(plan.timeout), driver.send_deadline().zip(plan.send_within)];
         let limit = limits.into_iter().flatten().min();
         let deadline = limit.map(|(deadline, _)| deadline);
@@ -69,14 +66,20 @@ impl RoutedCall<'_> {
                 |cause: Cause| FailedAttempt { server: Some(unready.chosen.clone()), was_sent: false, ..cause.into() };
             let dial_error = unready.failed.map(|server| router.dial_error(server).unwrap_or(CLOSED_AT_ONCE));
             if let Some((_, limit)) = limit.filter(|(deadline, _)| *deadline <= now) {
-                dial_error.into_iter().for_each(|cause| driver.attempts().last_cause = Some(cause));
+                dial_error.into_iter().for_each(|cause| driver.waits_after(cause));
                 return Err(failure(Cause::TimedOut(limit)));
             }
             let mut hold_ends = None;
             if unready.awaited.is_none() {
                 let failure = failure(dial_error.unwrap_or(CLOSED_AT_ONCE));
                 // The driver decides when a hedged request is tried again, and which servers it may then use.
-                hold_ends = if is_hedge { return Err(failure) } else { self.hold(failure, now)? };
+                if is_hedge {
+                    return Err(failure);
+                }
+                if self.is_final_in_split(&failure.cause) {
+                    return Err(failure.ending(End::Down));
+                }
+                hold_ends = driver.hold(failure, now)?;
             }
             _race = Some(router.race(&connector, self.datacenter(), unready.scope, Some(unready.chosen.0), pace));
             tokio::select! {
@@ -86,22 +89,5 @@ impl RoutedCall<'_> {
                 () = sleep_until(deadline.into_iter().chain(hold_ends).min()) => {}
             }
         }
-    }
-
-    /// Returns the end of the hold time of a call whose servers have all failed their dials. `None`: it has no end.
-    ///
-    /// # Errors
-    /// The hold time is over, so this failure ends the call.
-    fn hold(&self, failure: FailedAttempt, now: Instant) -> Result<Option<Instant>, FailedAttempt> {
-        let class = self.driver.plan.classify(&failure.cause);
-        let hold_left = match self.is_final_in_split(&failure.cause) {
-            true => Duration::ZERO,
-            false => self.driver.attempts().hold_left(&self.driver.plan, &class, now),
-        };
-        if hold_left.is_zero() {
-            let class = Box::new(Classification { remedy: Remedy::Report, ..class });
-            return Err(FailedAttempt { class: class.into(), ..failure });
-        }
-        Ok(now.checked_add(hold_left))
     }
 }

@@ -1,7 +1,8 @@
 //! Keeps a write of an agent, or of a forwarding server, from overtaking an earlier one.
 //!
-//! An attempt tells this module that its write was sent, was given up, or has failed. Nothing else in the engine acts on the order of writes.
-//! The list's own part, with the events that give it another first server, is `directory/write_order.rs`.
+//! An attempt tells this module that its write was sent, was given up, or has failed. Such a write is a [`CallKind::OrderedWrite`], which
+//! takes the first server and that server's oldest connection, and is never steered away. The list's own part, with the events that give
+//! it another first server, is `directory/write_order.rs`.
 use std::time::Instant;
 
 use proconsul_msgpack::{GoStr, Wire, from_slice};
@@ -9,10 +10,9 @@ use proconsul_types::metric;
 
 use super::Attempt;
 use crate::{
-    Cause, Outcome, Outgoing, Peer,
+    Cause, Outcome, Peer,
     cause::Fact,
     policy::{CallKind, Classification},
-    pool::PoolExt,
 };
 
 /// The order of writes, as one attempt affects it.
@@ -21,7 +21,7 @@ pub(super) struct WriteOrder<'a>(&'a Attempt<'a>);
 impl<'a> WriteOrder<'a> {
     /// Returns nothing if the attempt's caller keeps no order.
     pub(super) fn of(attempt: &'a Attempt<'a>) -> Option<Self> {
-        attempt.plan().keeps_write_order.then_some(Self(attempt))
+        attempt.plan().keeps_write_order().then_some(Self(attempt))
     }
 
     fn is_write(&self) -> bool {
@@ -38,11 +38,11 @@ impl<'a> WriteOrder<'a> {
     /// Learns that nobody waits for the sent request any longer. If it is a write, later writes must follow it.
     pub(super) fn given_up(&self, now: Instant) {
         let Attempt { call, pick, .. } = self.0;
-        if !self.is_write() || self.0.plan().is_direct {
+        if !self.is_write() || self.0.plan().is_direct() {
             return;
         }
         let connection = self.0.liveness().map(|liveness| liveness.lifetime());
-        if !goes_to_local_leader(call.request, &pick.server) {
+        if !goes_to_local_leader(call.method(), call.request.content.encoded(), &pick.server) {
             call.router.directory.lock().write_is_unlimited(pick, now);
         }
         call.router.directory.lock().write_given_up(pick, connection, now);
@@ -50,7 +50,7 @@ impl<'a> WriteOrder<'a> {
             retransmissions.write_given_up(&pick.server.datacenter, pick.server.address);
         }
         metrics::counter!(metric::ROUTER_GIVEN_UP_WRITES.name).increment(1);
-        let (server, method) = (&pick.server, call.method);
+        let (server, method) = (&pick.server, call.method());
         tracing::debug!(%server, method, "a sent write was given up, so the next writes stay with its server");
     }
 
@@ -99,9 +99,9 @@ struct Addressee {
 }
 
 /// Returns true if a server is sure to forward this write only to the leader of its own datacenter.
-fn goes_to_local_leader(write: &Outgoing<'_>, server: &Peer) -> bool {
+fn goes_to_local_leader(method: &str, body: &[u8], server: &Peer) -> bool {
     let is_local = |to: Addressee| to.datacenter.is_empty() || to.datacenter.to_str_lossy() == *server.datacenter;
-    LOCAL_WRITES.contains(&write.method) && from_slice(write.body).is_ok_and(is_local)
+    LOCAL_WRITES.contains(&method) && from_slice(body).is_ok_and(is_local)
 }
 
 #[cfg(test)]
@@ -119,8 +119,7 @@ mod tests {
             ("KVS.Apply", b"\x81", false),
             ("ConfigEntry.Apply", b"\x81\xaaDatacenter\xa3dc1", false),
         ] {
-            let write = Outgoing { method, body, ..Outgoing::default() };
-            assert_eq!(goes_to_local_leader(&write, &server), expected, "{method} {body:?}");
+            assert_eq!(goes_to_local_leader(method, body, &server), expected, "{method} {body:?}");
         }
     }
 }

@@ -11,15 +11,15 @@ use proconsul_netrpc::{
     server::{Connection, End, Limits, Server, Stop},
     waiting,
 };
-use proconsul_router::{
-    Call, Connect, Io, Peer, Pool, PoolOptions, RpcSession, RpcSessionOptions, Session, internal::PoolExt,
-};
+use proconsul_router::{Connect, Io, Outgoing, Peer, PoolOptions, RpcSession, RpcSessionOptions, Session};
 use proconsul_types::{CallInfo, Listener, MethodRow};
 use tokio::{
     sync::watch,
     task::{JoinHandle, JoinSet},
     time::sleep,
 };
+
+use crate::unlisted::{Unlisted, WRITE};
 
 static METHODS: [MethodRow; 1] = [MethodRow::bare("Test.Call")];
 
@@ -64,7 +64,7 @@ async fn no_write_fails_because_its_server_leaves() {
     let service = registry.into_service();
     let server = Server::new(service.clone(), service.registry(), Limits::default());
     let net = Memory { server, connections: Arc::default() };
-    let pool = Pool::new(net.clone(), PoolOptions::default());
+    let pool = Unlisted::new(net.clone(), PoolOptions::default());
     let (name, address) = ("server-1".into(), ([10, 0, 0, 1], 8300).into());
     let to = Arc::new(Peer { datacenter: "dc1".into(), name, address, use_tls: false });
 
@@ -78,14 +78,14 @@ async fn no_write_fails_because_its_server_leaves() {
             while !count.is_closed() {
                 // Some callers are answered at once, others after a millisecond.
                 let body = [caller % 2];
-                let call = Call { method: "Test.Call", body: &body, timeout: None, repeatable: false, caller: None };
+                let call = Outgoing { body: &body, ..WRITE };
                 let answer = pool.call(&to, call).await;
                 assert!(answer.is_ok(), "caller {caller}: {answer:?}");
                 count.send_modify(|count| *count += 1);
             }
         });
     }
-    // A pool tries one other session, and leaves further attempts to a router. So the server leaves once during a call at
+    // An attempt that was not read is resent only twice. So the server leaves once during a call at
     // most: the second response after a connection has closed belongs to a call that began on its successor.
     for _ in 0..40 {
         for counted in &mut answered {

@@ -21,4 +21,5 @@ mod simulated; // the simulated network and its faults
 #[cfg(feature = "tokio")]
 mod simulation; // calls under faults; `cargo xtask sim router` runs more seeds
 #[cfg(feature = "tokio")]
-mod tcp; // connections in clear, in TLS and through a gateway
+mod tcp;
+mod unlisted; // connections in clear, in TLS and through a gateway

@@ -7,20 +7,17 @@ use std::{
 use futures_util::future::join_all;
 use net::{DIAL, Dials, Net};
 use proconsul_mux::Route;
-use proconsul_router::{
-    Call, Cause, DIAL_PATIENCE, Peer, Pool, PoolOptions,
-    internal::{INSECURE_METHODS, PoolExt},
-};
+use proconsul_router::{Cause, DIAL_PATIENCE, Outgoing, Peer, PoolOptions, internal::INSECURE_METHODS};
 use proconsul_structs::METHODS;
 use proconsul_types::Listener;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::unlisted::{READ, Unlisted, WRITE};
+
 mod net;
 
 const SEC: Duration = Duration::from_secs(1);
-const READ: Call<'_> = Call { method: "Now", body: &[0xc0], timeout: None, repeatable: true, caller: None };
-const WRITE: Call<'_> = Call { repeatable: false, ..READ };
-const SLOW: Call<'_> = Call { method: "Slow", ..READ };
+const SLOW: Outgoing<'_> = Outgoing { method: "Slow", ..READ };
 
 /// A server by its number; the datacenter is part of the name.
 fn server(datacenter: &str, number: u8) -> Arc<Peer> {
@@ -28,19 +25,19 @@ fn server(datacenter: &str, number: u8) -> Arc<Peer> {
     Arc::new(Peer { datacenter: datacenter.into(), name, address, use_tls: false })
 }
 
-fn pool(net: &Net) -> Pool {
+fn pool(net: &Net) -> Unlisted {
     pool_with(net, PoolOptions::default())
 }
 
-fn pool_with(net: &Net, options: PoolOptions) -> Pool {
-    let pool = Pool::new(net.clone(), options);
+fn pool_with(net: &Net, options: PoolOptions) -> Unlisted {
+    let pool = Unlisted::new(net.clone(), options);
     let reaps = pool.clone();
     tokio::spawn(async move { reaps.run().await });
     pool
 }
 
 /// Begins a call that takes an hour.
-async fn begin(pool: &Pool, to: &Arc<Peer>) -> tokio::task::JoinHandle<Result<bytes::Bytes, Cause>> {
+async fn begin(pool: &Unlisted, to: &Arc<Peer>) -> tokio::task::JoinHandle<Result<bytes::Bytes, Cause>> {
     let (pool, to) = (pool.clone(), Arc::clone(to));
     let call = tokio::spawn(async move { pool.call(&to, SLOW).await });
     sleep(DIAL * 2).await;
@@ -87,17 +84,16 @@ async fn a_dial_goes_on_without_the_call_that_began_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_read_does_not_wait_long_for_a_dial_and_a_write_does() {
+async fn a_followers_write_does_not_wait_long_for_a_dial() {
     let (net, to) = (Net::default(), server("dc1", 1));
     let pool = pool(&net);
     net.set("dc1-1", Dials::Hang);
     let began = Instant::now();
     let timed = async |call| (pool.call(&to, call).await, began.elapsed());
-    let limited = Call { timeout: Some(SEC * 3), ..WRITE };
-    let ((read, read_in), (write, write_in), (late, late_in)) = tokio::join!(timed(READ), timed(WRITE), timed(limited));
-    assert!(matches!(read, Err(Cause::Dial(_))) && read_in == DIAL_PATIENCE, "{read:?} in {read_in:?}");
-    assert!(matches!(write, Err(Cause::Dial(_))) && write_in == SEC * 15, "{write:?} in {write_in:?}");
-    assert!(matches!(late, Err(Cause::TimedOut(limit)) if limit == SEC * 3) && late_in == SEC * 3, "{late:?}");
+    let limited = Outgoing { timeout: Some(SEC / 2), ..WRITE };
+    let ((write, write_in), (late, late_in)) = tokio::join!(timed(WRITE), timed(limited));
+    assert!(matches!(write, Err(Cause::Dial(_))) && write_in == DIAL_PATIENCE, "{write:?} in {write_in:?}");
+    assert!(matches!(late, Err(Cause::TimedOut(limit)) if limit == SEC / 2) && late_in == SEC / 2, "{late:?}");
     assert_eq!(net.dialled().len(), 1);
 }
 
@@ -238,7 +234,7 @@ async fn methods_that_give_a_certificate_have_connections_of_their_own() {
     let (net, to) = (Net::default(), server("dc1", 1));
     let pool = pool(&net);
     for method in INSECURE_METHODS {
-        assert_eq!(&*pool.call(&to, Call { method, ..WRITE }).await.expect("an answer"), [0xc3]);
+        assert_eq!(&*pool.call(&to, Outgoing { method, ..WRITE }).await.expect("an answer"), [0xc3]);
     }
     assert_eq!(net.opened(), [Route::RpcInsecure; 2]);
     assert!(pool.sessions().is_empty());

@@ -17,8 +17,8 @@ use proconsul_netrpc::{
     waiting,
 };
 use proconsul_router::{
-    Call, Cause, Peer, Pool, PoolOptions, TcpConnect,
-    internal::{Gateways, INSECURE_METHODS, PoolExt, TcpConnectExt},
+    Call, Cause, Connect, Outgoing, Peer, PoolOptions, TcpConnect,
+    internal::{Gateways, INSECURE_METHODS, TcpConnectExt},
 };
 use proconsul_tls::{
     Policy, Tls,
@@ -30,9 +30,10 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 
+use crate::unlisted::{READ, Unlisted};
+
 static METHODS: [MethodRow; 2] =
     [MethodRow::bare("Test.Call"), MethodRow { listener: Listener::Insecure, ..MethodRow::bare("AutoEncrypt.Sign") }];
-const CALL: Call<'_> = Call { method: "Test.Call", body: &[0xc0], timeout: None, repeatable: true, caller: None };
 
 /// A server port with two methods, which answer `true`.
 struct Port {
@@ -101,12 +102,12 @@ fn peer(datacenter: &str, address: SocketAddr) -> Arc<Peer> {
     Arc::new(Peer { datacenter: datacenter.into(), name: "n1".into(), address, use_tls: true })
 }
 
-fn pool(connect: TcpConnect) -> Pool {
-    Pool::new(connect, PoolOptions::default())
+fn pool(connect: TcpConnect) -> Unlisted {
+    Unlisted::new(connect, PoolOptions::default())
 }
 
-async fn answers(pool: &Pool, to: &Arc<Peer>, method: &str) {
-    let answer = pool.call(to, Call { method, ..CALL }).await.unwrap_or_else(|cause| panic!("{to}: {cause:?}"));
+async fn answers(pool: &Unlisted, to: &Arc<Peer>, method: &str) {
+    let answer = pool.call(to, Outgoing { method, ..READ }).await.unwrap_or_else(|cause| panic!("{to}: {cause:?}"));
     assert_eq!(&*answer, [0xc3]);
 }
 
@@ -118,19 +119,24 @@ async fn servers_are_called_in_clear() {
 
 #[tokio::test]
 async fn only_a_silent_server_of_the_own_datacenter_gets_the_local_ping_timeout() {
-    let pool = pool(TcpConnect::new("dc1", None).with_local_ping_timeout(Duration::from_secs(600)));
+    let connect = Arc::new(TcpConnect::new("dc1", None).with_local_ping_timeout(Duration::from_secs(600)));
     let port = start_port(None);
     let silent = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let local = peer("dc1", silent.local_addr().expect("an address"));
-    let local_call = tokio::spawn({
-        let pool = pool.clone();
-        async move { pool.call(&local, CALL).await }
-    });
+    let address = silent.local_addr().expect("an address");
+    let read = |datacenter| {
+        let connect = Arc::clone(&connect);
+        async move {
+            let session = connect.connect(&peer(datacenter, address)).await?;
+            let read = Call { method: READ.method, body: READ.body, timeout: None, repeatable: true, caller: None };
+            session.as_rpc_session().expect("it is over yamux").call(read).await
+        }
+    };
+    let local_call = tokio::spawn(read("dc1"));
     let (mut held, _) = silent.accept().await.expect("a connection");
 
     // Two calls are given up one after the other, which takes longer than the local call would have without its timeout.
     for datacenter in ["dc2", "dc3"] {
-        let given_up = pool.call(&peer(datacenter, silent.local_addr().expect("an address")), CALL).await;
+        let given_up = read(datacenter).await;
         assert!(matches!(given_up, Err(Cause::Frozen(_))), "{given_up:?}");
     }
     tokio::spawn(async move { copy_bidirectional(&mut held, &mut TcpStream::connect(port).await?).await });
@@ -146,7 +152,7 @@ async fn servers_are_called_in_tls_if_the_settings_say_so() {
     answers(&pool, &to, "Test.Call").await;
     answers(&pool, &to, INSECURE_METHODS[1]).await;
     let stranger = peer("dc1", start_port(Some(other)));
-    let refused = pool.call(&stranger, CALL).await;
+    let refused = pool.call(&stranger, READ).await;
     assert!(matches!(refused, Err(Cause::Dial(_))), "the certificate is of another datacenter: {refused:?}");
 }
 
@@ -188,17 +194,17 @@ async fn other_datacenters_are_reached_through_gateways_alone() {
     answers(&pool, &peer("dc1", local), "Test.Call").await;
     // The address of a server behind a gateway leads nowhere from here. This one is in no use: it refuses what is sent to it.
     let to = peer("dc2", local);
-    let nowhere = pool.call(&to, CALL).await.expect_err("there is no gateway");
+    let nowhere = pool.call(&to, READ).await.expect_err("there is no gateway");
     assert!(
         matches!(&nowhere, Cause::Dial(error) if error.server == "a mesh gateway that leads to dc2"),
         "{nowhere:?}"
     );
     doors.0.lock().unwrap().0 = Some(start_gateway(local).await);
-    assert!(pool.call(&to, CALL).await.is_err(), "the gateway leads to a server of another datacenter");
+    assert!(pool.call(&to, READ).await.is_err(), "the gateway leads to a server of another datacenter");
     doors.0.lock().unwrap().0 = Some(start_gateway(remote).await);
     answers(&pool, &to, "Test.Call").await;
     assert_eq!(doors.0.lock().unwrap().1, [false, true]);
-    let insecure = pool.call(&to, Call { method: INSECURE_METHODS[0], ..CALL }).await;
+    let insecure = pool.call(&to, Outgoing { method: INSECURE_METHODS[0], ..READ }).await;
     assert!(matches!(insecure, Err(Cause::Dial(_))), "{insecure:?}");
 }
 

@@ -198,8 +198,3 @@ fn payload_of(encoded: Vec<u8>) -> Payload {
         Payload { tail: Some(recycled(encoded)), ..Payload::default() }
     }
 }
-
-/// Returns a payload in one piece.
-pub(super) fn joined(payload: &Payload) -> Vec<u8> {
-    [&payload.start, payload.tail.as_deref().unwrap_or_default()].concat()
-}

@@ -3,10 +3,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proconsul_compact::lending;
-use proconsul_netrpc::Encode;
+use proconsul_netrpc::{Encode, internal::CallHeader};
 use proconsul_router::{
-    Destination,
-    internal::{CallExtras, INSECURE_METHODS, TimeLimits, error_body, open_stream, options_with_extras},
+    SendOptions,
+    internal::{Content, OpenedStream, RouterExt, RpcRequest, Target, TimeLimits, error_body, open_stream},
 };
 use serde::de::DeserializeOwned;
 
@@ -14,7 +14,6 @@ use super::{
     CallOptions, Client, Outgoing, Servers,
     body::{self, Body},
     call_error,
-    streams::Opened,
     time_limits::CallLimits,
 };
 use crate::{
@@ -48,7 +47,7 @@ pub(super) enum QueryKind {
 
 pub(super) enum Returned {
     Reply(Bytes),
-    Stream(Box<Opened>),
+    Stream(Box<OpenedStream>),
 }
 
 impl Head {
@@ -157,23 +156,22 @@ impl Servers {
         let limit = if waits { Some(query_timeout()) } else { self.timeout.of(limits) };
         let timeout = limits.time_left(limit).map_err(|passed| CallError::NotRun(passed.into()))?;
         let token = self.token(options);
-        let extras = CallExtras::new(&*body, token.as_ref(), &options.metadata);
-        // These methods have no session, which would take the payloads.
-        let plain = INSECURE_METHODS.contains(&method).then(|| body.payload(None).ok().map(body::joined));
-        let plain = plain.flatten().unwrap_or_default();
-        let call = proconsul_router::Outgoing { method, body: &plain, repeatable, waits, timeout, caller: None };
-        let mut sending = options_with_extras(&extras, head.seen_index);
+        let mut sending = SendOptions::default();
         sending.key = options.key;
         // A blocking query stays with one server.
         sending.is_sticky = waits;
         sending.retry = self.methods.of(method).and_then(|config| config.retry.as_ref()).filter(|_| !waits);
-        let to = Destination::Datacenter(&self.datacenter);
+        let call = proconsul_router::Outgoing { repeatable, waits, timeout, ..Default::default() };
+        let request = RpcRequest {
+            header: CallHeader { token: token.as_ref(), metadata: &options.metadata, ..CallHeader::new(method) },
+            content: Content::Typed(&*body),
+            seen_index: head.seen_index,
+            ..RpcRequest::new(Target::Datacenter(&self.datacenter), call, sending)
+        };
         let result = if head.has_streams {
-            let begin = |stream, _| Opened::begin(stream, method, &extras, limits.own_deadline());
-            let opened = Box::pin(open_stream(&self.router, to, method, call, sending, begin)).await;
-            opened.map(|(opened, call)| Returned::Stream(opened.reporting_to(call)))
+            Box::pin(open_stream(&self.router, &request, method, limits.own_deadline())).await.map(Returned::Stream)
         } else {
-            self.router.send(to, call, sending).await.map(Returned::Reply)
+            self.router.send_request(&request).await.map(Returned::Reply)
         };
         result.map_err(|error| Failure { value: error_body(&error.cause), error: call_error(error) })
     }

@@ -12,14 +12,13 @@ use std::{
 use bytes::Bytes;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
-use proconsul_router::internal::RouterExt;
+use proconsul_router::internal::{OpenedStream, RouterExt};
 use tokio::time::timeout_at;
 
 use super::{
     CallOptions, Servers,
     body::Body,
     netrpc::{Head, QueryKind, Returned},
-    streams::Opened,
     time_limits::CallLimits,
 };
 use crate::{
@@ -60,7 +59,7 @@ impl NotRunPasses {
 
 /// What the last pass of a net/rpc call leaves for its caller, beside the result that the layers see.
 pub(super) enum HeldBack {
-    Stream(Box<Opened>),
+    Stream(Box<OpenedStream>),
     /// A query that will wait is not sent yet, so that it uses up neither the time nor the permits of the layers.
     Query(CallOptions),
     /// A handler's error, and its body. Layers get a [`CallError::Failed`], which has no room for the body, and may replace it.

@@ -5,14 +5,13 @@ use std::{
     panic::AssertUnwindSafe,
     pin::{Pin, pin},
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 use proconsul_router::{
-    Cause, Code,
-    internal::{CallExtras, OpenCall, RpcStream},
+    Code,
+    internal::{OpenCall, OpenedStream, RpcStream},
 };
 use proconsul_trace::Span;
 use tokio::{
@@ -37,41 +36,6 @@ use crate::{
         turns::Turns,
     },
 };
-
-/// A stream whose server has responded without an error.
-pub(super) struct Opened {
-    io: RpcStream,
-    reply: Bytes,
-    read_ahead: BytesMut,
-    deadline: Option<Instant>,
-    call: Option<OpenCall>,
-}
-
-impl Opened {
-    /// Makes one attempt. The server learns only the call's own deadline: the client's timeout ends with the response.
-    pub(super) async fn begin(
-        stream: RpcStream,
-        method: &str,
-        extras: &CallExtras<'_>,
-        deadline: Option<Instant>,
-    ) -> Result<Box<Self>, Cause> {
-        let mut request = extras.request(method, &[], stream.compact_version())?;
-        // On the wire, zero is no limit.
-        request.timeout =
-            deadline.map(|end| end.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
-        let mut client = stream.into_client();
-        let response = request.send_on(&mut client).await?;
-        let reply = proconsul_router::internal::reply_of(response)?;
-        let (io, read_ahead) = client.into_parts();
-        Ok(Box::new(Self { io, reply, read_ahead, deadline, call: None }))
-    }
-
-    /// Lets the stream report its final status to the router.
-    pub(super) fn reporting_to(mut self: Box<Self>, call: Option<OpenCall>) -> Box<Self> {
-        self.call = call.map(|call| call.with_deadline(self.deadline));
-        self
-    }
-}
 
 /// The requests of a call, if it has a stream of them.
 pub struct Upload(Option<EncodeRequests>);
@@ -144,7 +108,7 @@ struct Replies {
     /// The requests go on if the caller drops the replies.
     keeps_upload: bool,
     /// Takes the final status, for outlier detection and for metrics.
-    call: Option<OpenCall>,
+    call: OpenCall,
     _client: Client,
 }
 
@@ -178,7 +142,7 @@ impl Replies {
         let head = Head::of(signature);
         let max = client.0.servers.message_bytes_max;
         let body = body::of_method(signature, argument, max)?;
-        let Opened { io, read_ahead, deadline, call, .. } = match client.send(head, body).await? {
+        let OpenedStream { io, read_ahead, deadline, call, .. } = match client.send(head, body).await? {
             Returned::Stream(opened) if opened.reply == OPENED => *opened,
             _ => return Err(Failure::unknown(format!("the server's version of {} has no stream", head.method))),
         };
@@ -219,7 +183,7 @@ impl Replies {
             self.frames.as_mut().and_then(|frames| frames.buffered_item(|item| codec.decode_message(item, limit)));
         let reply = match buffered {
             Some(Ok(reply)) => {
-                self.report(OpenCall::received);
+                self.call.received();
                 return Poll::Ready(Some(Ok(reply)));
             }
             Some(Err(error)) => Some(Err(self.head.undecodable(&error))),
@@ -235,7 +199,7 @@ impl Replies {
             }
         };
         match &reply {
-            Some(Ok(_)) => self.report(OpenCall::received),
+            Some(Ok(_)) => self.call.received(),
             Some(Err(_)) => self.uploading = None,
             None => {}
         }
@@ -250,23 +214,16 @@ impl Replies {
             Poll::Ready(item) => item.is_err() && timer.deadline() <= Instant::now(),
         });
         if is_late {
-            self.report(|call| call.finish(Code::DeadlineExceeded));
+            self.call.finish(Code::DeadlineExceeded);
             return Poll::Ready(Err(Failure::unknown(DeadlinePassed)));
         }
         match &item {
-            Poll::Ready(Ok(None)) => self.report(|call| call.finish(Code::Ok)),
+            Poll::Ready(Ok(None)) => self.call.finish(Code::Ok),
             // A server's error has been reported with its text, so this counts only for a stream that was cut.
-            Poll::Ready(Err(_)) => self.report(OpenCall::cut),
+            Poll::Ready(Err(_)) => self.call.cut(),
             _ => {}
         }
         item
-    }
-
-    #[inline]
-    fn report(&mut self, report: impl FnOnce(&mut OpenCall)) {
-        if let Some(call) = &mut self.call {
-            report(call);
-        }
     }
 
     /// Dropping the future loses nothing.
@@ -278,7 +235,7 @@ impl Replies {
                 Frame::ErrorValue(body) => self.error_value = Some(body),
                 Frame::Error(text) => {
                     let (text, value) = (String::from_utf8_lossy(&text), self.error_value.take());
-                    self.report(|call| call.fail(&text, value.is_some()));
+                    self.call.fail(&text, value.is_some());
                     return Err(Failure { error: error_texts::read(&text), value });
                 }
             }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use proconsul_netrpc::{
     client::Client as BareClient,
-    internal::{RequestBody, RequestParts, write_response_header},
+    internal::{CallHeader, RequestBody, RequestParts, write_response_header},
 };
 use proconsul_rpc::{CallOptions, Context, Method, Server, ServerBuilder};
 use proconsul_types::{RequestSeq, Secret};
@@ -67,7 +67,8 @@ async fn a_server_that_does_not_confirm_gets_the_token_in_every_request() {
     let (near, mut far) = tokio::io::duplex(4096);
     let mut client = BareClient::new(near);
     let token = Arc::new(Secret::new("secret"));
-    let parts = RequestParts { token: Some(&token), ..RequestParts::new("A.Token", RequestBody::Plain(&[0])) };
+    let header = CallHeader { token: Some(&token), ..CallHeader::new("A.Token") };
+    let parts = RequestParts::new(&header, RequestBody::Plain(&[0]));
     for seq in 1..4 {
         let mut response = Vec::new();
         write_response_header(&mut response, b"", RequestSeq(seq), b"A.Token");

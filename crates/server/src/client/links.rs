@@ -16,10 +16,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_admin::view::{ConnState, ConnView, TlsView};
 use proconsul_mux::{Route, driver::dial::DialError, internal::row_of};
-use proconsul_router::{
-    Call, Cause, Connect, Io, Peer, RpcSession, Session, TcpConnect,
-    internal::{CallExtras, QueuedRequest, Retransmissions},
-};
+use proconsul_router::{Cause, Connect, Io, Peer, RpcSession, Session, SessionRequest, TcpConnect};
 use proconsul_tls::Tls;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -106,8 +103,8 @@ impl Connect for Tracker {
         })
     }
 
-    fn retransmissions(&self) -> Option<&Retransmissions> {
-        self.connect.retransmissions()
+    fn as_tcp_connect(&self) -> Option<&TcpConnect> {
+        Some(&self.connect)
     }
 }
 
@@ -127,24 +124,15 @@ impl Drop for InFlight<'_> {
 }
 
 impl Session for Counted<Arc<dyn Session>> {
-    fn call<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
-        Box::pin(async move { self.send(call, None, &QueuedRequest::default()).await })
-    }
-
     fn as_rpc_session(&self) -> Option<&RpcSession> {
         self.inner.as_rpc_session()
     }
 
-    fn send<'a>(
-        &'a self,
-        call: Call<'a>,
-        extras: Option<&'a CallExtras<'a>>,
-        queued: &'a QueuedRequest,
-    ) -> BoxFuture<'a, Result<Bytes, Cause>> {
+    fn send<'a>(&'a self, request: SessionRequest<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
         let link = &*self.link;
         link.in_flight.fetch_add(1, Relaxed);
-        link.bytes_out.fetch_add(call.body.len() as u64, Relaxed);
-        let (in_flight, reply) = (InFlight(link), self.inner.send(call, extras, queued));
+        link.bytes_out.fetch_add(request.body().len() as u64, Relaxed);
+        let (in_flight, reply) = (InFlight(link), self.inner.send(request));
         Box::pin(async move {
             let reply = reply.await;
             drop(in_flight);

@@ -3,7 +3,7 @@
 //! Client agents find that out by asking the other servers. A data plane talks to one server only, so that server has to send it away.
 use futures_util::future::join_all;
 use proconsul_router::{
-    Call, Destination, Outgoing, RouteError,
+    Destination, RouteError,
     internal::{LEADER_CHECK, LEADER_RECHECK_INTERVAL, has_leader},
 };
 use tokio::time::sleep;
@@ -46,9 +46,12 @@ impl Cluster {
 
     async fn ask_voter(&self, address: &str) -> Voter {
         let Ok(address) = address.parse() else { return Voter::HasNone };
-        let Call { method, body, repeatable, timeout, .. } = LEADER_CHECK;
-        let check = Outgoing { method, body, repeatable, timeout, ..Outgoing::default() };
-        match self.pools.router.call(Destination::Server { datacenter: &self.here.datacenter, address }, check).await {
+        match self
+            .pools
+            .router
+            .call(Destination::Server { datacenter: &self.here.datacenter, address }, LEADER_CHECK)
+            .await
+        {
             Ok(reply) if has_leader(&Ok(reply.clone())) == Some(true) => Voter::HasLeader,
             Err(RouteError::Call { cause, .. }) if !cause.is_refused() => Voter::Silent,
             _ => Voter::HasNone,

@@ -12,8 +12,10 @@ use parking_lot::Mutex;
 use proconsul_client::{Cause, Options};
 use proconsul_raft::Raft;
 use proconsul_router::{
-    NoRoute, Persistence, Policy,
-    internal::{CallRules, Driver, FailedAttempt, Picker, PolicyExt, QUERY_ACCEPTED_AFTER, RetryBudget, SILENCE_WAIT},
+    NoRoute, Outgoing, Persistence, Policy,
+    internal::{
+        Driver, FailedAttempt, Picker, PolicyExt, QUERY_ACCEPTED_AFTER, RetryBudget, RpcRequest, SILENCE_WAIT, Target,
+    },
 };
 use proconsul_services::Failure;
 use proconsul_trace::Span;
@@ -96,16 +98,15 @@ impl Forwarder {
             return T::without_leader(failure);
         }
         let Options { hold, backoff, random, .. } = *self.options.read();
-        let driver = Driver::new(CallRules {
-            policy: &Policy::CONSUL_LEADER,
-            is_repeatable: call.is_repeatable,
-            waits: call.waits,
-            persistence: call.persistence,
-            hold,
-            backoff,
+        let (CallProperties { is_repeatable: repeatable, waits, .. }, datacenter) =
+            (call, self.datacenter.to_str_lossy());
+        let driver = {
             // Each attempt has its own time limit. Here the limit says for how long a blocking query is held.
-            timeout: call.timeout.filter(|_| call.waits),
-        });
+            let outgoing =
+                Outgoing { repeatable, waits, timeout: call.timeout.filter(|_| waits), ..Outgoing::default() };
+            let request = RpcRequest::new(Target::Datacenter(&datacenter), outgoing, call.persistence.into());
+            Driver::new(&Policy::CONSUL_LEADER, &request, hold, backoff)
+        };
         self.retry_budget.lock().deposit();
         let picker = LeaderCall { forwarder: self, transport, call, random, failed: Mutex::default() };
         let outcome = driver.run(&picker).await.ok().or_else(|| picker.failed.lock().take().map(|failed| failed.1));

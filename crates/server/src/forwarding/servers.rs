@@ -9,8 +9,9 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_router::{
-    Call, Cause, Destination, NoRoute, Outgoing, Peer, Pool, RouteError, Router, TcpConnect,
-    internal::{LEADER_CHECK, PoolExt, Retransmissions, TcpConnectExt},
+    Cause, Destination, Directory, NoRoute, Order, Outgoing, Peer, Policy, RouteError, Router, RouterOptions,
+    SendOptions, TcpConnect,
+    internal::{LEADER_CHECK, PolicyExt, Retransmissions, RouterExt, RpcRequest, Target, TcpConnectExt},
 };
 use proconsul_tls::Tls;
 
@@ -41,34 +42,38 @@ pub(crate) fn to_other_servers(
         .with_local_user_timeout(DELIVERY_TIME_MAX)
 }
 
+/// Returns the router of the writes to the leader. It has sessions of its own, because writes would otherwise wait behind every forwarded
+/// read. It lists no server, because Raft names the leader.
+pub(crate) fn router_of_writes(datacenter: &str, connect: TcpConnect) -> Router {
+    let directory = Directory::new(datacenter, "", Order::Consul, 0);
+    Router::with_policy(directory, connect, RouterOptions::default(), Policy::CONSUL_LEADER)
+}
+
 /// Ways to other servers.
 pub(crate) struct OtherServers {
     pub(crate) router: Router,
-    /// Sessions for writes to the leader. In the router's sessions they would wait behind every forwarded read.
-    pub(crate) writes: Pool,
+    /// See [`router_of_writes`].
+    pub(crate) writes: Router,
 }
 
 impl OtherServers {
     async fn write(&self, datacenter: &str, address: SocketAddr, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
         let server = Arc::new(Peer { datacenter: datacenter.into(), name: "leader".into(), address, use_tls: false });
-        let Outgoing { method, body, timeout, caller, .. } = call;
-        // The pool would give up a repeatable call at a silent server. A renewal keeps waiting there, and is hedged like a read.
-        let answer =
-            self.writes.call_in_order(&server, Call { method, body, timeout, repeatable: false, caller }).await;
-        answer.map_err(|cause| RouteError::Call { server, attempts: 1, cause })
+        // A renewal is repeatable too, but stays in order with the writes. Its caller hedges it like a read.
+        let write = Outgoing { repeatable: false, waits: false, ..call };
+        Ok(self.writes.send_request(&RpcRequest::new(Target::Unlisted(&server), write, SendOptions::default())).await?)
     }
 }
 
 impl Servers for OtherServers {
     fn retransmissions(&self) -> Vec<&Retransmissions> {
         // gRPC's connections to the leader are the router's.
-        [&self.writes, self.router.pool()].into_iter().filter_map(Pool::retransmissions).collect()
+        [&self.writes, &self.router].into_iter().filter_map(Router::retransmissions).collect()
     }
 
     fn probe<'a>(&'a self, datacenter: &'a str, address: SocketAddr) -> BoxFuture<'a, ()> {
-        let Call { method, body, .. } = LEADER_CHECK;
         Box::pin(async move {
-            let result = self.write(datacenter, address, Outgoing { method, body, ..Outgoing::default() }).await;
+            let result = self.write(datacenter, address, Outgoing { timeout: None, ..LEADER_CHECK }).await;
             if matches!(&result, Err(RouteError::Call { cause: cause @ Cause::Dial(_), .. }) if !cause.is_refused()) {
                 pending().await
             }

@@ -17,7 +17,9 @@ use proconsul_mux::{
     driver::dial::{Cause as DialCause, DialError, Step},
 };
 use proconsul_netrpc::{Answer, Reply, encoded};
-use proconsul_router::{Area, Call, Cause, Connect, Io, PING_TIMEOUT, Peer, ServerMeta, Session, internal::SILENCE};
+use proconsul_router::{
+    Area, Cause, Connect, Io, PING_TIMEOUT, Peer, ServerMeta, Session, SessionRequest, internal::SILENCE,
+};
 use proconsul_services::{
     Appended, Context, Features, Leadership, LeadershipFacts, Log, Services,
     blocking::{ParkedQueries, QueryTimes},
@@ -219,20 +221,20 @@ impl Cluster {
     }
 
     /// Handles a call as a server does, with blocking.
-    async fn handle(&self, server: usize, call: Call<'_>) -> Result<Bytes, Cause> {
+    async fn handle(&self, server: usize, call: SessionRequest<'_>) -> Result<Bytes, Cause> {
         self.until(server, |condition| condition != Condition::Frozen).await;
         if let Condition::Refuses(text) = self.condition(server) {
             return Err(Cause::from(WireText::other(text)));
         }
-        let index = methods::find(call.method).unwrap();
+        let index = methods::find(call.method()).unwrap();
         let row = &METHODS[usize::from(index)];
-        self.0.handled.lock().push((row.name, call.body.to_vec()));
-        let options: QueryOptions = from_slice(call.body).unwrap_or_default();
+        self.0.handled.lock().push((row.name, call.body().to_vec()));
+        let options: QueryOptions = from_slice(call.body()).unwrap_or_default();
         if !row.blocking || options.min_query_index == 0 {
-            return self.evaluate(server, index, call.body, options.allow_stale).await;
+            return self.evaluate(server, index, call.body(), options.allow_stale).await;
         }
         let at_once = QueryOptions { min_query_index: 0, ..options.clone() };
-        let body = QueryKey::of(row, call.body, &options).unwrap().request(&at_once);
+        let body = QueryKey::of(row, call.body(), &options).unwrap().request(&at_once);
         let deadline = Instant::now() + options.max_query_time.positive().unwrap();
         let (mut changes, restores) = (self.0.log.changes.subscribe(), self.restores());
         loop {
@@ -288,9 +290,9 @@ struct Link {
 }
 
 impl Session for Link {
-    fn call<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
+    fn send<'a>(&'a self, call: SessionRequest<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
         let (cluster, server) = (&self.cluster, self.server);
-        if !["Status.Ping", "Status.Leader"].contains(&call.method) {
+        if !["Status.Ping", "Status.Leader"].contains(&call.method()) {
             cluster.0.last_called.store(server, Relaxed);
             cluster.0.calls.fetch_add(1, Relaxed);
         }
@@ -309,7 +311,7 @@ impl Session for Link {
                 biased;
                 () = cluster.until(server, |condition| condition == Condition::Down) => Err(Cause::ClosedByPeer),
                 reply = cluster.handle(server, call) => reply,
-                cause = given_up, if call.repeatable => Err(cause),
+                cause = given_up, if call.is_repeatable() => Err(cause),
             };
             if cluster.condition(server) == Condition::LosesReplies { Err(Cause::ClosedByPeer) } else { reply }
         })

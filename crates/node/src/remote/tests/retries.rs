@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use proconsul_mux::{Route, driver::dial::DialError};
-use proconsul_router::{Area, Call, Cause, Connect, Io, Peer, ServerMeta, Session};
+use proconsul_router::{Area, Cause, Connect, Io, Peer, ServerMeta, Session, SessionRequest};
 use proconsul_structs::{
     METHODS,
     internal::{KeyringOp, KeyringRequest},
@@ -37,7 +37,7 @@ impl Connect for FailingOnce {
 }
 
 impl Session for FailingOnce {
-    fn call<'a>(&'a self, _: Call<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
+    fn send<'a>(&'a self, _: SessionRequest<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
         Box::pin(async { self.0.lock().take().map_or(Ok(Bytes::from_static(b"\xc0")), Err) })
     }
 

@@ -4,7 +4,12 @@ use std::{fmt::Write, io, sync::Arc};
 use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
 
 use super::*;
-use crate::{HOLD, NoRoute, Policy, policy::*, router::CALL_BACKOFF};
+use crate::{
+    HOLD, Outgoing, Policy,
+    policy::*,
+    request::{RpcRequest, Target},
+    router::CALL_BACKOFF,
+};
 
 fn failures() -> Vec<(&'static str, Cause)> {
     let dial = |cause| Cause::Dial(Arc::new(DialError { server: "a".into(), step: Step::Connect, cause }));
@@ -57,10 +62,10 @@ fn the_table_shows_each_failure_as_each_caller_classifies_it() {
         // A gRPC channel never gets an error of net/rpc.
         let is_netrpc = matches!(cause, Cause::Answered(_) | Cause::Refused(_));
         for (name, policy) in callers.iter().filter(|(name, _)| *name != "channel" || !is_netrpc) {
-            let (persistence, hold, backoff) = (Persistence::Hold, HOLD, CALL_BACKOFF);
-            let rules =
-                CallRules { policy, is_repeatable: true, waits: false, persistence, hold, backoff, timeout: None };
-            let Classification { fact, remedy, server, .. } = rules.plan(PlanOptions::default()).classify(&cause);
+            let read = Outgoing { repeatable: true, ..Outgoing::default() };
+            let read = RpcRequest::new(Target::Datacenter("dc1"), read, Default::default());
+            let Classification { fact, remedy, server, .. } =
+                CallPlan::new(policy, &read, HOLD, CALL_BACKOFF, None).classify(&cause);
             let server =
                 if matches!(cause, Cause::NoRoute(_)) { "there is none".into() } else { format!("{server:?}") };
             let cells = format!("{} | {remedy:?} | {server}", if fact.may_have_run() { "yes" } else { "no" });

@@ -6,20 +6,21 @@ use proconsul_msgpack::{GoStr, from_slice};
 use tokio::time::sleep;
 
 use crate::{
-    Call, Cause, Outcome, Peer, Pick,
+    Cause, Outcome, Outgoing, Peer, Pick,
     directory::{Choice, TRIAL_PAUSE_MIN, TRIAL_TIME},
     liveness::{Liveness, Standing, now},
     policy::ServerEffect,
-    router::{Inner, NetRpcCall},
+    router::{Inner, NetRpc, exchange::PROBE_TIMEOUT},
 };
 
 /// The call of a leader check. Every server handles it itself, without a token and outside its rate limits. Its request is
 /// `{"AllowStale": true}`.
-pub const LEADER_CHECK: Call<'static> = Call {
+pub const LEADER_CHECK: Outgoing<'static> = Outgoing {
     method: "Status.Leader",
     body: b"\x81\xaaAllowStale\xc3",
     timeout: Some(TRIAL_TIME),
     repeatable: true,
+    waits: false,
     caller: None,
 };
 
@@ -36,8 +37,7 @@ pub fn has_leader(result: &Result<Bytes, Cause>) -> Option<bool> {
 
 /// Asks a server for its leader, and moves its waiters if it is cut off.
 pub(crate) async fn check(inner: &Inner, pick: Pick) {
-    let check = NetRpcCall::probe(LEADER_CHECK);
-    let result = inner.probe(&pick, &check.call, &check).await;
+    let result = inner.probe(&pick, Outgoing { timeout: Some(PROBE_TIMEOUT), ..LEADER_CHECK }, &NetRpc).await;
     // A server that is slow to respond may well have a leader.
     let is_slow = matches!(&result, Err(cause @ (Cause::TimedOut(_) | Cause::Dial(_))) if !cause.is_refused());
     // A follower can name a new leader before that leader does so itself. It is no alternative to that leader, to which it would forward.

@@ -6,7 +6,10 @@ use proconsul_msgpack::from_slice;
 use crate::{
     Cause, ServerId,
     picker::Fitness,
-    policy::query::{Query, fields},
+    policy::{
+        Affinity,
+        query::{Query, fields},
+    },
     router::Attempt,
 };
 
@@ -55,7 +58,7 @@ impl Attempt<'_> {
 
     /// Returns the request as a query that does not block, if the call has waited elsewhere.
     pub(crate) fn without_wait(&self) -> Option<Vec<u8>> {
-        let body = self.has_waited_elsewhere().then_some(self.call.request.body)?;
+        let body = self.has_waited_elsewhere().then_some(self.call.request.content.encoded())?;
         let (_, index) = fields(body).find(|(name, _)| *name == b"MinQueryIndex")?;
         let start = index.as_ptr().addr() - body.as_ptr().addr();
         Some([&body[..start], &[0], &body[start + index.len()..]].concat())
@@ -70,7 +73,7 @@ impl Attempt<'_> {
     /// to that index, because every follower is a moment behind its leader.
     pub(crate) fn check_current(&self, reply: &[u8]) -> Result<(), Cause> {
         let (call, plan) = (self.call, self.plan());
-        let is_second_query = plan.stays && self.has_rival();
+        let is_second_query = plan.affinity == Affinity::StickyWatch && self.has_rival();
         let seen = plan.query.and_then(|query| call.router.seen_indexes.lock().get(query.hash));
         let is_stale = plan.query.is_some_and(|query| query.is_stale);
         if !is_stale && seen.is_none() && !is_second_query {
@@ -87,12 +90,13 @@ impl Attempt<'_> {
             index < seen.index && !is_restore(seen)
                 || index < seen.leader_index && call.router.directory.lock().is_stand_in(&self.pick)
         };
-        let lags = is_second_query && index < number(call.request.body, "MinQueryIndex").unwrap_or(call.seen_index)
+        let lags = is_second_query
+            && index < number(call.request.content.encoded(), "MinQueryIndex").unwrap_or(call.request.seen_index)
             || is_stale && seen.is_some_and(goes_back) && (self.has_rival() || has_other());
         if lags {
             tracing::debug!(server = %self.pick.server, index, "a server lags behind what the caller has seen");
-            let has_waited = plan.stays && !is_second_query;
-            call.driver.attempts().lags(self.pick.id, has_waited);
+            let has_waited = plan.affinity == Affinity::StickyWatch && !is_second_query;
+            call.driver.lags(self.pick.id, has_waited);
             // The caller's next query should not begin at this server. Its own server gets a whole wait to catch up.
             let mut directory = call.router.directory.lock();
             if has_waited || directory.is_stand_in(&self.pick) {

@@ -15,7 +15,7 @@ use proconsul_mux::{
     Route,
     driver::dial::{Cause as DialCause, DialError, Step},
 };
-use proconsul_router::{Call, Cause, Connect, Io, Peer, Session};
+use proconsul_router::{Cause, Connect, Io, Peer, Session, SessionRequest};
 use proconsul_yamux::OpenError;
 use tokio::time::sleep;
 
@@ -41,7 +41,7 @@ struct State {
     sessions: Vec<Weak<FakeSession>>,
 }
 
-/// A session. The method of a call says what happens to it: `Now`, `Slow` (an hour), `Status.Ping`.
+/// A session. The method of a call says what happens to it: `Slow` takes an hour, and any other no time.
 #[derive(Default)]
 pub(crate) struct FakeSession {
     pub(crate) over: AtomicBool,
@@ -142,7 +142,7 @@ impl FakeSession {
 }
 
 impl Session for FakeSession {
-    fn call<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
+    fn send<'a>(&'a self, call: SessionRequest<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
         Box::pin(async move {
             if self.stale.load(SeqCst) {
                 return Err(Cause::Open(OpenError::RemoteGoAway));
@@ -151,7 +151,7 @@ impl Session for FakeSession {
                 return Err(Cause::Open(OpenError::TooManyStreams(1)));
             }
             self.calls.fetch_add(1, SeqCst);
-            if call.method == "Slow" {
+            if call.method() == "Slow" {
                 sleep(Duration::from_secs(3600)).await;
             }
             Ok(Bytes::from_static(&[0xc3]))

@@ -14,7 +14,7 @@ use proconsul_mux::{
     Route,
     driver::dial::{Cause as DialCause, DialError, Step},
 };
-use proconsul_router::{Call, Cause, Connect, HOLD, Io, Peer, Session, internal::LEADER_CHECK};
+use proconsul_router::{Cause, Connect, HOLD, Io, Peer, Session, SessionRequest, internal::LEADER_CHECK};
 use proconsul_types::WireText;
 use proconsul_yamux::OpenError;
 use tokio::{
@@ -250,10 +250,10 @@ impl Connection {
         }
     }
 
-    async fn exchange(&self, call: Call<'_>) -> Result<Bytes, Cause> {
-        self.hold(call.method).await?;
-        let deadline = Instant::now() + if call.repeatable { SILENCE_MAX } else { KEEPALIVE };
-        let write = (call.method == WRITE).then(|| u64::from_be_bytes(call.body.try_into().expect("a number")));
+    async fn exchange(&self, call: SessionRequest<'_>) -> Result<Bytes, Cause> {
+        self.hold(call.method()).await?;
+        let deadline = Instant::now() + if call.is_repeatable() { SILENCE_MAX } else { KEEPALIVE };
+        let write = (call.method() == WRITE).then(|| u64::from_be_bytes(call.body().try_into().expect("a number")));
         let round_trip = self.network.with(self.address, |machine| {
             machine.attempts += 1;
             machine.round_trip
@@ -265,15 +265,15 @@ impl Connection {
         self.until(deadline, |condition| condition == Condition::Up).await?;
         sleep(half).await;
         self.until(deadline, |condition| condition != Condition::CutOff).await?;
-        if call.method == READ {
+        if call.method() == READ {
             self.network.with(self.address, |machine| machine.reads += 1);
         }
-        if call.method == LEADER_CHECK.method {
+        if call.method() == LEADER_CHECK.method {
             let leader =
                 self.network.with(self.address, |machine| machine.leader.clone()).filter(|_| self.has_leader());
             return Ok(proconsul_msgpack::to_vec(&leader.unwrap_or_default()).expect("a string is encoded").into());
         }
-        refusal.filter(|_| call.method == READ || write.is_some()).map_or(Ok(Bytes::new()), |text| Err(text.into()))
+        refusal.filter(|_| call.method() == READ || write.is_some()).map_or(Ok(Bytes::new()), |text| Err(text.into()))
     }
 
     fn has_leader(&self) -> bool {
@@ -311,7 +311,7 @@ impl Connection {
 }
 
 impl Session for Connection {
-    fn call<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
+    fn send<'a>(&'a self, call: SessionRequest<'a>) -> BoxFuture<'a, Result<Bytes, Cause>> {
         Box::pin(async move {
             if self.is_over() {
                 return Err(Cause::Open(OpenError::Over));

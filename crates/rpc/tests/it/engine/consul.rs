@@ -58,13 +58,19 @@ pub(super) fn router(world: &World, is_agent: bool) -> Router {
     router
 }
 
+/// Returns the router of a follower's writes.
+pub(super) fn follower(world: &World) -> Router {
+    let (directory, connect) = (Directory::new("dc1", "", Order::Consul, 0), OverLinks(world.machines.clone()));
+    Router::with_policy(directory, connect, RouterOptions::default(), Policy::CONSUL_LEADER)
+}
+
 /// Makes a net/rpc call, and returns the number of its server.
 pub(super) async fn send(router: &Router, job: Job) -> Result<usize, CallError> {
     let body = &proconsul_msgpack::to_vec(&job).unwrap();
     let call = Outgoing { method: "Jobs.Run", body, repeatable: job.is_repeatable, ..Outgoing::default() };
     match router.send(Destination::Datacenter("dc2"), call, SendOptions::default()).await {
         Ok(reply) => Ok(proconsul_msgpack::from_slice(&reply).unwrap()),
-        Err(SendError { cause: Cause::Answered(text), .. }) => Err(CallError::Failed(text.into())),
+        Err(SendError { cause: Cause::Answered(text), .. }) => Err(CallError::Failed(text.to_string())),
         Err(error) if error.may_have_run() => Err(CallError::MayHaveRun(error.into())),
         Err(error) => Err(CallError::NotRun(error.into())),
     }

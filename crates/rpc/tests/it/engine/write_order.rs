@@ -1,13 +1,16 @@
 //! No write of an agent, or of a server that forwards, overtakes a write that its caller has given up.
 use std::sync::Arc;
 
-use proconsul_router::{Call, Peer, Router, internal::PoolExt};
+use proconsul_router::{
+    Outgoing, Peer, Router,
+    internal::{RouterExt, RpcRequest, Target},
+};
 use proconsul_types::WireText;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
 
 use super::{
-    consul::{router, send},
+    consul::{follower, router, send},
     world::*,
 };
 
@@ -97,18 +100,21 @@ async fn grpc_writes_stay_on_a_silent_connection_beside_its_successor() {
 
 #[tokio::test(start_paused = true)]
 async fn a_followers_writes_stay_on_their_connection_to_the_leader() {
-    let (world, router) = caller(1, false).await;
+    let world = World::new(1).await;
+    world.set_links(|link| link.round_trip = MS * 10);
+    let router = follower(&world);
     let leader =
         Arc::new(Peer { datacenter: "dc1".into(), name: "leader".into(), address: address(0), use_tls: false });
     let body = &proconsul_msgpack::to_vec(&Job::write(0)).unwrap();
-    let call = Call { method: "Jobs.Run", body, timeout: Some(SECOND * 10), repeatable: false, caller: None };
-    router.pool().call_in_order(&leader, call).await.unwrap();
+    let call = Outgoing { method: "Jobs.Run", body, timeout: Some(SECOND * 10), ..Outgoing::default() };
+    let write = RpcRequest::new(Target::Unlisted(&leader), call, Default::default());
+    router.send_request(&write).await.unwrap();
     world.set_links(|link| link.losses += 1);
     for _ in 0..3 {
-        router.pool().call_in_order(&leader, call).await.unwrap_err();
+        router.send_request(&write).await.unwrap_err();
     }
     sleep(SECOND * 15).await;
-    router.pool().call_in_order(&leader, call).await.unwrap();
+    router.send_request(&write).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

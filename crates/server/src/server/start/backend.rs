@@ -5,7 +5,7 @@ use proconsul_client::Options as CallOptions;
 use proconsul_grpc::{Deps, OtherDatacenters, Surfaces};
 use proconsul_layers::{RequestLimits, SlowCalls};
 use proconsul_msgpack::GoStr;
-use proconsul_router::{Pool, PoolOptions};
+use proconsul_router::Pool;
 use proconsul_services::{
     Context, ServerBackend, Services,
     call::{Forwarding, Methods},
@@ -17,7 +17,7 @@ use super::{Basis, Membership, Storage};
 use crate::{
     CONSUL_VERSION, Config, Setup, StartError,
     agent_network::AgentNetwork,
-    forwarding::{Forwarder, GrpcDatacenters, KnownDatacenters, OtherServers},
+    forwarding::{Forwarder, GrpcDatacenters, KnownDatacenters, OtherServers, router_of_writes},
     gossip::{PoolServices, Pools},
     methods,
     token_usage::{self, SeenServers},
@@ -52,10 +52,10 @@ impl Backend {
         let mut methods = handlers(basis, setup, storage, membership, &services)?;
         let seen_servers = token_usage::register(&mut methods, membership.pools.clone());
         let methods = Arc::new(methods);
-        let write_pool = Pool::new(basis.connect(setup.cluster.as_ref()), PoolOptions::default());
+        let writes = router_of_writes(&config.datacenter, basis.connect(setup.cluster.as_ref()));
         let forwarder = membership.router().map(|router| {
             Arc::new(Forwarder {
-                servers: Arc::new(OtherServers { router, writes: write_pool.clone() }),
+                servers: Arc::new(OtherServers { router, writes: writes.clone() }),
                 leadership: Arc::clone(&services.context.leadership),
                 raft: storage.log.raft().cloned(),
                 leader_presence: membership.cluster.as_ref().map(|cluster| Arc::clone(&cluster.leader_presence)),
@@ -75,7 +75,7 @@ impl Backend {
             methods,
             entry,
             forwarder,
-            write_pool,
+            write_pool: writes.pool().clone(),
             slow: Arc::default(),
             request_limits,
             seen_servers,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::status::Code;
 
 /// Attempts of a call of a user's service, unless its [`RetryPolicy`] sets another number.
-pub(super) const DEFAULT_ATTEMPTS: u32 = 3;
+pub(crate) const DEFAULT_ATTEMPTS: u32 = 3;
 /// Most attempts that a [`RetryPolicy`] allows, as in gRPC's own libraries.
 const ATTEMPTS_MAX: u32 = 5;
 /// Each backoff is multiplied by a random factor that differs from 1 by up to this much.
@@ -33,7 +33,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(24 * 3600);
 pub struct RetryPolicy {
     /// A bit for each code.
     codes: u32,
-    pub(super) max_attempts: u32,
+    pub(crate) max_attempts: u32,
     initial_backoff: Duration,
     max_backoff: Duration,
     multiplier: f64,
@@ -66,7 +66,7 @@ impl RetryPolicy {
         Self { initial_backoff: initial, max_backoff: max.min(BACKOFF_MAX), multiplier, ..self }
     }
 
-    pub(super) fn covers(&self, code: Code) -> bool {
+    pub(crate) fn covers(&self, code: Code) -> bool {
         code != Code::Ok && self.codes & 1 << code as u32 != 0
     }
 

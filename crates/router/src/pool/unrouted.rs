@@ -1,0 +1,68 @@
+//! Calls on one connection, for a program that has no router.
+use std::{net::SocketAddr, time::Duration};
+
+use bytes::Bytes;
+use proconsul_netrpc::{
+    Client,
+    internal::{CallHeader, RequestParts},
+};
+
+use super::{RpcSession, SessionRequest};
+use crate::{Cause, Io, cause::response::reply_of, liveness::Standing, request::Content};
+
+/// A net/rpc call whose request is encoded, for [`RpcSession::call`].
+#[derive(Clone, Copy, Debug)]
+pub struct Call<'a> {
+    /// The method, for example `KVS.Get`.
+    pub method: &'a str,
+    /// The request, one msgpack value.
+    pub body: &'a [u8],
+    /// Time that the caller waits. A server of this program is told; Consul's ignore it.
+    pub timeout: Option<Duration>,
+    /// The call changes nothing, and may be made again elsewhere. It fails with [`Cause::Frozen`] once the server is given up,
+    /// while other calls wait on.
+    pub repeatable: bool,
+    /// Address of the program that made the call, if it is forwarded for another. A server of this program logs it.
+    pub caller: Option<SocketAddr>,
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn header(&self) -> CallHeader<'a> {
+        CallHeader { caller: self.caller, ..CallHeader::new(self.method) }
+    }
+
+    pub(super) fn request(&self, header: &'a CallHeader<'a>) -> SessionRequest<'a> {
+        let content = Content::Encoded(self.body);
+        SessionRequest { header, content, is_repeatable: self.repeatable, time_left: self.timeout, queued: None }
+    }
+}
+
+impl RpcSession {
+    /// Makes a call. Dropping the future cancels it: a request that has not left never leaves, and otherwise the server is told.
+    ///
+    /// # Errors
+    /// [`Cause`].
+    pub async fn call(&self, call: Call<'_>) -> Result<Bytes, Cause> {
+        let header = call.header();
+        tokio::select! {
+            biased;
+            reply = self.exchange(call.request(&header)) => reply,
+            silence = self.liveness().until(Standing::silence), if call.repeatable => Err(Cause::Frozen(silence)),
+        }
+    }
+}
+
+/// Makes one call on a separate connection, without yamux, as the route for callers without a certificate has none.
+///
+/// # Errors
+/// [`Cause`].
+pub async fn call_alone(io: impl Io, call: Call<'_>) -> Result<Bytes, Cause> {
+    send_alone(io, call.request(&call.header())).await
+}
+
+/// Sends a request on a separate connection. The methods of such a route have their credentials in the argument, so the header gets no
+/// token and no metadata.
+pub(crate) async fn send_alone(io: impl Io, request: SessionRequest<'_>) -> Result<Bytes, Cause> {
+    let header = CallHeader { caller: request.header.caller, ..CallHeader::new(request.method()) };
+    reply_of(RequestParts { header: &header, ..request.parts(None)? }.send_on(&mut Client::new(io)).await?)
+}

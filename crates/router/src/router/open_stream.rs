@@ -1,0 +1,73 @@
+//! A net/rpc call that keeps its own stream, on which items follow the request and the response.
+use std::{sync::Arc, time::Duration};
+
+use bytes::{Bytes, BytesMut};
+use proconsul_trace::Span;
+use tokio::time::Instant;
+
+use super::{Attempt, Exchange, Inner, MethodName, NetRpc, OpenCall, RoutedCall, Router};
+use crate::{Cause, SendError, SessionRequest, pool::RpcStream, request::RpcRequest};
+
+/// A stream whose server has responded without an error.
+#[derive(Debug)]
+pub struct OpenedStream {
+    /// The stream.
+    pub io: RpcStream,
+    /// The body of the response.
+    pub reply: Bytes,
+    /// The bytes that have arrived behind the response.
+    pub read_ahead: BytesMut,
+    /// The deadline of the whole call.
+    pub deadline: Option<Instant>,
+    /// Takes the call's final status.
+    pub call: OpenCall,
+}
+
+/// Begins a call that keeps its own stream. `method` is the request's, for the reports that outlive the request.
+///
+/// The request's timeout ends with the response, so the server learns only the `deadline` of the whole call.
+///
+/// # Errors
+/// [`SendError`].
+pub async fn open_stream(
+    router: &Router,
+    request: &RpcRequest<'_>,
+    method: &'static str,
+    deadline: Option<Instant>,
+) -> Result<Box<OpenedStream>, SendError> {
+    let router = &router.0;
+    let exchange = OpenStream { router, method, deadline };
+    RoutedCall::new(router, &router.policy, request, Some(&router.sessions)).run(&exchange).await
+}
+
+struct OpenStream<'a> {
+    router: &'a Arc<Inner>,
+    method: &'static str,
+    deadline: Option<Instant>,
+}
+
+impl Exchange for OpenStream<'_> {
+    type Output = Box<OpenedStream>;
+
+    fn span(&self, attempt: &Attempt<'_>) -> Span {
+        NetRpc.span(attempt)
+    }
+
+    fn follow(&self, _has_its_open_call: &mut Self::Output, _: &Attempt<'_>) -> bool {
+        true
+    }
+
+    async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
+        let Self { router, method, deadline } = *self;
+        let lease = attempt.pool().lease(attempt.server(), attempt).await?;
+        // On the wire, zero is no limit.
+        let time_left = deadline.map(|end| end.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
+        let request = SessionRequest { time_left, ..attempt.session_request(attempt.call.request) };
+        let opened = RpcStream::open(Arc::clone(&lease.pooled), request).await;
+        let (io, reply, read_ahead) =
+            opened.inspect_err(|cause| attempt.pool().failed(attempt.server(), &lease, cause))?;
+        let call = OpenCall::new(router, attempt, MethodName::NetRpc(method));
+        let call = call.on_session(&lease.pooled).with_deadline(deadline);
+        Ok(Box::new(OpenedStream { io, reply, read_ahead, deadline, call }))
+    }
+}
