@@ -8,7 +8,7 @@ use proconsul_layers::{
     RequestLimits, RequestRates, SlowCalls,
     internal::{MetricsByMethod, RequestMemory, RpcType, Stack, Standby, Trace, TraceLayer, stack},
 };
-use proconsul_types::{CallInfo, GrpcListener, GrpcRow, metric};
+use proconsul_types::{CallInfo, GrpcListener, GrpcRow, internal::metric};
 use tokio::{sync::watch, time::Instant};
 use tonic::{Status, body::Body, server::NamedService};
 use tower_layer::Layer;

@@ -10,7 +10,7 @@ use std::{
 
 use metrics::{Counter, Histogram, Label};
 use parking_lot::RwLock;
-use proconsul_types::metric::{self, Metric};
+use proconsul_types::internal::metric::{self, Metric};
 
 /// Most methods of one server or client that get a label of their own.
 const LABELLED_METHODS_MAX: usize = 1024;

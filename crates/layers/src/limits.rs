@@ -7,7 +7,7 @@ use std::{
 };
 
 use metrics::Counter;
-use proconsul_types::{Call, CallInfo, MethodRow, Rejected, metric};
+use proconsul_types::{Call, CallInfo, MethodRow, Rejected, internal::metric};
 use tower_layer::Layer;
 use tower_service::Service;
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use metrics::{Counter, Histogram};
-use proconsul_types::{Call, MethodRow, Operation, Outcome, metric};
+use proconsul_types::{Call, MethodRow, Operation, Outcome, internal::metric};
 use tower_layer::Layer;
 use tower_service::Service;
 

@@ -27,7 +27,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use self::reserve::Reserve;
 pub use self::{

@@ -5,7 +5,7 @@ use std::{
 };
 
 use proconsul_budget::standby::{self, PollFlag};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 /// Wakes an idle worker soon after the calls of one server were polled. Clones are the same.
 #[derive(Clone, Debug, Default)]

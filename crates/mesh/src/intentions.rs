@@ -13,7 +13,7 @@ use proconsul_rpc::{
     Denied,
     guard::{CallHead, Guard},
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::{

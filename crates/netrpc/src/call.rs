@@ -80,14 +80,6 @@ impl<'b> Call<'b> {
         token.clone().or_else(|| Some(kept_token.as_ref()?.reveal().into()))
     }
 
-    /// As [`token`](Self::token), if the token is UTF-8. A token that the connection keeps is neither validated again nor copied.
-    #[doc(hidden)]
-    #[inline]
-    pub fn token_text(&self) -> Option<Arc<Secret>> {
-        let Additions { token, kept_token, .. } = self.additions()?;
-        kept_token.clone().or_else(|| Some(Arc::new(str::from_utf8(token.as_ref()?.as_bytes()).ok()?.into())))
-    }
-
     /// Returns the address of the connection, if the header says that the call is forwarded. [`CallInfo::peer`] is then only what that
     /// peer claims.
     pub fn forwarder(&self) -> Option<SocketAddr> {
@@ -99,26 +91,44 @@ impl<'b> Call<'b> {
     pub(crate) fn name(&self) -> GoStr {
         self.additions().and_then(|additions| additions.method.clone()).unwrap_or_else(|| self.info.method.name.into())
     }
+}
+
+/// The parts of a call that only the dispatch of `proconsul-rpc` reads.
+pub trait CallExt {
+    /// As [`token`](Call::token), if the token is UTF-8. A token that the connection keeps is neither validated again nor copied.
+    fn token_text(&self) -> Option<Arc<Secret>>;
 
     /// Returns the method as the header describes it.
-    #[doc(hidden)]
-    #[inline]
-    pub fn form(&self) -> Form {
-        self.additions().map(|additions| additions.form).unwrap_or_default()
-    }
+    fn form(&self) -> Form;
 
     /// Takes the `Metadata` of the header.
-    #[doc(hidden)]
-    #[inline]
-    pub fn take_metadata(&self) -> Metadata {
-        self.context.map(|context| take(&context.metadata)).unwrap_or_default()
-    }
+    fn take_metadata(&self) -> Metadata;
 
     /// Takes the memory that was reserved for the request.
     #[cfg(feature = "tokio")]
-    #[doc(hidden)]
+    fn take_admission(&self) -> Option<crate::server::memory::Admission>;
+}
+
+impl CallExt for Call<'_> {
     #[inline]
-    pub fn take_admission(&self) -> Option<crate::server::memory::Admission> {
+    fn token_text(&self) -> Option<Arc<Secret>> {
+        let Additions { token, kept_token, .. } = self.additions()?;
+        kept_token.clone().or_else(|| Some(Arc::new(str::from_utf8(token.as_ref()?.as_bytes()).ok()?.into())))
+    }
+
+    #[inline]
+    fn form(&self) -> Form {
+        self.additions().map(|additions| additions.form).unwrap_or_default()
+    }
+
+    #[inline]
+    fn take_metadata(&self) -> Metadata {
+        self.context.map(|context| take(&context.metadata)).unwrap_or_default()
+    }
+
+    #[cfg(feature = "tokio")]
+    #[inline]
+    fn take_admission(&self) -> Option<crate::server::memory::Admission> {
         take(&self.context?.admission)
     }
 }

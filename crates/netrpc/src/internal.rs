@@ -2,6 +2,7 @@
 
 pub use crate::{
     answer::{SendAnswer, reply_to},
+    call::CallExt,
     extras::{Arity, Form, Payload, Payloads},
     fault::{FaultExt, REFUSED_PREFIX},
     header::{

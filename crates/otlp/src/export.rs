@@ -15,7 +15,7 @@ use opentelemetry_sdk::{
     trace::{SpanData, SpanExporter as _},
 };
 use proconsul_trace::{Kind, Record, Value};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::{
     Error,

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use metrics::Counter;
 use parking_lot::{Condvar, Mutex};
 use proconsul_trace::{Record, Sink};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 /// The variables `OTEL_BSP_*`.
 #[derive(Clone, Copy, Debug)]

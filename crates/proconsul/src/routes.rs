@@ -1,6 +1,5 @@
 //! `proconsul routes`: prints the route table of the server port.
 use proconsul_mux::{TableRow, table};
-use proconsul_server::Server;
 use serde_json::{Value, json};
 
 use crate::print;
@@ -32,7 +31,7 @@ fn json_row(row: &TableRow) -> Value {
 
 /// Tells whether a server of this version serves the route.
 fn is_served(row: &TableRow) -> bool {
-    Server::served_routes().any(|served| served == row.row)
+    proconsul_server::internal::served_routes().any(|served| served == row.row)
 }
 
 fn or_none(text: &str) -> String {

@@ -3,7 +3,16 @@ use std::path::Path;
 
 #[cfg(feature = "engine")]
 pub use crate::storage::consul::export::replay;
-pub use crate::storage::{consul::switch::is_unfinished, error::cannot_switch};
+pub use crate::storage::{
+    consul::switch::is_unfinished,
+    disk::{read_file, remove_durably, write_durably},
+    error::cannot_switch,
+    log::{Log, Vote},
+    recovery::Recovered,
+    segment::LogReader,
+    snapshot_meta::SnapshotMeta,
+    snapshots::{SnapshotReader, SnapshotWriter, Snapshots},
+};
 use crate::{
     Configuration, peers_file,
     storage::{
@@ -11,6 +20,11 @@ use crate::{
         consul::{Summary, source},
     },
 };
+
+/// Consul's log stores: import, and the way back.
+pub mod consul {
+    pub use crate::storage::consul::{LogStore, Summary, export, import, inspect, is_consuls};
+}
 
 /// The effect of a `peers.json` on an import.
 pub trait SummaryInternals {

@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::future::Either;
 use proconsul_layers::{CallerRates, LimitMode, internal::CallerLimits};
-use proconsul_types::{Operation, metric};
+use proconsul_types::{Operation, internal::metric};
 use tower_layer::Layer;
 use tower_service::Service;
 

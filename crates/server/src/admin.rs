@@ -32,10 +32,7 @@ use proconsul_netrpc::{
     server::Connection,
 };
 use proconsul_os::{SAVE_WAIT_MAX, Saver, is_disk_fault};
-use proconsul_raft::{
-    Raft,
-    storage::{FileSystem, write_durably},
-};
+use proconsul_raft::{Raft, internal::write_durably, storage::FileSystem};
 use proconsul_router::Router;
 use proconsul_services::Services;
 use tokio::{

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use proconsul_admin::view::{AgentTokenRequest, AgentTokenSet};
 use proconsul_backend::CallError;
 use proconsul_os::{SAVE_WAIT_MAX, Saver, Saving, set_aside};
-use proconsul_raft::storage::{FileSystem, write_durably};
+use proconsul_raft::{internal::write_durably, storage::FileSystem};
 use proconsul_services::{
     Rights, Services,
     acl::{AclSettings, AclTokens},

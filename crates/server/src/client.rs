@@ -56,7 +56,7 @@ use crate::{
 /// # Errors
 /// The file cannot be written. The old one stays then.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    proconsul_raft::storage::write_durably(&FileSystem, path, bytes)
+    proconsul_raft::internal::write_durably(&FileSystem, path, bytes)
 }
 
 /// What a client agent reads from its data directory before it talks to anybody.

@@ -15,7 +15,10 @@ pub use crate::{
         resources::{check_access, check_output, check_space},
         voters::{VoterStatus, ask_voters},
     },
-    server::ServerInternals,
+    server::{
+        ServerInternals,
+        served::{served_methods, served_routes},
+    },
     snapshots::read_snapshot,
 };
 

@@ -17,14 +17,14 @@ use std::{
 };
 
 pub use differences::{Difference, differences};
-pub use proconsul_raft::storage::consul::{LogStore, Summary};
+pub use proconsul_raft::internal::consul::{LogStore, Summary};
 use proconsul_raft::{
     Options,
-    internal::{SummaryInternals, cannot_switch, is_unfinished},
-    storage::{Disk, FileSystem, StorageError, consul, remove_durably},
+    internal::{SummaryInternals, cannot_switch, consul, is_unfinished, remove_durably},
+    storage::{Disk, FileSystem, StorageError},
 };
 use proconsul_state::{Snapshot, Store};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use self::{
     owner::hand_over,

@@ -1,5 +1,6 @@
 //! Start and stop of a server.
 mod reload; // configuration changes at run time
+pub(crate) mod served; // what a server of this version serves
 mod start; // assembly of a server
 
 use std::{net::SocketAddr, path::Path, pin::pin, sync::Arc, time::Duration};
@@ -8,17 +9,12 @@ use futures_util::future::BoxFuture;
 use proconsul_admin::{Address, Token};
 use proconsul_dns::driver::Answerer;
 use proconsul_gossip::Pool;
-use proconsul_grpc::{Deps, Health, Surfaces};
+use proconsul_grpc::Health;
 use proconsul_layers::{RequestLimits, RequestRates};
-use proconsul_msgpack::GoStr;
-use proconsul_mux::{ROUTES, Row, Then, TlsPolicy, driver};
+use proconsul_mux::driver;
 use proconsul_netrpc::server::Stop;
 use proconsul_raft::Raft;
-use proconsul_services::{
-    Context, Features, ServerBackend, Services,
-    blocking::{ParkedQueries, QueryTimes},
-    events::Feed,
-};
+use proconsul_services::{ServerBackend, Services, blocking::ParkedQueries, events::Feed};
 use proconsul_state::Store;
 use proconsul_structs::catalog::RegisterRequest;
 use proconsul_tls::Tls;
@@ -30,16 +26,14 @@ use tokio::{
 };
 
 use crate::{
-    CONSUL_VERSION, Config, Setup, StartError,
+    Config, Setup, StartError,
     admin::Admins,
     agent_tokens::AgentTokens,
     cluster::Cluster,
     forwarding::Forwarder,
     gossip::Pools,
     local::{ClientBackend, LocalNode, LocalServer},
-    methods,
     rpc_port::RpcPort,
-    sole_log::SoleLog,
     supervisor::Supervisor,
 };
 
@@ -125,34 +119,6 @@ impl Server {
     #[inline(never)]
     fn start_boxed(config: Config, setup: Setup) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(Self::start_all(config, setup))
-    }
-
-    /// Methods that a server of this version answers, including the methods of type byte 7 and of gRPC.
-    pub fn served_methods() -> Vec<&'static MethodRow> {
-        let store = Arc::new(Store::new());
-        let parked_queries = ParkedQueries::new(Arc::clone(&store), QueryTimes::default());
-        let log = Arc::new(SoleLog::new(Arc::clone(&store), GoStr::default()));
-        let context = Context::new(GoStr::EMPTY, store, parked_queries, Arc::clone(&log) as _, log);
-        let services = Services::new(context, Features::default());
-        let netrpc = methods::served(&Arc::new(methods::table(&services, "", None, None)));
-        let grpc = Surfaces::new(&Deps {
-            context: Arc::clone(&services.context),
-            node_id: "".into(),
-            version: CONSUL_VERSION,
-            dns: Arc::default(),
-            slow: Arc::default(),
-            limits: Arc::default(),
-        });
-        let grpc: Vec<_> = grpc.iter().flat_map(Surfaces::served).map(|row| &row.row).collect();
-        netrpc.into_iter().chain(grpc).collect()
-    }
-
-    /// Routes of the server port that a server of this version serves. Type byte 3 is included: it is answered with a TLS handshake.
-    pub fn served_routes() -> impl Iterator<Item = &'static Row> {
-        ROUTES.iter().filter(|row| match row.then {
-            Then::StartTls(TlsPolicy::Verify) => true,
-            then => then.route().is_some_and(RpcPort::is_served),
-        })
     }
 
     /// Address that the server port listens on.

@@ -7,7 +7,7 @@ use proconsul_netrpc::{
     internal::{ResetCause, StreamReset},
     server::Connection,
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::admin::millis;
 

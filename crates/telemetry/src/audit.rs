@@ -9,7 +9,7 @@ use std::{
 };
 
 use proconsul_backend::audit::{AuditLog, dropped_events};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::{
     LogSettings,

@@ -2,7 +2,7 @@
 use std::fmt::{self, Write as _};
 
 use metrics::Key;
-use proconsul_types::metric::{self, Unit};
+use proconsul_types::internal::metric::{self, Unit};
 
 use super::{
     MemoryRecorder,

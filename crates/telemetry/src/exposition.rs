@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, fmt::Write as _, time::Instant};
 
 use metrics::Key;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::{MemoryRecorder, names::Names, recent::SeriesValue, series::Summary};
 

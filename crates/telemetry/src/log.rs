@@ -19,7 +19,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::sync::mpsc;
 use tracing::{Level, callsite::rebuild_interest_cache};
 use tracing_subscriber::{filter::Targets, layer::SubscriberExt};

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proconsul_types::metric::{self, Metric};
+use proconsul_types::internal::metric::{self, Metric};
 use rustix::process::{Resource, getrlimit};
 
 pub use self::describe::describe_machine;

@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, time::Instant};
 
 use metrics::Key;
 use proconsul_admin::{Recorded, view::MethodView};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::{MemoryRecorder, recent::SeriesValue, series::Summary};
 

@@ -18,7 +18,7 @@ use std::{
 };
 
 use metrics::Key;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use self::{dialect::Dialect, transport::Transport};
 use crate::{MemoryRecorder, MetricsSettings, TelemetryError, names::Names, recorder::Series};

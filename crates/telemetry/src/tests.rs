@@ -4,7 +4,7 @@ use metrics::{CounterFn, GaugeFn, HistogramFn, Key, Recorder, with_local_recorde
 use proconsul_layers::internal::{RequestMemory, WindowGrowth};
 use proconsul_netrpc::client::{CallError, Client};
 use proconsul_server::{Config, GossipConfig, LimitMode, PortAt, RequestRates, Server};
-use proconsul_types::metric::{self, Kind};
+use proconsul_types::internal::metric::{self, Kind};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,

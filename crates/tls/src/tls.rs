@@ -6,7 +6,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use rustls::ServerConfig;
 use rustls_pki_types::{CertificateDer, UnixTime};
 

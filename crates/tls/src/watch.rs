@@ -9,7 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{
     task,
     time::{Instant, MissedTickBehavior, interval},

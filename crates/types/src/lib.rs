@@ -1,15 +1,13 @@
-//! The vocabulary of a call, the error texts that Consul peers match on, and the table of metrics.
+//! The vocabulary of a call, and the error texts that Consul peers match on.
 //!
 //! Every other crate speaks in these words, so this one knows nothing but the standard library. Start at [`MethodRow`] (the facts
-//! about a method), [`CallInfo`] (the facts about one call of it) and [`WireText`] (every error text that is protocol);
-//! [`metric`] is the table of metrics. Not here: the table of methods itself and the structures they carry, which are in
-//! `proconsul-structs`.
+//! about a method), [`CallInfo`] (the facts about one call of it) and [`WireText`] (every error text that is protocol).
+//! Not here: the table of methods itself and the structures they carry, which are in `proconsul-structs`.
 mod advice; // advice for a caller whose call failed
 mod call; // facts of one call: method, caller, times
 mod const_text; // text that is compared while compiling
 mod grpc_method; // one row of the method table for gRPC
 mod method; // one row of the method table, and the closed sets in it
-pub mod metric; // the table of metrics
 pub mod nearest; // suggestions for misspelt names
 mod outcome; // the end of a call, for layers in front of a handler
 mod rejected; // refusals by a layer in front of a handler

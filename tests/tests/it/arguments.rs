@@ -91,7 +91,7 @@ async fn every_method_given_nothing_answers_or_errs() {
     let bodies: &[&[u8]] =
         &[b"\x80", b"\xc0", b"\x90", b"\xa0", b"\x00", b"\xc2", b"\xcb\0\0\0\0\0\0\0\0", b"\x81\xc0\xc0", b"\x91\xc0"];
     let mut requests = Vec::new();
-    for method in Server::served_methods() {
+    for method in proconsul_server::internal::served_methods() {
         let mut header = request(method.name, &Value::Null);
         assert_eq!(header.pop(), Some(0xc0), "the body was nil");
         requests.extend(bodies.iter().map(|body| [&header[..], body].concat()));
@@ -107,7 +107,7 @@ async fn every_method_given_a_part_answers_or_errs() {
     let neighbour = Neighbour::connect(&server).await;
     let recorded = recorded();
     let mut requests = Vec::new();
-    for method in Server::served_methods() {
+    for method in proconsul_server::internal::served_methods() {
         let Some(whole) = recorded.get(method.name) else { continue };
         for mut args in partial(whole) {
             if let Some(map) = args.as_object_mut() {
@@ -131,7 +131,7 @@ async fn every_prefix_of_a_recorded_request_ends() {
     let neighbour = Neighbour::connect(&server).await;
     let recorded = recorded();
     let mut requests = Vec::new();
-    for method in Server::served_methods() {
+    for method in proconsul_server::internal::served_methods() {
         let Some(whole) = recorded.get(method.name) else { continue };
         let Ok(whole) = call::request(1, method.name, whole) else { continue };
         requests.extend((1..whole.len()).map(|cut| whole[..cut].to_vec()));

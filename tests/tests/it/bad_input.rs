@@ -199,7 +199,7 @@ async fn lengths_that_are_not_kept_are_waited_for_and_no_more() {
     ];
     let mut inputs: Vec<Vec<u8>> = lengths.iter().map(|length| length.to_vec()).collect(); // as headers
     inputs.push(b"\x82\xa3Seq\x01\xadServiceMethod\xdb\xff\xff\xff\xff".to_vec());
-    for method in Server::served_methods() {
+    for method in proconsul_server::internal::served_methods() {
         inputs.extend(lengths.iter().map(|length| [&header(method.name)[..], length].concat()));
     }
     for input in &inputs {
@@ -258,7 +258,7 @@ async fn deep_nesting_is_an_error_of_its_call() {
     let in_field = [&b"\x81\xa6DirEnt"[..], &maps].concat();
     let whole = [&lists[..], b"\xc0"].concat();
     let mut inputs = vec![lists.clone(), maps.clone()]; // as headers
-    for method in quick_set::of(Server::served_methods()) {
+    for method in quick_set::of(proconsul_server::internal::served_methods()) {
         inputs.extend([&lists, &maps, &in_field, &whole].map(|nested| [&header(method.name)[..], nested].concat()));
     }
     for input in &inputs {

@@ -4,7 +4,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proconsul_types::metric::{Kind, METRICS, Metric};
+use proconsul_types::internal::metric::{Kind, METRICS, Metric};
 use regex::Regex;
 
 /// Lines around the generated table.
@@ -23,7 +23,10 @@ fn the_table_in_the_docs_is_that_of_the_code() {
         fs::write(&file, new).expect("docs/metrics.md");
         return;
     }
-    assert!(text == new, "docs/metrics.md is not what proconsul_types::metric says: run this test with UPDATE=1");
+    assert!(
+        text == new,
+        "docs/metrics.md is not what proconsul_types::internal::metric says: run this test with UPDATE=1"
+    );
 }
 
 fn tables() -> String {
@@ -62,7 +65,7 @@ fn every_metric_is_emitted_by_the_name_in_its_row() {
         }
     }
     assert!(found > 0, "nothing is emitted: the pattern finds nothing");
-    assert!(literal.is_empty(), "take the name from proconsul_types::metric:\n{}", literal.join("\n"));
+    assert!(literal.is_empty(), "take the name from proconsul_types::internal::metric:\n{}", literal.join("\n"));
 }
 
 fn root() -> PathBuf {

@@ -8,9 +8,9 @@ use http::{Request, StatusCode, Version};
 use metrics::{Histogram, Label};
 use parking_lot::RwLock;
 use proconsul_trace::Span;
-use proconsul_types::{
-    internal::status::{http_error_type, http_method_label, http_span_name},
+use proconsul_types::internal::{
     metric::HTTP_SERVER_REQUEST_DURATION as DURATION,
+    status::{http_error_type, http_method_label, http_span_name},
 };
 use tokio::time::Instant;
 

@@ -1,7 +1,7 @@
 //! The share of receive windows that have grown in a server's memory.
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::RequestMemory;
 

@@ -1,7 +1,7 @@
 //! Pauses after failed requests, and the failures that a start waits out.
 use std::time::Duration;
 
-use proconsul_types::{internal::backoff::pause_after, metric};
+use proconsul_types::internal::{backoff::pause_after, metric};
 use tokio::time::{Instant, sleep};
 
 use super::{Reply, Request, settings::CONNECTION_LIMIT};

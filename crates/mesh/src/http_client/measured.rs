@@ -3,9 +3,9 @@ use http::{Request, StatusCode};
 use metrics::Label;
 use proconsul_router::internal::propagate_trace;
 use proconsul_rpc::trace::Span;
-use proconsul_types::{
-    internal::status::{http_error_type, http_span_name},
+use proconsul_types::internal::{
     metric,
+    status::{http_error_type, http_span_name},
 };
 use tokio::time::Instant;
 

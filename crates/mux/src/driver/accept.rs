@@ -10,7 +10,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_types::{internal::backoff::RetryBackoff, metric};
+use proconsul_types::internal::{backoff::RetryBackoff, metric};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     net::TcpListener,

@@ -5,7 +5,7 @@ mod over_tls; // connections that begin a handshake
 use std::{future::Future, sync::Arc};
 
 use bytes::Bytes;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{runtime::Handle, sync::watch, task::JoinSet, time::Instant as Deadline};
 
 #[cfg(feature = "tls")]

@@ -1,7 +1,7 @@
 //! Keeps a connection on a route without a handler for as long as its peer cannot notice.
 use std::time::Duration;
 
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{io::AsyncReadExt, time::timeout};
 
 use super::{Entry, Stream};

@@ -11,7 +11,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::{Closed, Entry, entry::DETECTING, history::History, log::Quiet, reserve::Reserve};
 use crate::{

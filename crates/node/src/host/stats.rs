@@ -6,7 +6,7 @@ use proconsul_gossip::{Pool, Status};
 use proconsul_server::{CONSUL_VERSION, internal::LocalServer};
 use proconsul_state::WatchSet;
 use proconsul_structs::GoDuration;
-use proconsul_types::metric::{self, Metric};
+use proconsul_types::internal::metric::{self, Metric};
 use tokio::runtime::Handle;
 
 use super::{NodeHost, Servers};

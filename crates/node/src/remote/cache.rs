@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use proconsul_backend::CacheStatus;
 use proconsul_client::views::Source;
 use proconsul_structs::{Token, query::QueryOptions};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep},

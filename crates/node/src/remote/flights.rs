@@ -17,7 +17,7 @@ use metrics::Counter;
 use parking_lot::Mutex;
 use proconsul_router::Persistence;
 use proconsul_structs::query::QueryOptions;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::time::{Instant, timeout_at};
 
 use crate::remote::{

@@ -22,8 +22,7 @@ use proconsul_router::{
 use proconsul_structs::is_repeatable;
 use proconsul_types::{
     MethodRow, Operation, WireText,
-    internal::{TokenBucket, token_limit},
-    metric,
+    internal::{TokenBucket, metric, token_limit},
 };
 use tokio::{
     sync::watch,

@@ -1,6 +1,5 @@
 //! `proconsul rpc list`.
 use proconsul_mux::internal::LAST_TYPE_BYTE;
-use proconsul_server::Server;
 use proconsul_types::{GrpcRow, MethodRow};
 use serde_json::json;
 
@@ -46,6 +45,7 @@ fn options(row: &'static MethodRow, grpc: Option<&GrpcRow>) -> String {
 
 /// Type bytes of the routes that a proconsul server serves, each as `route:4`.
 fn served_routes() -> impl Iterator<Item = String> {
-    let bytes = Server::served_routes().filter_map(|row| row.byte).filter(|byte| *byte <= LAST_TYPE_BYTE);
+    let bytes =
+        proconsul_server::internal::served_routes().filter_map(|row| row.byte).filter(|byte| *byte <= LAST_TYPE_BYTE);
     bytes.map(|byte| format!("route:{byte}"))
 }

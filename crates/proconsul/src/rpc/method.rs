@@ -1,7 +1,6 @@
 //! Look-up of methods by name.
 use anyhow::{Result, bail};
 use proconsul_convert::methods::AnyMethod;
-use proconsul_server::Server;
 use proconsul_structs::{METHODS, methods};
 use proconsul_types::{GrpcRow, MethodRow, Options, nearest::nearest};
 
@@ -45,7 +44,7 @@ pub(super) fn is_grpc(name: &str) -> bool {
 
 /// Names of the methods that a server of this version answers.
 pub(super) fn served() -> Vec<&'static str> {
-    Server::served_methods().iter().map(|row| row.name).collect()
+    proconsul_server::internal::served_methods().iter().map(|row| row.name).collect()
 }
 
 /// Streaming sides of a gRPC method; `None` if it has one request and one reply.

@@ -7,7 +7,7 @@ use std::{
     net::{SocketAddr, UdpSocket},
 };
 
-use proconsul_types::metric::METRICS;
+use proconsul_types::internal::metric::METRICS;
 use serde_json::Value;
 use tempfile::TempDir;
 

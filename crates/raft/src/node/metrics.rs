@@ -1,7 +1,7 @@
 //! Handles of a server's metrics.
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 use parking_lot::Mutex;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::time::Instant;
 
 /// Handles of a server's metrics.

@@ -3,7 +3,8 @@ use std::{io::Write, sync::Arc};
 
 use proconsul_raft::{
     Error, Position, Role, StateMachine,
-    storage::{FileSystem, Snapshots},
+    internal::Snapshots,
+    storage::FileSystem,
     wire::{InstallSnapshotResponse, Request, VoteResponse},
 };
 use tokio::time::sleep;

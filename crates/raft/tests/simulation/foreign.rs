@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use parking_lot::Mutex;
 use proconsul_raft::{
     Configuration, Entry, Raft, Server,
-    storage::{Log, Vote},
+    internal::{Log, Vote},
 };
 
 use crate::{

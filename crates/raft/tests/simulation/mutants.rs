@@ -5,7 +5,8 @@ use std::{io, sync::Arc};
 
 use proconsul_raft::{
     Configuration, Image, Options,
-    storage::{Disk, Log, Snapshots, Vote},
+    internal::{Log, Snapshots, Vote},
+    storage::Disk,
 };
 
 use crate::cluster::Cluster;

@@ -3,7 +3,7 @@ use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proconsul_raft::{Error, Image, Raft, storage::write_durably};
+use proconsul_raft::{Error, Image, Raft, internal::write_durably};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 

@@ -13,7 +13,8 @@ use std::{
 use proconsul_msgpack::{Offset, Time};
 use proconsul_raft::{
     Configuration, Entry, Position, Server,
-    storage::{Disk, Log, SnapshotMeta, Snapshots, Vote},
+    internal::{Log, SnapshotMeta, Snapshots, Vote},
+    storage::Disk,
 };
 
 const RAFT: &str = "/data/raft";

@@ -14,7 +14,7 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::{Mutex, MutexGuard};
 use proconsul_trace::Span;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::time::sleep;
 
 use super::{Attempts, Decision, End, FailedAttempt, Remaining, SendError, end::is_result, state::costs_budget};

@@ -1,6 +1,6 @@
 //! The handles of one server's metrics. They stand in its record, which saves each call a look-up.
 use metrics::{Counter, Histogram};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::Outcome;
 

@@ -3,7 +3,7 @@ use std::sync::{Arc, OnceLock};
 
 use metrics::Counter;
 use parking_lot::Mutex;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::{Peer, directory::Series};
 

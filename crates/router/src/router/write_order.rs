@@ -6,7 +6,7 @@
 use std::time::Instant;
 
 use proconsul_msgpack::{GoStr, Wire, from_slice};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::Attempt;
 use crate::{

@@ -18,7 +18,7 @@ use proconsul_router::{
 use proconsul_testkit::ReservedPort;
 use proconsul_types::{
     CallInfo, Listener, MethodRow,
-    metric::{self, Kind},
+    internal::metric::{self, Kind},
 };
 use tokio::{io::AsyncReadExt, net::TcpListener};
 

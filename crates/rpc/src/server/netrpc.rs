@@ -29,7 +29,7 @@ use parking_lot::Mutex;
 use proconsul_layers::internal::{ConnectionMemory, RpcType, Stack, StackLayer};
 use proconsul_netrpc::{
     Answer, Call, Fault, Park, Parked, Registry, ReplyTo,
-    internal::{Arity, FaultExt, Form, RegistryExt as _, ReplyToExt as _, ServerExt as _},
+    internal::{Arity, CallExt as _, FaultExt as _, Form, RegistryExt as _, ReplyToExt as _, ServerExt as _},
     server::Server,
 };
 use proconsul_trace::Span;

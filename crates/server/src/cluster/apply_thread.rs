@@ -12,7 +12,7 @@ use std::{
 
 use proconsul_raft::{Entry, Image, Output, StateMachine};
 use proconsul_structs::raft::MessageType;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::runtime::{SATURATION_PERIOD, record_saturation};
 

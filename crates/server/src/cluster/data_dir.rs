@@ -8,7 +8,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use proconsul_raft::storage::{FileSystem, write_durably};
+use proconsul_raft::{internal::write_durably, storage::FileSystem};
 use serde_json::{Value, json};
 use tokio::{task::spawn_blocking, time::sleep};
 

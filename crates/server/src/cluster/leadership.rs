@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 use proconsul_grpc::Health;
 use proconsul_raft::Role;
 use proconsul_services::{Leadership, Log};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{
     sync::mpsc::channel,
     task::JoinSet,

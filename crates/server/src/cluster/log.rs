@@ -9,7 +9,7 @@ use proconsul_raft::{Error, Output, Raft};
 use proconsul_router::ErrorChain;
 use proconsul_services::{Appended, Confirmation, Failure, Leadership, LeadershipFacts, Log, call::Attempt};
 use proconsul_state::{Entry, Outcome, Snapshot, Store};
-use proconsul_types::{WireText, metric};
+use proconsul_types::{WireText, internal::metric};
 use tokio::time::Instant;
 
 use super::{

@@ -5,7 +5,7 @@ use std::{
 };
 
 use proconsul_raft::Entry;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::time::sleep;
 
 use super::Cluster;

@@ -126,7 +126,7 @@ impl StateMachine for StoreMachine {
                 read => restore.feed(&piece[..read]).map_err(invalid)?,
             }
         };
-        metrics::gauge!(proconsul_types::metric::RAFT_FSM_LAST_RESTORE_DURATION.name)
+        metrics::gauge!(proconsul_types::internal::metric::RAFT_FSM_LAST_RESTORE_DURATION.name)
             .set(began.elapsed().as_secs_f64() * 1000.0);
         Ok(Arc::new(StoreImage(snapshot)))
     }

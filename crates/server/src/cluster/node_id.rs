@@ -11,10 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use proconsul_raft::{
-    Configuration,
-    storage::{Disk, write_durably},
-};
+use proconsul_raft::{Configuration, internal::write_durably, storage::Disk};
 use uuid::Uuid;
 
 use super::data_dir::{has_log, read_side_file};

@@ -5,7 +5,7 @@ use proconsul_mux::{Reason, driver::Accepted, internal::Reserve};
 use proconsul_raft::{Configuration, Options, Raft, RaftRuntime, Server, storage::FileSystem};
 use proconsul_router::TcpConnect;
 use proconsul_state::Store;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use rustix::process::{Resource, getrlimit};
 use tokio::{runtime::Handle, task::JoinSet};
 use tracing::Instrument;

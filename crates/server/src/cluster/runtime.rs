@@ -7,7 +7,7 @@ use std::{
 };
 
 use proconsul_raft::RaftRuntime;
-use proconsul_types::metric::{self, Metric};
+use proconsul_types::internal::metric::{self, Metric};
 use tokio::{
     runtime::{Builder, Handle},
     sync::oneshot,

@@ -11,7 +11,7 @@ use proconsul_gossip::{Status, consul::ServerMeta};
 use proconsul_netrpc::Fault;
 use proconsul_state::{Snapshot, snapshot::write_contents};
 use proconsul_structs::{Method, methods::status::RaftStats};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{
     sync::watch,
     task::spawn_blocking,

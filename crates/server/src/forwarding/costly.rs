@@ -6,7 +6,7 @@ use bytes::Bytes;
 use proconsul_backend::audit::in_current_call;
 use proconsul_budget::{LARGE_REQUEST_BYTES, Reservation, Work};
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded};
-use proconsul_types::{CallInfo, WireText, metric};
+use proconsul_types::{CallInfo, WireText, internal::metric};
 use tracing::{Instrument, Span};
 
 use super::Forward;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use proconsul_discover::{Entry, Environment};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     io::AsyncReadExt,

@@ -10,7 +10,7 @@ use std::{
 
 use futures_util::future::join_all;
 use proconsul_gossip::{Pool, Status};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::time::{Instant, timeout};
 
 /// Gossip tag with the Unix time, in seconds, until which a node asks not to be marked as failed.

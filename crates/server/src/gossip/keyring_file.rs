@@ -4,7 +4,7 @@ use std::{fs, io, path::PathBuf, time::Duration};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use proconsul_gossip::{KeyStore, Keyring};
 use proconsul_os::{NotSaved, Saver};
-use proconsul_raft::storage::{FileSystem, write_durably};
+use proconsul_raft::{internal::write_durably, storage::FileSystem};
 
 /// Longest wait for the disk. Gossip stands still meanwhile.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(2);

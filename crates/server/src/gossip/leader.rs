@@ -8,7 +8,7 @@ use proconsul_services::{
 };
 use proconsul_state::{Entry, Outcome, Store};
 use proconsul_structs::coordinate::Coordinate;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{
     sync::mpsc::Receiver,
     time::{Instant, MissedTickBehavior, interval, sleep_until},

@@ -6,7 +6,7 @@ use proconsul_gossip::{
     MemberChange, Pool,
     internal::{Measurement, PoolInternals},
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// Interval at which the numbers of a pool are recorded.

@@ -23,7 +23,10 @@ use proconsul_layers::{
 use proconsul_services::ServerBackend;
 use proconsul_structs::METHODS;
 use proconsul_trace::{ErrorType, Span, internal::error_type};
-use proconsul_types::{Call, CallInfo, Outcome, Rejected, WireText, internal::TokenBucket, metric};
+use proconsul_types::{
+    Call, CallInfo, Outcome, Rejected, WireText,
+    internal::{TokenBucket, metric},
+};
 use tower_service::Service;
 
 /// Backend of the agent and the HTTP API. Clones share their limits.

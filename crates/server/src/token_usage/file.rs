@@ -9,7 +9,7 @@ use std::{
 
 use proconsul_backend::token_usage::TokenCounts;
 use proconsul_os::{LAST_ATTEMPT_WAIT_MAX, Saver, Saving, set_aside};
-use proconsul_raft::storage::{FileSystem, write_durably};
+use proconsul_raft::{internal::write_durably, storage::FileSystem};
 use proconsul_services::{
     Context, Services,
     acl::usage::{Usage, now_ms},

@@ -2,10 +2,7 @@
 use std::path::Path;
 
 use bytes::BufMut;
-use proconsul_raft::{
-    Entry,
-    storage::{StorageError, consul},
-};
+use proconsul_raft::{Entry, internal::consul, storage::StorageError};
 
 use super::{disk::FixedFiles, sample_log};
 

@@ -3,7 +3,8 @@ use std::{io, path::Path, sync::Arc};
 
 use proconsul_raft::{
     Entry,
-    storage::{Disk, Log, Recovered, StorageError},
+    internal::{Log, Recovered},
+    storage::{Disk, StorageError},
 };
 
 use super::{

@@ -14,7 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::task::AbortHandle;
 
 pub(crate) use self::limited::RecentRefusals;

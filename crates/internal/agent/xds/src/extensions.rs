@@ -24,7 +24,7 @@ use proconsul_entries::{
 };
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{proxy::EnvoyExtension, service::ServiceKind};
-use proconsul_types::metric::{self, Metric};
+use proconsul_types::internal::metric::{self, Metric};
 
 use self::scope::{Scope, Upstream};
 use crate::translate::{Context, Messages, TranslateError, Warnings, clusters::make_unreachable, values::items};

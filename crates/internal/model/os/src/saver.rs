@@ -7,7 +7,7 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{sync::Notify, time::timeout};
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use proconsul_mux::{Reason, driver::Entry};
 use proconsul_netrpc::server::{Connection, End};
 use proconsul_router::ErrorChain;
-use proconsul_types::{Stop, metric};
+use proconsul_types::{Stop, internal::metric};
 use proconsul_yamux::SessionError;
 
 #[cfg(feature = "grpc")]

@@ -9,7 +9,7 @@ use proconsul_http_client::bounded::{
     Client, Failure, Method, Response, Route, Settings,
     header::{CONTENT_TYPE, HeaderValue, LOCATION},
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 use tracing::{Instrument, field::Empty};

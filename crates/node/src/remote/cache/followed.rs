@@ -6,7 +6,7 @@ use proconsul_backend::{CacheStatus, CallError};
 use proconsul_client::views::ServiceHealth;
 use proconsul_msgpack::from_slice;
 use proconsul_structs::query::QueryOptions;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{
     sync::{Notify, watch},
     task::AbortHandle,

@@ -13,7 +13,7 @@ use proconsul_structs::{
     health::{CheckServiceNode, IndexedCheckServiceNodes},
     query::{QueryBackend, QueryMeta, QueryOptions},
 };
-use proconsul_types::{internal::TokenBucket, metric};
+use proconsul_types::internal::{TokenBucket, metric};
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep, timeout},

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use proconsul_backend::{CacheStatus, CallError, ErrorKind};
 use proconsul_router::Persistence;
 use proconsul_structs::query::QueryOptions;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::time::{Instant, timeout};
 
 use super::{Cache, Read, Served, State, Version, store::Evictable};

@@ -3,7 +3,7 @@ use std::{cmp::Reverse, collections::HashMap};
 
 use metrics::Gauge;
 use proconsul_structs::Token;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::time::Instant;
 
 use crate::remote::encoded::QueryKey;

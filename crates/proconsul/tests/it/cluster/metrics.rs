@@ -1,5 +1,5 @@
 //! Metrics that only a cluster has.
-use proconsul_types::metric::{self, METRICS};
+use proconsul_types::internal::metric::{self, METRICS};
 use serde_json::json;
 
 use super::{

@@ -8,12 +8,14 @@ mod histories; // deleted logs, recoveries and volumes
 use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
 
 use parking_lot::Mutex;
-use proconsul_raft::storage::{
-    FileSystem, StorageError,
-    consul::{export, import, inspect, is_consuls},
-    read_file, write_durably,
-};
 use proconsul_raft::{Image, Output, StateMachine};
+use proconsul_raft::{
+    internal::{
+        consul::{export, import, inspect, is_consuls},
+        read_file, write_durably,
+    },
+    storage::{FileSystem, StorageError},
+};
 
 use super::*;
 use crate::{

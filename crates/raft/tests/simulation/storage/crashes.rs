@@ -2,7 +2,7 @@
 use std::io::ErrorKind;
 
 use fastrand::Rng;
-use proconsul_raft::storage::{read_file, remove_durably, write_durably};
+use proconsul_raft::internal::{read_file, remove_durably, write_durably};
 
 use super::*;
 use crate::{

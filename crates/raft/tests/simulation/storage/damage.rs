@@ -1,7 +1,7 @@
 //! Durable files that change or go are named with a remedy, and never served.
 use std::{io::ErrorKind, path::PathBuf};
 
-use proconsul_raft::storage::{read_file, write_durably};
+use proconsul_raft::internal::{read_file, write_durably};
 
 use super::*;
 use crate::{disk::Drive, life::Life};

@@ -9,7 +9,7 @@ use proconsul_layers::internal::{
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{
     Call, Fault,
-    internal::{AccountStream, Admission, Flow, MemoryAccount, MessageKind, OpenAccount, Unfinished},
+    internal::{AccountStream, Admission, CallExt as _, Flow, MemoryAccount, MessageKind, OpenAccount, Unfinished},
 };
 
 use crate::{Context, error_texts};

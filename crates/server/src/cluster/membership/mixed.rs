@@ -5,10 +5,7 @@
 //! `Status.RaftStats` is never healthy.
 use std::sync::atomic::Ordering::Relaxed;
 
-use proconsul_raft::{
-    Server, View,
-    storage::{FileSystem, write_durably},
-};
+use proconsul_raft::{Server, View, internal::write_durably, storage::FileSystem};
 use proconsul_services::{
     Consensus,
     autopilot::{Member, Presence},

@@ -17,7 +17,7 @@ use proconsul_structs::{
     operator::{AutopilotConfig, ServerStats},
     query::DcSpecificRequest,
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 

@@ -158,10 +158,10 @@ async fn a_server_whose_certificates_are_wrong_does_not_start_and_says_which() {
 
 #[tokio::test]
 async fn what_is_served_is_listed() {
-    let labels: Vec<_> = Server::served_routes().map(|row| row.label).collect();
+    let labels: Vec<_> = proconsul_server::internal::served_routes().map(|row| row.label).collect();
     let served = ["rpc", "raft", "tls", "rpc_multi", "snapshot", "tls_insecure", "grpc", "raft_forwarding"];
     assert_eq!(labels, [&served[..], &["wan_packet", "wan_stream", "http2"]].concat());
-    let methods = Server::served_methods();
+    let methods = proconsul_server::internal::served_methods();
     assert!(methods.iter().any(|row| row.name == "AutoEncrypt.Sign"));
     assert!(methods.iter().any(|row| row.name == "KVS.Get"));
 }

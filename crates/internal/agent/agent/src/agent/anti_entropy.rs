@@ -23,7 +23,7 @@ use proconsul_structs::{
     methods::{catalog, health},
     query::{QueryMeta, QueryOptions},
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::sync::{Notify, watch};
 
 use super::{Agent, catalog_node, now, report::SyncState};

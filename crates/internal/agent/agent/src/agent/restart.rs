@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::check::{CRITICAL, CheckType, HealthCheck};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},

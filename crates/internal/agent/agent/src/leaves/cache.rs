@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use proconsul_backend::CallError;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::Token;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep},

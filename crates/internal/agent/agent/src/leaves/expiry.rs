@@ -3,7 +3,7 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::{LeafSubject, cache::Key};
 

@@ -10,7 +10,7 @@ use arc_swap::ArcSwap;
 use metrics::Histogram;
 use proconsul_backend::Backend;
 use proconsul_structs::{Token, query::QuerySource};
-use proconsul_types::{internal::is_uuid, metric};
+use proconsul_types::internal::{is_uuid, metric};
 
 use super::{lookups::Lookups, recursors::Recursors};
 use crate::{ListenerSettings, Moment, Request, Response, Settings, Transport, respond, respond_or_recurse};

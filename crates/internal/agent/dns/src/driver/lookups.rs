@@ -19,7 +19,7 @@ use proconsul_structs::{
     query::{DcSpecificRequest, QueryOptions, QuerySource},
     service::{ServiceKind, ServiceNode},
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::{Client, answerer::Configured, shares::Destination, waiting::waits_for, wan};
 use crate::{Catalog, ExternalRecord, LookupError, NodeLookup, QueryLookup, ServiceLookup};

@@ -14,7 +14,7 @@ use futures_util::{
 };
 use proconsul_budget::Work;
 use proconsul_mux::internal::listen;
-use proconsul_types::{internal::backoff::RetryBackoff, metric};
+use proconsul_types::internal::{backoff::RetryBackoff, metric};
 use tokio::{
     io::AsyncWriteExt,
     net::{TcpListener, TcpStream},

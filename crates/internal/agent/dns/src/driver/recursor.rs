@@ -11,7 +11,7 @@ use futures_util::{
     future::{BoxFuture, Shared},
 };
 use parking_lot::Mutex;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{
     net::lookup_host,
     task::AbortHandle,

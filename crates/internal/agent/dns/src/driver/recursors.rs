@@ -5,7 +5,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::time::timeout;
 
 use super::{

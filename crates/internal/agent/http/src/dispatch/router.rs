@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::OnceLock, time::Duration};
 
 use http::Method;
 use metrics::Histogram;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::url;
 use crate::{Route, routes};

@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 use proconsul_structs::connect_ca::IssuedCert;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{
     task::AbortHandle,
     time::{Instant, sleep_until, timeout_at},

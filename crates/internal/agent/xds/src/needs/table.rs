@@ -10,10 +10,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
-use proconsul_types::{
-    internal::{backoff::pause_after, token_limit},
-    metric,
-};
+use proconsul_types::internal::{backoff::pause_after, metric, token_limit};
 use tokio::{
     runtime::Handle,
     sync::Notify,

@@ -9,7 +9,7 @@ use std::{
 use metrics::Gauge;
 use parking_lot::Mutex;
 use proconsul_admin::view::{ProxiesView, ProxyView};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tonic::{Code, Status};
 
 use super::{

@@ -17,7 +17,7 @@ use proconsul_agent::Agent;
 use proconsul_backend::{Origin, SharedBackend};
 use proconsul_grpc_server::{Handler, Peer};
 use proconsul_structs::Token;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::time::sleep;
 use tonic::{Status, body::Body};
 

@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use proconsul_grpc_server::go_status::UNREADABLE;
 use proconsul_structs::Token;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use proconsul_xds_stream::internal::ListenerAcks;
 use tokio::{
     task::coop::consume_budget,

@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use metrics::Counter;
 use proconsul_structs::Token;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::audit::{Auth, CallRecord, FreeFormSecrets, Request, Secrecy};
 

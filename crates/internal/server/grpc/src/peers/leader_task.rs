@@ -6,7 +6,7 @@ use proconsul_netrpc::Fault;
 use proconsul_peering::removal;
 use proconsul_proto::pbpeering::Peering;
 use proconsul_state::{PeeringFacts, WatchSet};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::{task::JoinSet, time::sleep};
 
 use super::{

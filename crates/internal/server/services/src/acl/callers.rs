@@ -22,7 +22,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::acl::ANONYMOUS_ACCESSOR;
 use proconsul_structs::Token;
-use proconsul_types::{MethodRow, Operation, Rejected, metric};
+use proconsul_types::{MethodRow, Operation, Rejected, internal::metric};
 
 use self::refusals::HeldRefusals;
 use super::{

@@ -9,7 +9,7 @@ mod validators; // cache of validators
 
 use proconsul_netrpc::Fault;
 use proconsul_structs::methods::acl;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 pub use tokens::{LoginError, LogoutError, log_in, log_out};
 pub(crate) use validators::Validators;
 

@@ -11,7 +11,7 @@ use proconsul_structs::{
     acl::{AclPolicyBatchGetRequest, AclRoleBatchGetRequest, AclTokenBatchGetRequest},
     methods::acl,
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::{
     bootstrap,

@@ -43,8 +43,7 @@ use proconsul_structs::{
 };
 use proconsul_types::{
     MethodRow, Rejected, WireText,
-    internal::{GoQuoted, token_limit},
-    metric,
+    internal::{GoQuoted, metric, token_limit},
 };
 use tokio::sync::{Notify, OnceCell};
 

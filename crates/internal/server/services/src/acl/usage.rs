@@ -15,7 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use proconsul_backend::token_usage::{Gap, TokenCounts, UnknownTokens};
 use proconsul_budget::spend;
 use proconsul_msgpack::GoStr;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::sync::Notify;
 
 /// Tokens whose use is kept. The eighth that was used least recently makes room then.

@@ -16,7 +16,7 @@ use metrics::{Counter, Gauge};
 use parking_lot::Mutex;
 use proconsul_netrpc::{Parked, ReplyTo};
 use proconsul_state::{Applied, Changes, Follower, Store, WatchSet};
-use proconsul_types::{WireText, metric};
+use proconsul_types::{WireText, internal::metric};
 use tokio::{sync::Notify, time::Instant};
 
 use super::{QueryTimes, cache::AnswerCache, guard::ParkedGuard, shared::SharedEvaluations};

@@ -6,7 +6,7 @@ use metrics::Histogram;
 use proconsul_netrpc::{Answer, Encode, Fault, Reply, encoded};
 use proconsul_state::{Entry, Outcome};
 use proconsul_structs::{Method, RpcInfo};
-use proconsul_types::metric::Metric;
+use proconsul_types::internal::metric::Metric;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{Attempt, Failure};

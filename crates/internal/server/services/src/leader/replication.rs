@@ -5,7 +5,7 @@ use metrics::Gauge;
 use proconsul_netrpc::Fault;
 use proconsul_structs::query::QueryOptions;
 use proconsul_types::internal::backoff::RetryBackoff;
-use proconsul_types::metric::Metric;
+use proconsul_types::internal::metric::Metric;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::Services;
@@ -113,7 +113,7 @@ impl Drop for Gauges {
 
 #[cfg(test)]
 mod tests {
-    use proconsul_types::metric;
+    use proconsul_types::internal::metric;
 
     use super::*;
 

@@ -18,7 +18,7 @@ use proconsul_structs::{
     GoDuration,
     session::{Session, SessionOp, SessionRequest},
 };
-use proconsul_types::{internal::backoff::pause_after, metric};
+use proconsul_types::internal::{backoff::pause_after, metric};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},

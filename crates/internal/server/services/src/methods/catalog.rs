@@ -21,7 +21,7 @@ use proconsul_structs::{
     query::{QueryMeta, QueryOptions},
     status::Empty,
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::{
     Caller,

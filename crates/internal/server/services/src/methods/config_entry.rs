@@ -13,7 +13,7 @@ use proconsul_structs::{
     methods::config_entry::{Apply, Delete, Get, List, ListAll, ResolveServiceConfig},
     newer::is_newer_kind,
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::{
     blocking::query,

@@ -14,7 +14,7 @@ use proconsul_structs::{
     federation::{FederationStateOp, FederationStateRequest},
     methods::federation_state::{Apply, Get, List, ListMeshGateways},
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::{
     Access, Failure, Rights, Services,

@@ -11,7 +11,7 @@ use proconsul_structs::methods::{
     intention::{Apply, Check, Get, List, Match},
     internal::GatewayIntentions,
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::{
     Failure, Services,

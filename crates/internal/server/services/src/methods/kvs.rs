@@ -9,7 +9,7 @@ use proconsul_structs::{
     methods::kvs::{Apply, Get, List, ListKeys},
     query::QueryMeta,
 };
-use proconsul_types::{WireText, metric};
+use proconsul_types::{WireText, internal::metric};
 
 use crate::{
     Access, Caller, Context, Rights, View,

@@ -14,7 +14,7 @@ use proconsul_structs::{
     methods::prepared_query::{Apply, Execute, ExecuteRemote, Explain, Get, List},
     prepared_query::{PreparedQuery, PreparedQueryExecuteRequest},
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::{
     Context,

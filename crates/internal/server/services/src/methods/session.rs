@@ -4,7 +4,7 @@ mod read; // finds and lists sessions
 mod renew; // restarts the TTL of a session
 
 use proconsul_structs::methods::session::{Apply, Get, List, NodeSessions, Renew};
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::{
     blocking::query,

@@ -11,7 +11,7 @@ use proconsul_structs::{
     query::QueryMeta,
     txn::{TxnError, TxnReadRequest, TxnReadResponse, TxnResponse, TxnResult},
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::{
     Access, Caller, Rights,

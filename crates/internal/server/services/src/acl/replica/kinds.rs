@@ -14,7 +14,7 @@ use proconsul_structs::{
     },
     methods::acl::{PolicyBatchRead, PolicyList, RoleBatchRead, RoleList, TokenBatchRead, TokenList},
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use serde::Serialize;
 
 use crate::{

@@ -8,7 +8,7 @@ use foldhash::fast::RandomState;
 use metrics::Counter;
 use parking_lot::Mutex;
 use proconsul_msgpack::GoStr;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use crate::Access;
 

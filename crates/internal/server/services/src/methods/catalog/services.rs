@@ -12,7 +12,7 @@ use proconsul_structs::{
     query::DcSpecificRequest,
     service::ServiceNode,
 };
-use proconsul_types::{WireText, metric};
+use proconsul_types::{WireText, internal::metric};
 
 use super::{filtered, is_unmodified, list, meta};
 use crate::{

@@ -15,7 +15,7 @@ use proconsul_structs::{
     query::WriteRequest,
     raft::RaftIndex,
 };
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 
 use super::{older_servers, write::stored};
 use crate::{

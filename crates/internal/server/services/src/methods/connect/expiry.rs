@@ -2,7 +2,7 @@
 use std::{sync::Arc, time::Duration};
 
 use proconsul_ca::{Certificate, Terms};
-use proconsul_types::metric::{self, Metric};
+use proconsul_types::internal::metric::{self, Metric};
 use tokio::time::timeout;
 
 use super::{StoredCa, now, uses_vault};

@@ -16,7 +16,7 @@ use proconsul_structs::{
     service::ServiceKind,
 };
 use proconsul_types::internal::backoff::RetryBackoff;
-use proconsul_types::metric;
+use proconsul_types::internal::metric;
 use tokio::time::{sleep, timeout};
 
 use crate::{

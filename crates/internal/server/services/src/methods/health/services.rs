@@ -11,7 +11,7 @@ use proconsul_structs::{
     health::{CheckServiceNode, IndexedCheckServiceNodes},
     methods::health::ServiceNodes,
 };
-use proconsul_types::{WireText, metric};
+use proconsul_types::{WireText, internal::metric};
 
 use crate::{
     View,

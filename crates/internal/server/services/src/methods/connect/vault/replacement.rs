@@ -8,7 +8,7 @@ use std::time::Duration;
 use proconsul_ca::{KeyKind, Names, PrivateKey};
 use proconsul_netrpc::Fault;
 use proconsul_structs::connect_ca::CaRoot;
-use proconsul_types::{internal::backoff::pause_after, metric};
+use proconsul_types::internal::{backoff::pause_after, metric};
 use tokio::time::Instant;
 
 use super::{Client, duration};
