@@ -118,7 +118,8 @@ fn an_edit_outlasts_a_lost_leader() {
     user.see("This datacenter has no leader");
     user.fill("value", "mine");
     user.click("Save");
-    user.see("No cluster leader");
+    // Raft and gossip both lose the leader, and the error depends on which of them is first.
+    user.page.until("/No cluster leader|Raft leader not found in server lookup mapping/.test(document.body.innerText)");
     user.see_value("value", "mine");
 
     signal("CONT");
