@@ -1,7 +1,7 @@
 //! The one record of an outgoing call.
 //!
 //! Each way into the router builds an [`RpcRequest`], and every later step only borrows it: the policy makes its plan from it, routes
-//! match on it, and the session writes its header. So a new key in the header costs the router no line, and a new limit one field.
+//! match on it, and the session writes its header. A new key in the header is a field of [`CallHeader`], and a new limit a field here.
 mod options; // the public types from which a record is built
 pub(crate) mod retry_policy; // retries that a user has configured
 
@@ -51,7 +51,7 @@ pub enum Target<'a> {
     /// The server of this datacenter that is listed with this address.
     Listed(&'a str, SocketAddr),
     /// A server that no list needs to have, as Raft may name a leader that gossip has not found yet. Writes to it keep their order.
-    Unlisted(&'a Arc<Peer>),
+    Peer(&'a Arc<Peer>),
 }
 
 /// What a request sends after its header.
@@ -117,7 +117,7 @@ impl<'a> Target<'a> {
     pub(crate) fn datacenter(self) -> &'a str {
         match self {
             Self::Datacenter(datacenter) | Self::Listed(datacenter, _) => datacenter,
-            Self::Unlisted(server) => &server.datacenter,
+            Self::Peer(server) => &server.datacenter,
         }
     }
 
@@ -142,11 +142,38 @@ impl<'a> Content<'a> {
     pub(crate) fn encoded(self) -> &'a [u8] {
         if let Self::Encoded(body) | Self::Forwarded(body) = self { body } else { &[] }
     }
+
+    /// Returns the content with an edited body. An edit does not check a forwarded body, so that body stays one.
+    pub(crate) fn with_body(self, body: &'a [u8]) -> Self {
+        if let Self::Forwarded(_) = self { Self::Forwarded(body) } else { Self::Encoded(body) }
+    }
 }
 
 /// Leaves out the content, which may hold a token.
 impl std::fmt::Debug for Content<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Content").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_edited_body_of_another_caller_still_counts_as_forwarded() {
+        assert!(matches!(Content::Forwarded(b"old").with_body(b"new"), Content::Forwarded(b"new")));
+        assert!(matches!(Content::Encoded(b"old").with_body(b"new"), Content::Encoded(b"new")));
+    }
+
+    #[test]
+    fn no_form_of_a_call_prints_its_body() {
+        let (method, body) = ("KVS.Get", &[201, 202][..]);
+        let call = Outgoing { method, body, ..Outgoing::default() };
+        let on_session = crate::Call { method, body, timeout: None, repeatable: true, caller: None };
+        let request = RpcRequest::new(Target::Datacenter("dc1"), call, SendOptions::default());
+        for text in [format!("{call:?}"), format!("{on_session:?}"), format!("{request:?}")] {
+            assert!(text.contains(method) && !text.contains("201"), "{text}");
+        }
     }
 }

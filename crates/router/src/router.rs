@@ -8,7 +8,7 @@
 //! 4. A reply ends the call. A failure is classified, once (`policy/classify.rs`), and recorded for its server (`record.rs`).
 //! 5. After a failure or a suspicion, `Attempts` (`attempts/state.rs`) decides whether and when the driver returns to step 2,
 //!    or why the call ends (`attempts/end.rs`).
-mod attempt; // one attempt at a listed server
+mod attempt; // one attempt at one server
 mod call; // one call, which takes the server of each attempt from the directory
 pub(crate) mod connected; // the wait for a first connection
 pub(crate) mod consul; // leader checks and stale reads

@@ -116,7 +116,7 @@ impl<'p> CallPlan<'p> {
             },
             wait_for_ready,
             dialling: match request.to {
-                Target::Unlisted(_) => Dialling::Unlisted,
+                Target::Peer(_) => Dialling::GivenPeer,
                 _ if is_service => Dialling::InBackground,
                 _ if caller.is_channel() => Dialling::OneServer,
                 _ => Dialling::ByAttempt,
@@ -164,12 +164,12 @@ impl<'p> CallPlan<'p> {
 
     /// Returns true if the call has no other server than its present one.
     pub(crate) fn is_direct(&self) -> bool {
-        matches!(self.dialling, Dialling::OneServer | Dialling::Unlisted)
+        matches!(self.dialling, Dialling::OneServer | Dialling::GivenPeer)
     }
 
     /// Returns the pauses between the dials of one server.
     pub(crate) fn redial(&self) -> Backoff {
-        if self.dialling == Dialling::Unlisted { NO_PAUSE } else { self.policy.redial }
+        if self.dialling == Dialling::GivenPeer { NO_PAUSE } else { self.policy.redial }
     }
 
     /// Returns true if the call's failure can change the server of its caller's ordered writes, even if it is a read.
@@ -203,7 +203,7 @@ impl Caller {
             _ if request.purpose == Purpose::Probe => CallKind::Probe,
             (true, false) => CallKind::Read,
             (true, true) => CallKind::Watch,
-            _ if self.keeps_write_order() || matches!(request.to, Target::Unlisted(_)) => CallKind::OrderedWrite,
+            _ if self.keeps_write_order() || matches!(request.to, Target::Peer(_)) => CallKind::OrderedWrite,
             _ => CallKind::Write,
         }
     }

@@ -54,7 +54,7 @@ pub(crate) enum Throttling {
     FailedRetries,
     /// All that add to the servers' load.
     AllRetries,
-    /// The same, except for a refused call after its pause, whose load the backoff already limits.
+    /// All but those of a refused call after its pause, whose load the backoff already limits.
     ExceptRefusals,
 }
 
@@ -65,9 +65,9 @@ pub(crate) enum WaitForReady {
     Off,
     /// It waits for its hold time.
     On,
-    /// The same, but it does not wait for the servers of a split that [keeps its share](crate::Split::keeping_share).
+    /// It waits, except for the servers of a split that [keeps its share](crate::Split::keeping_share).
     UnlessSplitFails,
-    /// The same, and while a server is silent it waits there, and dials the servers that refuse it rarely.
+    /// It waits, and does so at a silent server if there is one. Meanwhile it dials the servers that refuse it rarely.
     AtSilentServer,
 }
 
@@ -78,12 +78,12 @@ pub(crate) enum Dialling {
     InBackground,
     /// Each attempt dials the server that it has chosen.
     ByAttempt,
-    /// The same, for a channel that has one server at a time. No new server ends its pauses, and that server is neither suspected nor in
-    /// any metric.
+    /// Each attempt dials the only server of its channel. No new server ends the call's pauses, and that server is neither suspected nor
+    /// in any metric.
     OneServer,
-    /// The same, for a server that the caller has named. The caller retries, and may know a better server by then. So dials have no
-    /// pause, and an attempt waits for one only for the pool's [patience](crate::PoolOptions::dial_patience).
-    Unlisted,
+    /// Each attempt dials the peer that its caller has given. That caller retries, and may know a better server by then. So there is no
+    /// pause between dials, and an attempt waits for a dial only for the pool's [patience](crate::PoolOptions::dial_patience).
+    GivenPeer,
 }
 
 /// How firmly a call is tied to one server.
@@ -107,6 +107,6 @@ pub(crate) enum Evidence {
     ResponseHead,
     /// Its final status.
     FinalStatus,
-    /// The same, and a caller that gives it up without a response counts against its server.
+    /// Its final status, and a caller that gives it up without a response also counts against its server.
     FinalStatusOrDrop,
 }

@@ -1,17 +1,17 @@
 //! Calls on one connection, for a program that has no router.
-use std::{net::SocketAddr, time::Duration};
+use std::{fmt, net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use proconsul_netrpc::{
     Client,
-    internal::{CallHeader, RequestParts},
+    internal::{CallHeader, Metadata, RequestParts},
 };
 
 use super::{RpcSession, SessionRequest};
 use crate::{Cause, Io, cause::response::reply_of, liveness::Standing, request::Content};
 
 /// A net/rpc call whose request is encoded, for [`RpcSession::call`].
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Call<'a> {
     /// The method, for example `KVS.Get`.
     pub method: &'a str,
@@ -34,6 +34,13 @@ impl<'a> Call<'a> {
     pub(super) fn request(&self, header: &'a CallHeader<'a>) -> SessionRequest<'a> {
         let content = Content::Encoded(self.body);
         SessionRequest { header, content, is_repeatable: self.repeatable, time_left: self.timeout, queued: None }
+    }
+}
+
+/// Leaves out the body, which may hold a token.
+impl fmt::Debug for Call<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Call").field("method", &self.method).field("bytes", &self.body.len()).finish_non_exhaustive()
     }
 }
 
@@ -63,6 +70,6 @@ pub async fn call_alone(io: impl Io, call: Call<'_>) -> Result<Bytes, Cause> {
 /// Sends a request on a separate connection. The methods of such a route have their credentials in the argument, so the header gets no
 /// token and no metadata.
 pub(crate) async fn send_alone(io: impl Io, request: SessionRequest<'_>) -> Result<Bytes, Cause> {
-    let header = CallHeader { caller: request.header.caller, ..CallHeader::new(request.method()) };
+    let header = CallHeader { token: None, metadata: Metadata::NONE, ..*request.header };
     reply_of(RequestParts { header: &header, ..request.parts(None)? }.send_on(&mut Client::new(io)).await?)
 }

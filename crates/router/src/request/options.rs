@@ -1,5 +1,5 @@
 //! What a caller of [`Router::send`](crate::Router::send) says about its call.
-use std::{net::SocketAddr, time::Duration};
+use std::{fmt, net::SocketAddr, time::Duration};
 
 use super::RetryPolicy;
 
@@ -18,7 +18,7 @@ pub enum Destination<'a> {
 }
 
 /// A net/rpc call whose request is encoded.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub struct Outgoing<'a> {
     /// The method, for example `KVS.Get`.
     pub method: &'a str,
@@ -32,6 +32,16 @@ pub struct Outgoing<'a> {
     pub timeout: Option<Duration>,
     /// Address of the program that made the call, if it is forwarded for another. Servers of this program log it.
     pub caller: Option<SocketAddr>,
+}
+
+/// Leaves out the body, which may hold a token.
+impl fmt::Debug for Outgoing<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Outgoing")
+            .field("method", &self.method)
+            .field("bytes", &self.body.len())
+            .finish_non_exhaustive()
+    }
 }
 
 /// Options of one call, for [`Router::send`](crate::Router::send).

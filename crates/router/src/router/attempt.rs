@@ -1,4 +1,4 @@
-//! One attempt at a listed server: it follows the transport's progress, and acts on suspicion.
+//! One attempt at one server: it follows the transport's progress, and acts on suspicion.
 use std::{
     future::poll_fn,
     pin::pin,
@@ -250,7 +250,7 @@ impl Progress for Attempt<'_> {
     }
 
     fn patience(&self) -> Option<Duration> {
-        (self.plan().dialling == Dialling::Unlisted).then_some(self.call.router.options.pool.dial_patience)
+        (self.plan().dialling == Dialling::GivenPeer).then_some(self.call.router.options.pool.dial_patience)
     }
 
     fn sending(&self, liveness: Option<&Arc<Liveness>>) -> Result<(), Cause> {

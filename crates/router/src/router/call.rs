@@ -188,8 +188,8 @@ impl<'c> RoutedCall<'c> {
     /// Returns the server of the next attempt. `None`: the call has to wait for a ready server.
     fn pick(&self, now: Instant) -> Result<Option<Pick>, Cause> {
         self.router.activity.note();
-        // The caller of an unlisted server has made the choice, in a span of its own.
-        let is_chosen = self.plan().dialling == Dialling::Unlisted;
+        // A caller that gives the peer leaves nothing to choose.
+        let is_chosen = self.plan().dialling == Dialling::GivenPeer;
         let mut span = if is_chosen { Span::default() } else { Span::child("choose server") };
         let made = self.driver.earlier_attempts().map_or(1, |attempts| attempts.count.made);
         span.set("consul.attempt", i64::from(made));
@@ -218,7 +218,7 @@ impl<'c> RoutedCall<'c> {
                 Target::Listed(datacenter, address) => {
                     directory.pick_at(datacenter, address, now).map_err(|it| NotPicked::Failed(Cause::NoRoute(it)))
                 }
-                Target::Unlisted(server) => Ok(Pick::unlisted(server, now)),
+                Target::Peer(server) => Ok(Pick::unlisted(server, now)),
             };
             if let (Ok(pick), true) = (&mut picked, self.plan().waits) {
                 directory.waits(pick);

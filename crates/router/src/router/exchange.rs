@@ -9,7 +9,7 @@ use super::Attempt;
 use crate::{
     Cause, Opened, Outgoing, SendOptions, SessionRequest,
     pool::{self, INSECURE_METHODS, send_alone, spans},
-    request::{Content, RpcRequest},
+    request::RpcRequest,
 };
 
 /// Time limit of a probe.
@@ -108,7 +108,7 @@ impl Attempt<'_> {
             .await;
         }
         let lease = pool.lease(server, self).await?;
-        let content = without_wait.as_deref().map_or(request.content, Content::Encoded);
+        let content = without_wait.as_deref().map_or(request.content, |body| request.content.with_body(body));
         let sending = lease.pooled.session.send(SessionRequest { content, ..self.session_request(request) });
         let reply = sending.await.inspect_err(|cause| pool.failed(server, &lease, cause))?;
         self.check_current(&reply).map(|()| reply)

@@ -1,5 +1,5 @@
 //! A net/rpc call that keeps its own stream, on which items follow the request and the response.
-use std::{sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use proconsul_trace::Span;
@@ -9,7 +9,6 @@ use super::{Attempt, Exchange, Inner, MethodName, NetRpc, OpenCall, RoutedCall, 
 use crate::{Cause, SendError, SessionRequest, pool::RpcStream, request::RpcRequest};
 
 /// A stream whose server has responded without an error.
-#[derive(Debug)]
 pub struct OpenedStream {
     /// The stream.
     pub io: RpcStream,
@@ -21,6 +20,13 @@ pub struct OpenedStream {
     pub deadline: Option<Instant>,
     /// Takes the call's final status.
     pub call: OpenCall,
+}
+
+/// Leaves out the bytes, which are a user's data.
+impl fmt::Debug for OpenedStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OpenedStream").field("call", &self.call).finish_non_exhaustive()
+    }
 }
 
 /// Begins a call that keeps its own stream. `method` is the request's, for the reports that outlive the request.

@@ -22,7 +22,7 @@ impl Unlisted {
     }
 
     pub(crate) async fn call(&self, to: &Arc<Peer>, call: Outgoing<'_>) -> Result<Bytes, Cause> {
-        let request = RpcRequest::new(Target::Unlisted(to), call, SendOptions::default());
+        let request = RpcRequest::new(Target::Peer(to), call, SendOptions::default());
         self.0.send_request(&request).await.map_err(|error| error.cause)
     }
 }

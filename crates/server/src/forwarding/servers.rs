@@ -59,9 +59,9 @@ pub(crate) struct OtherServers {
 impl OtherServers {
     async fn write(&self, datacenter: &str, address: SocketAddr, call: Outgoing<'_>) -> Result<Bytes, RouteError> {
         let server = Arc::new(Peer { datacenter: datacenter.into(), name: "leader".into(), address, use_tls: false });
-        // A renewal is repeatable too, but stays in order with the writes. Its caller hedges it like a read.
+        // The renewal of a session may be repeated, but has to stay in order with the writes. So it is one here, and its caller hedges it.
         let write = Outgoing { repeatable: false, waits: false, ..call };
-        Ok(self.writes.send_request(&RpcRequest::new(Target::Unlisted(&server), write, SendOptions::default())).await?)
+        Ok(self.writes.send_request(&RpcRequest::new(Target::Peer(&server), write, SendOptions::default())).await?)
     }
 }
 

@@ -107,7 +107,7 @@ async fn a_followers_writes_stay_on_their_connection_to_the_leader() {
         Arc::new(Peer { datacenter: "dc1".into(), name: "leader".into(), address: address(0), use_tls: false });
     let body = &proconsul_msgpack::to_vec(&Job::write(0)).unwrap();
     let call = Outgoing { method: "Jobs.Run", body, timeout: Some(SECOND * 10), ..Outgoing::default() };
-    let write = RpcRequest::new(Target::Unlisted(&leader), call, Default::default());
+    let write = RpcRequest::new(Target::Peer(&leader), call, Default::default());
     router.send_request(&write).await.unwrap();
     world.set_links(|link| link.losses += 1);
     for _ in 0..3 {
