@@ -68,6 +68,8 @@ impl Default for RpcSessionOptions {
 pub struct RpcSession {
     control: Control,
     calls: Calls,
+    /// A caller without a router has given the server up.
+    pub(super) is_given_up: AtomicBool,
     compact_version: AtomicU8,
     /// The server is a user's service, and not Consul.
     pub(super) passes_baggage: AtomicBool,
@@ -110,6 +112,7 @@ impl RpcSession {
         Self {
             control,
             calls,
+            is_given_up: AtomicBool::new(false),
             compact_version: AtomicU8::new(0),
             passes_baggage: AtomicBool::new(false),
             idle_streams_max: options.idle_streams_max,
@@ -262,7 +265,9 @@ impl RpcSession {
     /// Returns whether the server was given up for its silence.
     pub fn is_frozen(&self) -> bool {
         let liveness = self.liveness();
-        liveness.needs_successor() || matches!(liveness.standing(), Standing::Silent(_))
+        self.is_given_up.load(Relaxed)
+            || liveness.needs_successor()
+            || matches!(liveness.standing(), Standing::Silent(_))
     }
 
     /// Closes the session, and waits until it is closed. Calls in progress fail.

@@ -1,5 +1,5 @@
 //! Calls on one connection, for a program that has no router.
-use std::{fmt, net::SocketAddr, time::Duration};
+use std::{fmt, net::SocketAddr, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use bytes::Bytes;
 use proconsul_netrpc::{
@@ -54,7 +54,10 @@ impl RpcSession {
         tokio::select! {
             biased;
             reply = self.exchange(call.request(&header)) => reply,
-            silence = self.liveness().until(Standing::silence), if call.repeatable => Err(Cause::Frozen(silence)),
+            silence = self.liveness().until(Standing::silence), if call.repeatable => {
+                self.is_given_up.store(true, Relaxed);
+                Err(Cause::Frozen(silence))
+            }
         }
     }
 }
