@@ -47,7 +47,7 @@ func dialGRPC(address string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+address, options...)
 }
 
-func connectGRPC(address string) (echoFunc, error) {
+func connectGRPC(address string, _ int) (echoFunc, error) {
 	client, err := dialGRPC(address)
 	return func(payload []byte) ([]byte, error) {
 		reply := new(wrapperspb.BytesValue)

@@ -23,13 +23,14 @@ type echoFunc func(payload []byte) ([]byte, error)
 
 type system struct {
 	serve   func(net.Listener) error
-	connect func(address string) (echoFunc, error)
+	connect func(address string, size int) (echoFunc, error)
 }
 
 // Go sets TCP_NODELAY on every connection.
 var systems = map[string]system{
-	"grpc-go":   {serveGRPC, connectGRPC},
-	"go-netrpc": {serveNetRPC, connectNetRPC},
+	"grpc-go":    {serveGRPC, connectGRPC},
+	"go-netrpc":  {serveNetRPC, connectNetRPC},
+	"go-msgpack": {serveMsgpack, connectMsgpack},
 }
 
 func main() {
@@ -42,7 +43,7 @@ func main() {
 		fmt.Println(listener.Addr())
 		must(io.Copy(io.Discard, os.Stdin))
 	case known && args[0] == "client" && len(args) == 5:
-		followCommands(systems[args[1]], args[2], must(strconv.Atoi(args[3])), must(strconv.Atoi(args[4])))
+		followCommands(systems[args[1]], args[2], must(strconv.Atoi(args[3])), must(strconv.Atoi(strings.TrimPrefix(args[4], "unary:"))))
 	case known && args[0] == "balanced" && len(args) > 5:
 		callBalanced(must(time.ParseDuration(args[3]+"ms")), must(time.ParseDuration(args[4]+"ms")), args[5:])
 	default:
@@ -64,7 +65,7 @@ func followCommands(system system, address string, inFlight, size int) {
 		switch command {
 		case "connect":
 			for range number {
-				echo := must(system.connect(address))
+				echo := must(system.connect(address, size))
 				if !bytes.Equal(must(echo(payload)), payload) {
 					log.Fatal("the reply differs from the request")
 				}

@@ -22,7 +22,7 @@ func serveNetRPC(listener net.Listener) error {
 	return net.ErrClosed
 }
 
-func connectNetRPC(address string) (echoFunc, error) {
+func connectNetRPC(address string, _ int) (echoFunc, error) {
 	client, err := rpc.Dial("tcp", address)
 	return func(payload []byte) ([]byte, error) {
 		var reply []byte

@@ -3,6 +3,7 @@ mod bad_days; // three servers, of which one fails
 mod chart; // the headline figures as a picture
 mod count; // instructions under callgrind
 mod distance; // round trips on a long link
+mod interfaces; // kinds of values, streams, gzip, new connections and new clients
 mod measure; // starts servers and clients, and reads their CPU time and memory
 mod mesh; // proconsul-mesh beside tonic behind sidecars
 mod report; // the results as tables
@@ -14,6 +15,7 @@ use std::{fmt, io, net::SocketAddr, path::PathBuf, time::Duration};
 use anyhow::Result;
 use clap::{Parser, Subcommand, ValueEnum};
 use echo_peers::{
+    interfaces::{Call, Exchange},
     load::{Load, mark},
     message::Message,
 };
@@ -30,7 +32,9 @@ struct Options {
     /// For the shop: order, quiet, orders, upload, shared-upload, chain, compute or beside, and on net/rpc also upload-64k,
     /// upload-8m, upload-text, download-64k, download, download-8m, burst or burst-20k. For the echo: sizes of a byte string,
     /// `record` for a structure of 1 KiB, or `stream` for replies of 100 bytes. Kinds of values, on net/rpc: vectors,
-    /// blob, peers, log, hashes, events, names, login, numbers, scores, payments, tree, strings or labels.
+    /// blob, peers, log, hashes, events, names, login, numbers, scores, payments, tree, strings, points or labels. Other calls, as
+    /// CALL:SIZE or CALL:SIZE:gzip: unary, server-stream, client-stream, bidi-stream or new-client with a number of entries, or
+    /// new-connection with a number of bytes.
     #[arg(
         long,
         alias = "bytes",
@@ -77,6 +81,11 @@ enum Role {
     BadDays,
     /// Counts the round trips of small calls and large transfers on a long link.
     Distance,
+    /// Measures each kind of value and each other interface beside one peer, as the medians of five runs.
+    Interfaces {
+        /// Measures only the rows whose labels contain one of these texts.
+        filters: Vec<String>,
+    },
     /// Measures the gRPC echo on proconsul-mesh, and on tonic behind two Envoy sidecars.
     Mesh(mesh::Options),
     /// As `server`, in the mesh.
@@ -113,20 +122,20 @@ enum Role {
 
 impl Options {
     fn cases(&self) -> Vec<Case> {
-        let mut cases = Vec::new();
-        for &has_tls in &self.tls {
-            for &message in &self.messages {
-                let shapes = match message {
-                    Message::Shop(job) => {
-                        job.in_flight().iter().map(|&in_flight| Shape { connections: 1, in_flight }).collect()
-                    }
-                    Message::Value(_) => vec![Shape { connections: 1, in_flight: 8 }],
-                    _ => self.shapes.clone(),
-                };
-                cases.extend(shapes.into_iter().map(|shape| Case { message, shape, has_tls }));
-            }
-        }
-        cases
+        let with_tls = |&has_tls| self.messages.iter().flat_map(move |&message| self.cases_of(message, has_tls));
+        self.tls.iter().flat_map(with_tls).collect()
+    }
+
+    fn cases_of(&self, message: Message, has_tls: bool) -> Vec<Case> {
+        let one_connection =
+            |in_flight: &[usize]| in_flight.iter().map(|&in_flight| Shape { connections: 1, in_flight }).collect();
+        let shapes: Vec<Shape> = match message {
+            Message::Shop(job) => one_connection(job.in_flight()),
+            Message::Other(Exchange { call: Call::NewClient | Call::NewConnection, .. }) => one_connection(&[1]),
+            Message::Value(_) | Message::Other(_) => one_connection(&[8]),
+            _ => self.shapes.clone(),
+        };
+        shapes.into_iter().map(|shape| Case { message, shape, has_tls }).collect()
     }
 }
 
@@ -182,6 +191,9 @@ fn main() -> Result<()> {
         },
         Some(Role::BadDays) => bad_days::measure()?,
         Some(Role::Distance) => table::publish(vec![distance::measure(&options.systems)?], options.write.as_deref())?,
+        Some(Role::Interfaces { ref filters }) => {
+            table::publish(vec![interfaces::measure(&options, filters)?], options.write.as_deref())?
+        }
         Some(Role::Mesh(options)) => mesh::measure(&options)?,
         Some(Role::MeshServer) => mesh::serve()?,
         Some(Role::MeshClient(load)) => mesh::load(load)?,

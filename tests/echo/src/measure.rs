@@ -86,22 +86,22 @@ pub fn all(options: &Options) -> Result<Results> {
     if options.rounds > 0 {
         for case in options.cases() {
             eprintln!("{case}");
-            results.cells.push(cell(options, case)?);
+            results.cells.push(cell(options, &options.systems, case)?);
         }
     }
     if options.idle > 0 {
         eprintln!("{} idle connections", options.idle);
-        let without_own_client =
-            [System::RawTcp, System::Pajamax, System::ProconsulGrpcServer, System::ProconsulBridge];
-        for &system in options.systems.iter().filter(|system| !without_own_client.contains(system)) {
-            results.memory.push(idle_memory(system, options.idle)?);
+        let without_own_client = [System::RawTcp, System::Pajamax, System::ProconsulGrpcServer];
+        let case = Case { message: Message::Bytes(100), shape: Shape { connections: 1, in_flight: 1 }, has_tls: false };
+        for &system in options.systems.iter().filter(|it| it.runs(case) && !without_own_client.contains(it)) {
+            results.memory.push(idle_memory(system, case, options.idle)?);
         }
     }
     Ok(results)
 }
 
-fn cell(options: &Options, case: Case) -> Result<Cell> {
-    let systems: Vec<System> = options.systems.iter().copied().filter(|system| system.runs(case)).collect();
+pub fn cell(options: &Options, systems: &[System], case: Case) -> Result<Cell> {
+    let systems: Vec<System> = systems.iter().copied().filter(|system| system.runs(case)).collect();
     let start = |&system| -> Result<Pair> {
         let mut pair = Pair::start(system, case, |_| program(system, GOGC_FOR_CPU))?;
         pair.connect(case.shape.connections)?;
@@ -137,12 +137,13 @@ fn cell(options: &Options, case: Case) -> Result<Cell> {
     })
 }
 
+pub fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    (values[(values.len() - 1) / 2] + values[values.len() / 2]) / 2.0
+}
+
 fn medians(rounds: &[Figures]) -> Figures {
-    let median = |figure: fn(&Figures) -> f64| {
-        let mut values: Vec<f64> = rounds.iter().map(figure).collect();
-        values.sort_by(f64::total_cmp);
-        (values[(values.len() - 1) / 2] + values[values.len() / 2]) / 2.0
-    };
+    let median = |figure: fn(&Figures) -> f64| median(rounds.iter().map(figure).collect());
     Figures {
         client: median(|round| round.client),
         server: median(|round| round.server),
@@ -155,8 +156,7 @@ fn medians(rounds: &[Figures]) -> Figures {
     }
 }
 
-fn idle_memory(system: System, connections: usize) -> Result<IdleMemory> {
-    let case = Case { message: Message::Bytes(100), shape: Shape { connections, in_flight: 1 }, has_tls: false };
+fn idle_memory(system: System, case: Case, connections: usize) -> Result<IdleMemory> {
     let mut pair = Pair::start(system, case, |_| program(system, "100"))?;
     let mut resident_after = |connections| -> Result<_> {
         pair.connect(connections)?;
@@ -182,7 +182,10 @@ impl Pair {
         let start = |role, arguments: &[String]| {
             let mut command = program(role)?;
             command.envs(PEM_VARIABLES.iter().zip(identity.iter().flatten()));
-            command.envs(system.has_defaults().then_some((DEFAULTS_VARIABLE, "1")));
+            // Only the echo's methods are `inline`.
+            let is_ours =
+                matches!((system, case.message), (System::ProconsulRpc | System::ProconsulGrpc, Message::Other(_)));
+            command.envs((system.has_defaults() || is_ours).then_some((DEFAULTS_VARIABLE, "1")));
             command.envs(matches!(case.message, Message::Shop(_)).then_some((shop::VARIABLE, "1")));
             Process::spawn(command, system, role, arguments)
         };

@@ -23,8 +23,7 @@ pub fn tables(Results { cells, memory }: &Results) -> Vec<Table> {
         cells.map(|cell| (cell.case.to_string(), select(cell, figure))).collect()
     };
     let is_shop = |message| matches!(message, Message::Shop(job) if !job.computes());
-    let is_echo = |message| !matches!(message, Message::Shop(_) | Message::Value(_));
-    let values = rows(|message| matches!(message, Message::Value(_)), |all| all.both);
+    let is_echo = |message| !matches!(message, Message::Shop(_));
     let (shop, echo) = (rows(is_shop, |all| all.both), rows(is_echo, |all| all.both));
     let (clients, servers) = (rows(is_shop, |all| all.client), rows(is_echo, |all| all.server));
     let wake_ups = rows(|message| message == Message::Shop(Job::Quiet), |all| all.wake_ups);
@@ -40,7 +39,6 @@ pub fn tables(Results { cells, memory }: &Results) -> Vec<Table> {
         headline(cells),
         with_rivals("the shop on gRPC: CPU for each call, µs", GRPC, &shop, f64::min),
         with_rivals("the shop on net/rpc: CPU for each call, µs", NETRPC, &shop, f64::min),
-        with_rivals("an echo of a value: CPU for each call, µs", NETRPC, &values, f64::min),
         with_rivals("gRPC: thousands of instructions", GRPC, &instructions, f64::min),
         with_rivals("net/rpc: thousands of instructions", NETRPC, &instructions, f64::min),
         with_rivals("gRPC: wake-ups for each call", GRPC, &wake_ups, f64::min),
@@ -150,7 +148,7 @@ fn ratio_text(ratio: Option<f64>) -> String {
 }
 
 /// Formats a figure with about three digits.
-fn number(figure: f64) -> String {
+pub fn number(figure: f64) -> String {
     let decimals = usize::from(figure < 100.0) + usize::from(figure < 10.0);
     format!("{figure:.decimals$}")
 }

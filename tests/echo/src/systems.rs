@@ -1,6 +1,7 @@
 //! The systems, and what each can do.
 pub mod builder; // proconsul-rpc with a service trait
 mod grpc; // proconsul-rpc with tonic's generated code
+mod parts; // netrpc, the router's client and the port
 mod shop; // the service of applications, as a trait
 
 use std::{fmt, net::SocketAddr};
@@ -9,6 +10,7 @@ use anyhow::{Result, bail};
 use clap::ValueEnum;
 pub use echo_peers::with_tonic;
 use echo_peers::{
+    interfaces::Call,
     load::{Load, follow_commands},
     message::Message,
     raw_tcp, with_pajamax, with_tarpc, with_volo,
@@ -37,6 +39,14 @@ pub enum System {
     ProconsulGrpcServer,
     /// Under tonic's client.
     Pajamax,
+    /// `proconsul-netrpc` alone.
+    ProconsulNetrpc,
+    /// The router's client, and the server of `proconsul-netrpc`.
+    ProconsulRouter,
+    /// Go's net/rpc with HashiCorp's codec.
+    GoMsgpack,
+    /// `raw-tcp` through a `Port` and a `Dialler`.
+    ProconsulPort,
 }
 
 impl fmt::Display for System {
@@ -47,7 +57,7 @@ impl fmt::Display for System {
 
 impl System {
     pub fn is_go(self) -> bool {
-        matches!(self, Self::GrpcGo | Self::GoNetrpc)
+        matches!(self, Self::GrpcGo | Self::GoNetrpc | Self::GoMsgpack)
     }
 
     pub fn has_defaults(self) -> bool {
@@ -65,6 +75,15 @@ impl System {
 
     pub fn runs(self, Case { message, shape, has_tls }: Case) -> bool {
         match (self, message) {
+            (_, Message::Other(exchange)) => match (self.tuned(), exchange.call) {
+                (Self::ProconsulGrpc | Self::Tonic, call) => call != Call::NewConnection,
+                _ if exchange.has_gzip => false,
+                (Self::ProconsulRpc, call) => !matches!(call, Call::BidiStream | Call::NewConnection),
+                (Self::Tarpc, Call::Unary | Call::NewClient) => true,
+                (Self::ProconsulNetrpc | Self::ProconsulRouter | Self::GoMsgpack, Call::Unary) => !has_tls,
+                (system, call) => matches!(system, Self::ProconsulPort | Self::RawTcp) && call == Call::NewConnection,
+            },
+            (Self::ProconsulNetrpc | Self::ProconsulRouter | Self::GoMsgpack | Self::ProconsulPort, _) => false,
             (_, Message::Shop(job)) if job.is_for_netrpc() => NETRPC.contains(&self),
             (_, Message::Value(_)) => NETRPC.contains(&self),
             (Self::ProconsulRpc | Self::ProconsulGrpc | Self::Tonic | Self::TonicDefault, _) => true,
@@ -92,7 +111,9 @@ impl System {
             Self::Tarpc | Self::TarpcDefault => with_tarpc::serve(runtime),
             Self::VoloThrift => with_volo::serve(runtime, in_flight),
             Self::RawTcp => raw_tcp::serve(runtime),
-            Self::GrpcGo | Self::GoNetrpc => bail!("{self} is in the Go program"),
+            Self::ProconsulNetrpc | Self::ProconsulRouter => parts::serve_netrpc(runtime),
+            Self::ProconsulPort => runtime.block_on(parts::serve_port()),
+            Self::GrpcGo | Self::GoNetrpc | Self::GoMsgpack => bail!("{self} is in the Go program"),
         }
     }
 
@@ -104,8 +125,11 @@ impl System {
             Self::Tonic | Self::TonicDefault | Self::Pajamax | Self::ProconsulGrpcServer => with_tonic::load(load),
             Self::Tarpc | Self::TarpcDefault => with_tarpc::load(load),
             Self::VoloThrift => with_volo::load(load),
-            Self::RawTcp => raw_tcp::load(load),
-            Self::GrpcGo | Self::GoNetrpc => bail!("{self} is in the Go program"),
+            Self::RawTcp => raw_tcp::load::<raw_tcp::Direct>(load),
+            Self::ProconsulPort => raw_tcp::load::<parts::ToPort>(load),
+            Self::ProconsulNetrpc => follow_commands::<parts::Client<false>>(load, 1),
+            Self::ProconsulRouter => follow_commands::<parts::Client<true>>(load, 1),
+            Self::GrpcGo | Self::GoNetrpc | Self::GoMsgpack => bail!("{self} is in the Go program"),
         }
     }
 }

@@ -1,4 +1,5 @@
 //! The load of the echo benchmark, and its service on other RPC libraries. A change of the RPC crates does not rebuild this crate.
+pub mod interfaces; // streams, gzip, new connections and new clients
 pub mod load; // the client's process
 pub mod message; // what is sent
 pub mod net; // sockets and mTLS

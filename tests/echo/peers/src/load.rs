@@ -11,6 +11,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{runtime::Runtime, task::JoinSet};
 
 use crate::{
+    interfaces::{Call, Exchange, ITEMS},
     message::{Message, Record, STREAM_ITEMS},
     shop::{Basket, Job},
     transfer,
@@ -34,7 +35,7 @@ pub struct Load {
 pub trait EchoClient: Clone + Send + 'static {
     type Record: From<Record> + PartialEq + Send;
 
-    fn connect(load: Load) -> impl Future<Output = Result<Self>>;
+    fn connect(load: Load) -> impl Future<Output = Result<Self>> + Send;
 
     fn echo(&mut self, payload: Bytes) -> impl Future<Output = Result<Bytes>> + Send;
 
@@ -44,6 +45,11 @@ pub trait EchoClient: Clone + Send + 'static {
 
     fn echo_value(&mut self, _: Value) -> impl Future<Output = Result<Value>> + Send {
         async { bail!("this system has no serde values") }
+    }
+
+    /// Streams [`ITEMS`] copies of the record in one direction or in both, and returns the number that has arrived.
+    fn stream_records(&mut self, _: Call, _: Record) -> impl Future<Output = Result<usize>> + Send {
+        async { bail!("this system has no streams") }
     }
 
     /// Reads a stream that repeats the payload, and returns the sum of the items' lengths.
@@ -77,7 +83,8 @@ pub fn follow_commands<C: EchoClient>(load: Load, batch: usize) -> Result<()> {
     let runtime = Runtime::new()?;
     let (bytes, batch) = match load.message {
         Message::Bytes(bytes) => (bytes * batch, batch),
-        Message::Record | Message::Shop(_) | Message::Value(_) => (100, 1),
+        Message::Other(Exchange { call: Call::NewConnection, size, .. }) => (size, 1),
+        Message::Record | Message::Shop(_) | Message::Value(_) | Message::Other(_) => (100, 1),
         Message::Stream => (100, STREAM_ITEMS),
     };
     // Static, so that all callers share it without a reference count, as they do in Go.
@@ -157,6 +164,9 @@ async fn connect<C: EchoClient>(clients: &mut Vec<C>, load: Load, count: usize, 
             Message::Value(kind) => {
                 ensure!(client.echo_value(kind.sample()).await? == kind.sample(), "the value differs")
             }
+            Message::Other(exchange) if exchange.call != Call::NewConnection => {
+                ensure!(client.echo_record(exchange.record().into()).await? == exchange.record().into(), "the record differs")
+            }
             _ => ensure!(client.echo(payload.clone()).await? == payload, "the reply differs from the request"),
         }
         if load.message == Message::Record {
@@ -197,7 +207,7 @@ async fn run_callers<C: EchoClient>(
             if load.message == Message::Shop(Job::Beside) {
                 callers.spawn(order_beside_computing(client.clone()));
             } else {
-                callers.spawn(call_until(client.clone(), load.message, payload.clone(), until));
+                callers.spawn(call_until(client.clone(), load, payload.clone(), until));
             }
         }
     }
@@ -221,13 +231,14 @@ async fn order_beside_computing<C: EchoClient>(mut client: C) -> Result<Vec<Dura
 
 async fn call_until<C: EchoClient>(
     mut client: C,
-    message: Message,
+    load: Load,
     payload: Bytes,
     until: Until,
 ) -> Result<Vec<Duration>> {
+    let message = load.message;
     let mut latencies = Vec::new();
     // A reply is the next request, so that no copy of a record is measured.
-    let (mut record, mut value) = (None, None);
+    let (mut record, mut value, mut item) = (None, None, None);
     let mut began = Instant::now();
     loop {
         if message == Message::Shop(Job::Quiet) {
@@ -246,6 +257,19 @@ async fn call_until<C: EchoClient>(
                 ensure!(client.repeat(payload.clone()).await? == payload.len() * STREAM_ITEMS, "items are missing");
             }
             Message::Shop(job) => job.check(&client.place(job.request()).await?)?,
+            Message::Other(Exchange { call: Call::NewConnection, .. }) => {
+                drop(Box::pin(C::connect(load)).await?.echo(payload.clone()).await?)
+            }
+            Message::Other(exchange @ Exchange { call: Call::Unary | Call::NewClient, .. }) => {
+                if exchange.call == Call::NewClient {
+                    client = Box::pin(C::connect(load)).await?;
+                }
+                record = Some(client.echo_record(record.unwrap_or_else(|| exchange.record().into())).await?);
+            }
+            Message::Other(exchange) => {
+                let item = item.get_or_insert_with(|| exchange.record()).clone();
+                ensure!(Box::pin(client.stream_records(exchange.call, item)).await? == ITEMS, "items are missing");
+            }
         }
         let now = Instant::now();
         latencies.push(now - began);

@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use crate::{shop::Job, values::Kind};
+use crate::{interfaces::Exchange, shop::Job, values::Kind};
 
 /// Replies to one call of [`Message::Stream`].
 pub const STREAM_ITEMS: usize = 1000;
@@ -21,6 +21,8 @@ pub enum Message {
     Shop(Job),
     /// [`Kind::sample`], there and back.
     Value(Kind),
+    /// A call through one of the other interfaces.
+    Other(Exchange),
 }
 
 impl FromStr for Message {
@@ -34,7 +36,8 @@ impl FromStr for Message {
             _ => <Job as ValueEnum>::from_str(text, false)
                 .map(Self::Shop)
                 .or_else(|_| Kind::from_str(text, false).map(Self::Value))
-                .or(Err("write a positive number of bytes, record, stream, or a job or a value that --help lists")),
+                .or_else(|_| text.parse().map(Self::Other))
+                .or(Err("write a positive number of bytes, record, stream, or a job, a value or a call that --help lists")),
         }
     }
 }
@@ -43,6 +46,7 @@ impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Bytes(bytes) => bytes.fmt(f),
+            Self::Other(exchange) => exchange.fmt(f),
             Self::Record => f.write_str("record"),
             Self::Stream => f.write_str("stream"),
             Self::Shop(job) => f.write_str(job.to_possible_value().ok_or(fmt::Error)?.get_name()),
@@ -74,12 +78,16 @@ pub struct Entry {
 impl Record {
     /// Returns a record with 49 values, which takes 1 KiB as protobuf.
     pub fn sample() -> Self {
+        Self::with_entries(12)
+    }
+
+    pub fn with_entries(count: usize) -> Self {
         let entry = |number: i64| Entry {
             key: format!("settings/billing/{number:07}"),
             value: format!("{number:048}"),
             version: 1_000_000 + number,
             active: true,
         };
-        Self { name: "billing-europe".into(), entries: (0..12).map(entry).collect() }
+        Self { name: "billing-europe".into(), entries: (0..count as i64).map(entry).collect() }
     }
 }

@@ -2,7 +2,7 @@
 use std::{
     env,
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use anyhow::Result;
@@ -15,6 +15,7 @@ use tokio_rustls::{
     TlsAcceptor, TlsConnector,
     rustls::{
         ClientConfig, RootCertStore, ServerConfig,
+        client::Resumption,
         crypto::aws_lc_rs::default_provider,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
         server::WebPkiClientVerifier,
@@ -54,15 +55,32 @@ impl Pem {
         let chain = vec![CertificateDer::from_pem_slice(self.certificate.as_bytes())?];
         Ok((Arc::new(roots), chain, PrivateKeyDer::from_pem_slice(self.key.as_bytes())?))
     }
+}
 
-    fn acceptor(self) -> Result<TlsAcceptor> {
-        let (roots, chain, key) = self.parse()?;
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::new(default_provider())).build()?;
-        let builder = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+/// Returns the settings of a server, if this process uses mTLS.
+pub fn server_config() -> Result<Option<ServerConfig>> {
+    let Some(pem) = Pem::from_environment() else { return Ok(None) };
+    let (roots, chain, key) = pem.parse()?;
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::new(default_provider())).build()?;
+    let builder = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(verifier);
+    Ok(Some(builder.with_single_cert(chain, key)?))
+}
+
+/// Returns the settings that all clients of this process share. They resume no session, so each connection has a full handshake.
+pub fn client_config() -> Result<Option<Arc<ClientConfig>>> {
+    static SHARED: OnceLock<Arc<ClientConfig>> = OnceLock::new();
+    if let (None, Some(pem)) = (SHARED.get(), Pem::from_environment()) {
+        let (roots, chain, key) = pem.parse()?;
+        let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()?
-            .with_client_cert_verifier(verifier);
-        Ok(Arc::new(builder.with_single_cert(chain, key)?).into())
+            .with_root_certificates(roots)
+            .with_client_auth_cert(chain, key)?;
+        config.resumption = Resumption::disabled();
+        SHARED.get_or_init(|| config.into());
     }
+    Ok(SHARED.get().cloned())
 }
 
 pub trait Io: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -72,13 +90,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Io for T {}
 pub async fn connect(address: SocketAddr) -> Result<Box<dyn Io>> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(is_tuned())?;
-    let Some(pem) = Pem::from_environment() else { return Ok(Box::new(stream)) };
-    let (roots, chain, key) = pem.parse()?;
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_client_auth_cert(chain, key)?;
-    let mut stream = TlsConnector::from(Arc::new(config)).connect(SERVER_NAME.try_into()?, stream).await?;
+    let Some(config) = client_config()? else { return Ok(Box::new(stream)) };
+    let mut stream = TlsConnector::from(config).connect(SERVER_NAME.try_into()?, stream).await?;
     // With the default limit, a message of 64 KiB takes two writes.
     if is_tuned() {
         stream.get_mut().1.set_buffer_limit(None);
@@ -93,7 +106,7 @@ where
 {
     let listener = runtime.block_on(TcpListener::bind(ANY_PORT))?;
     let address = listener.local_addr()?;
-    let tls = Pem::from_environment().map(Pem::acceptor).transpose()?;
+    let tls = server_config()?.map(|config| TlsAcceptor::from(Arc::new(config)));
     runtime.spawn(async move {
         while let Ok(stream) = next_connection(&listener, tls.as_ref()).await {
             tokio::spawn(serve(stream));

@@ -1,5 +1,5 @@
 //! Bytes there and back, without framing or encoding: the limit for every RPC system.
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{io, marker::PhantomData, net::SocketAddr, sync::Arc};
 
 use anyhow::{Result, ensure};
 use bytes::{Bytes, BytesMut};
@@ -22,11 +22,11 @@ pub fn serve(runtime: &Runtime) -> Result<SocketAddr> {
 }
 
 /// Without framing, one task sends all the calls in flight as one batch.
-pub fn load(load: Load) -> Result<()> {
-    follow_commands::<Client>(Load { in_flight: 1, ..load }, load.in_flight)
+pub fn load<D: Dial>(load: Load) -> Result<()> {
+    follow_commands::<Client<D>>(Load { in_flight: 1, ..load }, load.in_flight)
 }
 
-async fn serve_connection(mut stream: Box<dyn Io>) -> io::Result<()> {
+pub async fn serve_connection(mut stream: Box<dyn Io>) -> io::Result<()> {
     let mut buffer = Vec::with_capacity(BUFFER_BYTES);
     while stream.read_buf(&mut buffer).await? > 0 {
         stream.write_all(&buffer).await?;
@@ -36,16 +36,30 @@ async fn serve_connection(mut stream: Box<dyn Io>) -> io::Result<()> {
     Ok(())
 }
 
+/// A way to open a connection.
+pub trait Dial: Clone + Send + 'static {
+    fn connect(address: SocketAddr) -> impl Future<Output = Result<Box<dyn Io>>> + Send;
+}
+
+#[derive(Clone)]
+pub struct Direct;
+
+impl Dial for Direct {
+    async fn connect(address: SocketAddr) -> Result<Box<dyn Io>> {
+        net::connect(address).await
+    }
+}
+
 type Halves = (ReadHalf<Box<dyn Io>>, WriteHalf<Box<dyn Io>>);
 
 #[derive(Clone)]
-struct Client(Arc<Mutex<Halves>>);
+struct Client<D>(Arc<Mutex<Halves>>, PhantomData<D>);
 
-impl crate::load::EchoClient for Client {
+impl<D: Dial> crate::load::EchoClient for Client<D> {
     type Record = Record;
 
     async fn connect(load: Load) -> Result<Self> {
-        Ok(Self(Arc::new(Mutex::new(tokio::io::split(net::connect(load.address).await?)))))
+        Ok(Self(Arc::new(Mutex::new(tokio::io::split(D::connect(load.address).await?))), PhantomData))
     }
 
     async fn echo(&mut self, payload: Bytes) -> Result<Bytes> {

@@ -54,6 +54,7 @@ kinds! {
     Payments "100 records with UUIDs and a time" Vec<Payment> = |it| many(it, 100, payment);
     Tree "a tree of 364 nodes" Node = |it| node(it, 5);
     Strings "1,000 strings" Vec<String> = |it| many(it, 1000, word);
+    Points "2,000 points as `[f32; 3]`" Vec<[f32; 3]> = |it| many(it, 2000, |it| [(); 3].map(|()| it.f32()));
     Labels "a map of 1,000 strings" BTreeMap<String, String> = |it| many(it, 1000, |it| (word(it), word(it)));
 }
 

@@ -19,11 +19,12 @@ use tonic::{
     Request, Response, Status, Streaming,
     body::Body,
     client::GrpcService,
+    codec::CompressionEncoding::Gzip,
     codegen::{
         self, BoxFuture, Service, StdError,
         http::{self, uri::PathAndQuery},
     },
-    server::{ClientStreamingService, Grpc, NamedService, ServerStreamingService, UnaryService},
+    server::{ClientStreamingService, Grpc, NamedService, ServerStreamingService, StreamingService, UnaryService},
     transport::{
         Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig, server::TcpIncoming,
     },
@@ -31,8 +32,9 @@ use tonic::{
 use tonic_prost::ProstCodec;
 
 use crate::{
+    interfaces::{Call, ITEMS},
     load::{EchoClient, Load, follow_commands},
-    message::{Record, STREAM_ITEMS},
+    message::{Message, Record, STREAM_ITEMS},
     net::{ANY_PORT, Pem, SERVER_NAME, is_tuned},
     shop::{Basket, is_served},
     transfer,
@@ -44,6 +46,9 @@ const REPEAT_PATH: &str = "/echo.Echo/Repeat";
 const FETCH_PATH: &str = "/echo.Echo/Fetch";
 const DOWNLOAD_PATH: &str = "/echo.Echo/Download";
 const UPLOAD_PATH: &str = "/echo.Echo/Upload";
+const RECORDS_PATH: &str = "/echo.Echo/Records";
+const COUNT_PATH: &str = "/echo.Echo/Count";
+const RELAY_PATH: &str = "/echo.Echo/Relay";
 
 /// Large enough that flow control never holds a call back.
 const WINDOW_BYTES: u32 = 16 << 20;
@@ -101,8 +106,44 @@ impl ClientStreamingService<Bytes> for Transfers {
     type Future = BoxFuture<Response<Bytes>, Status>;
 
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
-        Box::pin(async { Ok(Response::new(transfer::receipt(count_bytes(request.into_inner()).await?))) })
+        Box::pin(async { Ok(Response::new(transfer::receipt(sum(request.into_inner(), Bytes::len).await?))) })
     }
+}
+
+struct Records;
+
+impl ServerStreamingService<Record> for Records {
+    type Response = Record;
+    type ResponseStream = BoxStream<'static, Result<Record, Status>>;
+    type Future = Ready<Result<Response<Self::ResponseStream>, Status>>;
+
+    fn call(&mut self, request: Request<Record>) -> Self::Future {
+        ready(Ok(Response::new(stream::repeat(request.into_inner()).take(ITEMS).map(Ok).boxed())))
+    }
+}
+
+impl ClientStreamingService<Record> for Records {
+    type Response = u64;
+    type Future = BoxFuture<Response<u64>, Status>;
+
+    fn call(&mut self, request: Request<Streaming<Record>>) -> Self::Future {
+        Box::pin(async { Ok(Response::new(sum(request.into_inner(), |_| 1).await? as u64)) })
+    }
+}
+
+impl StreamingService<Record> for Records {
+    type Response = Record;
+    type ResponseStream = Streaming<Record>;
+    type Future = Ready<Result<Response<Streaming<Record>>, Status>>;
+
+    fn call(&mut self, request: Request<Streaming<Record>>) -> Self::Future {
+        ready(Ok(Response::new(request.into_inner())))
+    }
+}
+
+/// Returns a server of records, which uses gzip if its client does.
+fn of_records<Reply: prost::Message + 'static>() -> Grpc<ProstCodec<Reply, Record>> {
+    Grpc::new(ProstCodec::default()).accept_compressed(Gzip).send_compressed(Gzip)
 }
 
 #[derive(Clone)]
@@ -124,9 +165,10 @@ impl Service<http::Request<Body>> for EchoServer {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         match request.uri().path() {
             PATH => Box::pin(async { Ok(Grpc::new(BytesCodec::default()).unary(Mirror, request).await) }),
-            RECORD_PATH => {
-                Box::pin(async { Ok(Grpc::new(ProstCodec::<Record, Record>::default()).unary(Mirror, request).await) })
-            }
+            RECORD_PATH => Box::pin(async { Ok(of_records().unary(Mirror, request).await) }),
+            RECORDS_PATH => Box::pin(async { Ok(of_records().server_streaming(Records, request).await) }),
+            COUNT_PATH => Box::pin(async { Ok(of_records().client_streaming(Records, request).await) }),
+            RELAY_PATH => Box::pin(async { Ok(of_records().streaming(Records, request).await) }),
             REPEAT_PATH => {
                 Box::pin(async { Ok(Grpc::new(ProstCodec::default()).server_streaming(Mirror, request).await) })
             }
@@ -223,7 +265,7 @@ impl<T: Transport> Client<T> {
         self.ready().await?;
         let path = PathAndQuery::from_static(path);
         let items = self.0.server_streaming(Request::new(request), path, BytesCodec::default()).await?;
-        Ok(count_bytes(items.into_inner()).await?)
+        Ok(sum(items.into_inner(), Bytes::len).await?)
     }
 
     async fn unary<M: prost::Message + Default + 'static>(&mut self, path: &'static str, message: M) -> Result<M> {
@@ -237,7 +279,9 @@ impl<T: Transport> EchoClient for Client<T> {
     type Record = Record;
 
     async fn connect(load: Load) -> Result<Self> {
-        Self::to(load.address).await
+        let Self(client) = Self::to(load.address).await?;
+        let has_gzip = matches!(load.message, Message::Other(exchange) if exchange.has_gzip);
+        Ok(Self(if has_gzip { client.accept_compressed(Gzip).send_compressed(Gzip) } else { client }))
     }
 
     fn echo(&mut self, payload: Bytes) -> impl Future<Output = Result<Bytes>> + Send {
@@ -246,6 +290,21 @@ impl<T: Transport> EchoClient for Client<T> {
 
     fn echo_record(&mut self, record: Record) -> impl Future<Output = Result<Record>> + Send {
         self.unary(RECORD_PATH, record)
+    }
+
+    async fn stream_records(&mut self, call: Call, record: Record) -> Result<usize> {
+        self.ready().await?;
+        let (path, codec) = (PathAndQuery::from_static, ProstCodec::<Record, Record>::default());
+        let copies = |record| Request::new(stream::repeat(record).take(ITEMS));
+        let replies = match call {
+            Call::ServerStream => self.0.server_streaming(Request::new(record), path(RECORDS_PATH), codec).await?,
+            Call::BidiStream => self.0.streaming(copies(record), path(RELAY_PATH), codec).await?,
+            _ => {
+                let count = self.0.client_streaming(copies(record), path(COUNT_PATH), ProstCodec::<_, u64>::default());
+                return Ok(count.await?.into_inner() as usize);
+            }
+        };
+        Ok(sum(replies.into_inner(), |_| 1).await?)
     }
 
     fn place(&mut self, basket: Basket) -> impl Future<Output = Result<Basket>> + Send {
@@ -272,11 +331,11 @@ impl<T: Transport> EchoClient for Client<T> {
     }
 }
 
-/// Returns the sum of the items' lengths.
-async fn count_bytes(mut items: Streaming<Bytes>) -> Result<usize, Status> {
-    let mut bytes = 0;
+/// Returns the sum of the items' sizes.
+async fn sum<T>(mut items: Streaming<T>, size: fn(&T) -> usize) -> Result<usize, Status> {
+    let mut sum = 0;
     while let Some(item) = items.message().await? {
-        bytes += item.len();
+        sum += size(&item);
     }
-    Ok(bytes)
+    Ok(sum)
 }

@@ -1,9 +1,10 @@
 //! `proconsul-rpc` with a service trait. The echo opts into the turn of its connection, and the shop has the defaults.
 use std::{future::pending, iter::repeat_n, net::SocketAddr};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use bytes::Bytes;
 use echo_peers::{
+    interfaces::{Call, ITEMS},
     load::{self, Load},
     message::{Message, Record, STREAM_ITEMS},
     net::{ANY_PORT, Pem, is_tuned},
@@ -37,6 +38,14 @@ trait Values {
     async fn mirror(&self, value: Value) -> Value {
         value
     }
+
+    async fn records(&self, record: Record) -> proconsul_rpc::Result<Streaming<Record>> {
+        Ok(Streaming::of(repeat_n(record, ITEMS)))
+    }
+
+    async fn count(&self, records: Streaming<Record>) -> proconsul_rpc::Result<usize> {
+        sum(records, |_| 1).await
+    }
 }
 
 struct Mirror;
@@ -67,7 +76,7 @@ impl Typed for Mirror {
     }
 
     async fn upload(&self, chunks: Streaming<Bytes>) -> proconsul_rpc::Result<Bytes> {
-        Ok(transfer::receipt(count_bytes(chunks).await?))
+        Ok(transfer::receipt(sum(chunks, Bytes::len).await?))
     }
 }
 
@@ -132,12 +141,20 @@ impl load::EchoClient for Client {
         Ok(self.values.mirror(value).await?)
     }
 
+    async fn stream_records(&mut self, call: Call, record: Record) -> Result<usize> {
+        match call {
+            Call::ServerStream => Ok(sum(self.values.records(record).await?, |_| 1).await?),
+            Call::ClientStream => Ok(self.values.count(Streaming::of(repeat_n(record, ITEMS))).await?),
+            _ => bail!("this trait has no bidirectional stream"),
+        }
+    }
+
     async fn place(&mut self, basket: Basket) -> Result<Basket> {
         shop::place(&self.shop, basket).await
     }
 
     async fn repeat(&mut self, payload: Bytes) -> Result<usize> {
-        Ok(count_bytes(self.typed.repeat(payload).await?).await?)
+        Ok(sum(self.typed.repeat(payload).await?, Bytes::len).await?)
     }
 
     async fn fetch(&mut self, request: Bytes) -> Result<Bytes> {
@@ -145,7 +162,7 @@ impl load::EchoClient for Client {
     }
 
     async fn download(&mut self, request: Bytes) -> Result<usize> {
-        Ok(count_bytes(self.typed.download(request).await?).await?)
+        Ok(sum(self.typed.download(request).await?, Bytes::len).await?)
     }
 
     async fn upload(&mut self, bytes: usize) -> Result<Bytes> {
@@ -153,11 +170,14 @@ impl load::EchoClient for Client {
     }
 }
 
-/// Returns the sum of the items' lengths.
-async fn count_bytes<E: Send + 'static>(mut items: Streaming<Bytes, E>) -> Result<usize, E> {
-    let mut bytes = 0;
+/// Returns the sum of the items' sizes.
+async fn sum<T: Send + 'static, E: Send + 'static>(
+    mut items: Streaming<T, E>,
+    size: fn(&T) -> usize,
+) -> Result<usize, E> {
+    let mut sum = 0;
     while let Some(item) = items.message().await? {
-        bytes += item.len();
+        sum += size(&item);
     }
-    Ok(bytes)
+    Ok(sum)
 }
