@@ -25,6 +25,7 @@ enum Tree {
     Change(Option<Option<u8>>, Option<u8>),
     Keyed(BTreeMap<i8, Bytes>),
     Node { name: String, children: Vec<Tree>, extra: Option<Buffered> },
+    Rows(Vec<[i16; 2]>, Vec<Vec<u8>>),
 }
 
 #[derive(Serialize, Deserialize)]

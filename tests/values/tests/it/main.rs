@@ -36,7 +36,7 @@ enum Node {
     Addresses(IpAddr, SocketAddrV6),
     Data(Uuid, Bytes),
     Wide(u128, f32),
-    Numbers(Vec<u8>, Vec<i64>, Vec<f32>, [u16; 20]),
+    Numbers(Vec<u8>, Vec<i64>, Vec<f32>, [u16; 20], Vec<(i32, i32)>),
     Nulls(Option<Option<u8>>, Option<()>),
     Ordered(IndexMap<String, Node>),
     ByDate(IndexMap<Date, Node>),
@@ -109,7 +109,8 @@ fn node(random: &mut Rng, depth: u8) -> Node {
             let (count, shift) = (random.usize(..100), random.u8(..64));
             let bytes = (0..count).map(|_| random.u8(..)).collect();
             let integers = (0..count).map(|_| random.i64(..) >> shift).collect();
-            Node::Numbers(bytes, integers, (0..count).map(|_| random.f32()).collect(), [any as u16; 20])
+            let rows = (0..count).map(|_| (random.i32(..) >> (shift / 2), 1)).collect();
+            Node::Numbers(bytes, integers, (0..count).map(|_| random.f32()).collect(), [any as u16; 20], rows)
         }
         11 => Node::Nulls(one_of(random, [None, Some(None), Some(Some(1))]), random.bool().then_some(())),
         17 => Node::Ordered((0..random.u8(..4)).map(|_| (random.u8(..).to_string(), inner(random))).collect()),

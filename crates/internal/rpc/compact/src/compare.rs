@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Length of the part of a name that a path includes. A message has a long name once, for any number of records.
-const HASHED_NAME_BYTES_MAX: usize = 256;
+pub(crate) const HASHED_NAME_BYTES_MAX: usize = 256;
 
 /// What has become of a part with a binary representation.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -204,7 +204,7 @@ impl Walk<'_> {
             let path = hash((path, Step::Element(is_tuple.then_some(position))));
             let element = hash((path, content_hash(tail.first())));
             self.note_field(path, element);
-            sum.wrapping_add(element)
+            sum.wrapping_add(element).wrapping_add(tail.first_row().map_or(0, |row| self.elements(path, row)))
         })
     }
 

@@ -37,7 +37,7 @@ use crate::{
     error::{Cause, UNFIT},
     marker as m,
     packed::Packed,
-    reader::{self, Head, PRECISE_NUMBER, RAW_JSON, Reader},
+    reader::{Blocks, Head, PRECISE_NUMBER, RAW_JSON, Reader},
     table::Table,
 };
 
@@ -47,7 +47,7 @@ struct Decoder<'de> {
     input: Input<'de>,
     reader: Reader<'de>,
     budget: Budget,
-    depth: u16,
+    depth: usize,
     /// The length of `reader.rest` at the last key of a map.
     key_at: usize,
     /// The same at the first entry of that key's map.
@@ -154,20 +154,17 @@ impl<'de> Decoder<'de> {
         Some(*bytes)
     }
 
-    /// Reads a head for a type that wants a list.
+    /// Reads the head of a plain list, if it is next.
     #[inline]
-    fn list_head(&mut self) -> Result<Head<'de>> {
-        match self.reader.rest {
-            [short @ m::FIXLIST..m::FIXSTR, rest @ ..] => {
-                self.reader.rest = rest;
-                Ok(Head::List(usize::from(short - m::FIXLIST)))
-            }
-            [m::PACKED, rest @ ..] => {
-                self.reader.rest = rest;
-                reader::packed(&mut self.reader.rest).map(Head::Packed)
-            }
-            _ => self.reader.head(),
-        }
+    fn list_length(&mut self) -> Option<usize> {
+        let (count, rest) = match *self.reader.rest {
+            [short @ m::FIXLIST..m::FIXSTR, ref rest @ ..] => (usize::from(short - m::FIXLIST), rest),
+            [m::LIST16, a, b, ref rest @ ..] => (u16::from_be_bytes([a, b]).into(), rest),
+            [m::LIST32, a, b, c, d, ref rest @ ..] => (u32::from_be_bytes([a, b, c, d]) as usize, rest),
+            _ => return None,
+        };
+        self.reader.rest = rest;
+        Some(count)
     }
 
     #[inline]
@@ -201,7 +198,7 @@ impl<'de> Decoder<'de> {
     /// Runs `visit` one level deeper.
     #[inline]
     fn within<T>(&mut self, visit: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        if self.depth == DEPTH_MAX {
+        if self.depth == usize::from(DEPTH_MAX) {
             return Err(Cause::TooDeep.into());
         }
         self.depth += 1;
@@ -278,12 +275,8 @@ fn all_read(left: usize) -> Result<()> {
 }
 
 #[cold]
-fn no_tuple(head: Head<'_>, length: usize) -> DecodeError {
-    match head {
-        Head::List(count) => Error::custom(format_args!("{count} elements for an array of {length}")),
-        Head::Packed(list) => no_tuple(Head::List(list.len()), length),
-        other => other.unexpected("a list"),
-    }
+fn no_tuple(count: usize, length: usize) -> DecodeError {
+    Error::custom(format_args!("{count} elements for an array of {length}"))
 }
 
 #[inline]
@@ -402,7 +395,10 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     #[inline]
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.deserialize_str(visitor)
+        match self.reader.short_text(&mut Blocks::default()) {
+            Some(text) => visitor.visit_str(text),
+            None => self.deserialize_str(visitor),
+        }
     }
 
     #[inline]
@@ -469,23 +465,18 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
 
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        match self.list_head()? {
-            Head::List(count) => self.list::<V, true>(count, visitor),
-            Head::Packed(list) => self.typed_packed(list, Counting::AsList, visitor),
-            Head::Bytes(bytes) => self.typed_packed(Packed::of_bytes(bytes), Counting::AsByteString, visitor),
-            other => Err(other.unexpected("a list")),
+        match self.list_length() {
+            Some(count) => self.list::<V, true>(count, visitor),
+            None => self.other_list(None, visitor),
         }
     }
 
     #[inline]
     fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
-        match self.list_head()? {
-            Head::List(count) if count <= length => self.list::<V, false>(count, visitor),
-            Head::Packed(list) if list.len() <= length => self.typed_packed(list, Counting::Free, visitor),
-            Head::Bytes(bytes) if bytes.len() == length => {
-                self.typed_packed(Packed::of_bytes(bytes), Counting::Free, visitor)
-            }
-            other => Err(no_tuple(other, length)),
+        match self.list_length() {
+            Some(count) if count > length => Err(no_tuple(count, length)),
+            Some(count) => self.list::<V, false>(count, visitor),
+            None => self.other_list(Some(length), visitor),
         }
     }
 
@@ -517,9 +508,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
             Head::List(count) => {
                 self.budget.charge_elements(count).and_then(|()| self.list::<V, false>(count, visitor))
             }
-            Head::Packed(list) => {
-                self.budget.charge_elements(list.len()).and_then(|()| self.packed(list, Counting::Free, visitor))
-            }
+            Head::Packed(list) => self.packed_struct(list, visitor),
             Head::Bytes(bytes) => self.packed(Packed::of_bytes(bytes), Counting::AsByteString, visitor),
             _ => self.typed_map(head, false, visitor),
         }

@@ -26,8 +26,8 @@ use crate::{
     marker as m,
     outline::{Omitted, Outline},
     reader::{Head, marks},
-    ser::{Doubts, Reencode, Tuples},
-    survey::null_some_count,
+    ser::{Doubts, HashedParts, Reencode, Tuples},
+    survey::{hash_parts, null_some_count},
 };
 
 /// A value that a `serde_json::Value` takes, and hardly any other type: `[[true]]`.
@@ -58,7 +58,7 @@ pub fn encode_verified<T: Serialize + DeserializeOwned>(
 ) -> Result<Outcome, EncodeError> {
     let start = out.len();
     let (outcome, doubts) = crate::ser::encode(out, version, gaps, value)?;
-    if doubts.has_any() && outcome == Outcome::Written {
+    if (doubts.parts.is_some() || doubts.has_null_some) && outcome == Outcome::Written {
         resolve::<T>(out, start, version, doubts, value).inspect_err(|_| out.truncate(start))?;
     }
     Ok(outcome)
@@ -72,10 +72,15 @@ fn resolve<T: Serialize + DeserializeOwned>(
     doubts: Doubts,
     value: &(impl Serialize + ?Sized),
 ) -> Result<(), EncodeError> {
+    let needs_alternatives = doubts.parts.is_some_and(|parts| !survives_as_text::<T>(&out[start..], parts));
+    if needs_alternatives {
+        out.truncate(start);
+        crate::encode_into(out, version, value)?;
+    }
     if doubts.has_null_some && version >= Version::V2 {
         keep_needed_marks::<T>(out, start)?;
     }
-    if doubts.has_alternatives {
+    if needs_alternatives {
         keep_needed_alternatives::<T>(out, start)?;
     }
     if doubts.has_null_some && version == Version::V1 {
@@ -102,9 +107,51 @@ pub fn check_some_is_kept<T: Serialize>(
     Ok(())
 }
 
+/// As [`check_some_is_kept`], for a sender that cannot read its value back. It cannot see whether a `Deserialize` restores the `Some`.
+///
+/// # Errors
+/// The value has a `Some` of nil.
+#[inline]
+pub fn check_no_null_some(value: &(impl Serialize + ?Sized)) -> Result<(), EncodeError> {
+    const FOR_IDIOM: &str = "If a `deserialize_with` restores the `Some`, call the method through its generated client";
+    if null_some_count(value, true) == 0 {
+        Ok(())
+    } else {
+        Err(EncodeError::Custom(format!("{LOST_SOME}. {FOR_IDIOM}").into()))
+    }
+}
+
 /// Runs a trial at the sender. A type that is only ever sent may have a `Deserialize` that panics.
 fn by_sender<R>(trial: impl FnOnce() -> R) -> Option<R> {
     catch_unwind(AssertUnwindSafe(trial)).ok()
+}
+
+/// Returns true if a `T` that is read from the message, or from its outline, has each of these parts with the same binary representation.
+fn survives_as_text<T: Serialize + DeserializeOwned>(
+    message: &[u8],
+    HashedParts { places, hashes: mut sent }: HashedParts,
+) -> bool {
+    let Some(message) = Opened::of(message).ok().filter(|_| places.len() == sent.len()) else { return false };
+    let mut read = |value: &[u8]| {
+        let (message, mut found) =
+            (Opened { value, alternatives: Vec::new(), ..message }, Vec::with_capacity(sent.len()));
+        by_sender(|| hash_parts(&read_plain::<T>(&message, UNLIMITED, &by_result()).ok()?, &mut found).ok())??;
+        // The result also has the parts that need no trial, and its hash maps have other orders.
+        Some(
+            is_subsequence(&sent, &found) || {
+                sent.sort_unstable();
+                found.sort_unstable();
+                is_subsequence(&sent, &found)
+            },
+        )
+    };
+    let by_outline = |omitted| read(&Outline::of(&message, &places, omitted)?.value);
+    Omitted::ALL.into_iter().find_map(by_outline).or_else(|| read(message.value)).unwrap_or(false)
+}
+
+fn is_subsequence(part: &[u64], whole: &[u64]) -> bool {
+    let mut rest = whole.iter();
+    part.iter().all(|hash| rest.any(|it| it == hash))
 }
 
 /// Removes the marks that `T` does not need. One within an alternative's place stays, so that the place keeps its length.
@@ -137,7 +184,7 @@ fn keep_needed_alternatives<T: Serialize + DeserializeOwned>(
 ) -> Result<(), EncodeError> {
     let Ok(message) = Opened::of(&out[start..]) else { return Ok(()) };
     let by_outline = |omitted| choose_by_outline::<T>(&message, omitted);
-    let outlined = [Omitted::AllLargeValues, Omitted::NothingElse].into_iter().find_map(by_outline);
+    let outlined = Omitted::ALL.into_iter().find_map(by_outline);
     let Some((chosen, status)) = outlined.map(|chosen| (chosen, Status::Needed)).or_else(|| {
         let Trial { decoded: Decoded { result, has_asked, asked_at, .. }, chosen, .. } =
             by_sender(|| choose::<T>(&message, UNLIMITED))?;
@@ -160,10 +207,16 @@ fn choose_by_outline<'m, T: Serialize + DeserializeOwned>(
     message: &Opened<'m>,
     omitted: Omitted,
 ) -> Option<Vec<Alternative<'m>>> {
-    let outline = Outline::of(message, omitted)?;
-    let Trial { decoded, chosen, is_last_resort } = by_sender(|| choose::<T>(&outline.opened(), UNLIMITED))?;
+    let places = Vec::from_iter(message.alternatives.iter().map(|part| part.place.clone()));
+    let Outline { value, places, .. } = Outline::of(message, &places, omitted)?;
+    let moved =
+        message.alternatives.iter().zip(&places).map(|(part, place)| Alternative { place: place.clone(), ..*part });
+    let outline = Opened { value: &value, alternatives: moved.collect(), ..*message };
+    let Trial { decoded, chosen, is_last_resort } = by_sender(|| choose::<T>(&outline, UNLIMITED))?;
+    let original =
+        |part: &Alternative<'_>| message.alternatives[places.partition_point(|it| it.start < part.place.start)].clone();
     let is_conclusive = decoded.result.is_ok() && !is_last_resort && decoded.asked_at.iter().all(|is_asked| *is_asked);
-    is_conclusive.then(|| chosen.iter().map(|part| Alternative { is_direct: true, ..outline.original(part) }).collect())
+    is_conclusive.then(|| chosen.iter().map(|part| Alternative { is_direct: true, ..original(part) }).collect())
 }
 
 /// Decodes a message so that each field is exact, or is what `serde_json` would give. It may serialize the result.

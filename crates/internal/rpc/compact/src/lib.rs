@@ -17,6 +17,7 @@ mod compare; // compares a decoded value with its message
 mod de; // decodes a message
 mod error; // why a message cannot be decoded
 mod exact; // chooses the representations with which a message round-trips
+mod hashers; // for the binary representations of a sender's parts
 mod marker; // the first byte of each kind of value
 mod message; // the envelope, and the parts of a message that is not decoded
 mod outline; // a message without the large values that need no trial
@@ -31,8 +32,8 @@ mod table; // reads the table of shapes, and remembers recent ones
 pub use de::{Budget, ELEMENT_BYTES, Offers};
 pub use error::DecodeError;
 pub use exact::{
-    check_fallback, check_some_is_kept, decode, decode_like, decode_verified, encode_verified, have_same_contents,
-    offers_to, settle,
+    check_fallback, check_no_null_some, check_some_is_kept, decode, decode_like, decode_verified, encode_verified,
+    have_same_contents, offers_to, settle,
 };
 pub use message::{
     ENVELOPE_BYTES, Parts, Version, as_first_version, counted_bytes, declared_length, fits_first_version, is_compact,

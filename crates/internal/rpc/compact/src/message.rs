@@ -169,7 +169,7 @@ impl<'m> Parts<'m> {
 
     /// Splits a piece of the message after its first value.
     pub fn split_first<'b>(&self, bytes: &'b [u8]) -> Option<(&'b [u8], &'b [u8])> {
-        let rest = self.reader.skip_in(bytes).ok()?;
+        let rest = self.reader.after_values(bytes, 1).ok()?;
         Some((&bytes[..bytes.len() - rest.len()], rest))
     }
 

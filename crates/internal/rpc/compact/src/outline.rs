@@ -3,9 +3,11 @@
 //! Only a type's `Deserialize` shows whether a part survives as text, and serde reaches it only through the whole message. So the sender
 //! tries an *outline* first, in which long lists, maps and strings without such a part are empty. A type may refuse that, as an array or
 //! a validated string does. The sender then tries the message itself.
+use std::ops::Range;
+
 use crate::{
     Budget,
-    appendix::{Alternative, Opened},
+    appendix::Opened,
     marker as m,
     reader::{Head, Reader},
 };
@@ -14,7 +16,7 @@ use crate::{
 const KEPT_BYTES_MAX: usize = 256;
 
 /// Most elements of a tuple or an array in serde. A longer list or map hardly depends on its length.
-const FIXED_ELEMENTS_MAX: usize = 32;
+pub(crate) const FIXED_ELEMENTS_MAX: usize = 32;
 
 /// What an outline leaves out, besides the elements of lists and maps that are too long for a tuple.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -23,51 +25,50 @@ pub(crate) enum Omitted {
     NothingElse,
 }
 
-pub(crate) struct Outline<'a, 'm> {
-    message: &'a Opened<'m>,
-    reader: Reader<'m>,
-    omitted: Omitted,
-    value: Vec<u8>,
-    /// The message's alternatives, with their places in `value`.
-    alternatives: Vec<Alternative<'m>>,
+impl Omitted {
+    /// In the order in which a sender tries them.
+    pub(crate) const ALL: [Self; 2] = [Self::AllLargeValues, Self::NothingElse];
 }
 
-impl<'a, 'm> Outline<'a, 'm> {
+pub(crate) struct Outline<'m> {
+    pub(crate) value: Vec<u8>,
+    /// The places of the parts in `value`.
+    pub(crate) places: Vec<Range<usize>>,
+    /// The value of the message, and the places of the parts there.
+    whole: &'m [u8],
+    parts: &'m [Range<usize>],
+    reader: Reader<'m>,
+    omitted: Omitted,
+}
+
+impl<'m> Outline<'m> {
     /// Returns the outline of a message that this process has encoded, unless it would save little.
-    pub(crate) fn of(message: &'a Opened<'m>, omitted: Omitted) -> Option<Self> {
-        if message.value.len() <= KEPT_BYTES_MAX * (message.alternatives.len() + 1) {
+    pub(crate) fn of(message: &Opened<'m>, parts: &'m [Range<usize>], omitted: Omitted) -> Option<Self> {
+        let whole = message.value;
+        if whole.len() <= KEPT_BYTES_MAX * (parts.len() + 1) {
             return None;
         }
-        let reader = Reader::new(message.value, message.table, &mut Budget::of_reply(usize::MAX)).ok()?;
-        let mut outline = Self { message, reader, omitted, value: Vec::new(), alternatives: Vec::new() };
-        let is_whole = outline.add_value().is_some() && outline.alternatives.len() == message.alternatives.len();
+        let reader = Reader::new(whole, message.table, &mut Budget::of_reply(usize::MAX)).ok()?;
+        let mut outline = Self { value: Vec::new(), places: Vec::new(), whole, parts, reader, omitted };
+        let is_whole = outline.add_value().is_some() && outline.places.len() == parts.len();
         outline.reader.shapes.give_back();
-        (is_whole && outline.value.len() < message.value.len() / 2).then_some(outline)
-    }
-
-    pub(crate) fn opened(&self) -> Opened<'_> {
-        Opened { value: &self.value, alternatives: self.alternatives.clone(), ..*self.message }
-    }
-
-    /// Returns the message's alternative for one of the outline.
-    pub(crate) fn original(&self, part: &Alternative<'_>) -> Alternative<'m> {
-        self.message.alternatives[self.alternatives.partition_point(|it| it.place.start < part.place.start)].clone()
+        (is_whole && outline.value.len() < whole.len() / 2).then_some(outline)
     }
 
     fn offset(&self) -> usize {
-        self.message.value.len() - self.reader.rest.len()
+        self.whole.len() - self.reader.rest.len()
     }
 
-    fn next_part(&self) -> Option<&'a Alternative<'m>> {
-        self.message.alternatives.get(self.alternatives.len())
+    fn next_part(&self) -> Option<&'m Range<usize>> {
+        self.parts.get(self.places.len())
     }
 
     fn add_value(&mut self) -> Option<()> {
-        let (from, start, parts) = (self.offset(), self.value.len(), self.alternatives.len());
-        if let Some(part) = self.next_part().filter(|part| part.place.start == from) {
-            self.value.extend_from_slice(&self.message.value[part.place.clone()]);
-            self.alternatives.push(Alternative { place: start..self.value.len(), ..*part });
-            self.reader.rest = &self.message.value[part.place.end..];
+        let (from, start, parts) = (self.offset(), self.value.len(), self.places.len());
+        if let Some(part) = self.next_part().filter(|part| part.start == from) {
+            self.value.extend_from_slice(&self.whole[part.clone()]);
+            self.places.push(start..self.value.len());
+            self.reader.rest = &self.whole[part.end..];
             return Some(());
         }
         let head = self.reader.head().ok()?;
@@ -84,10 +85,9 @@ impl<'a, 'm> Outline<'a, 'm> {
         };
         let is_long_list = matches!(head, Head::Packed(list) if list.len() > FIXED_ELEMENTS_MAX);
         let may_omit = !empty.is_empty() && (self.omitted == Omitted::AllLargeValues || is_long_list);
-        let is_omitted =
-            |this: &Self| may_omit && this.offset() - from > KEPT_BYTES_MAX && this.alternatives.len() == parts;
+        let is_omitted = |this: &Self| may_omit && this.offset() - from > KEPT_BYTES_MAX && this.places.len() == parts;
         if !is_omitted(self) {
-            self.value.extend_from_slice(&self.message.value[from..self.offset()]);
+            self.value.extend_from_slice(&self.whole[from..self.offset()]);
             (0..values).try_for_each(|_| self.add_value())?;
         }
         if is_omitted(self) {
@@ -101,15 +101,18 @@ impl<'a, 'm> Outline<'a, 'm> {
     fn add_some(&mut self, marker: u8, count: usize, values: usize) -> Option<()> {
         let (start, mut kept) = (self.value.len(), 0_u32);
         self.value.extend_from_slice(&[marker, 0, 0, 0, 0]);
+        // The position is a local variable, because this loop is most of the work.
+        let (mut rest, mut next_part) = (self.reader.rest, self.next_part());
         for _ in 0..count {
-            let element = self.reader.rest;
-            self.reader.skip(values).ok()?;
-            if self.next_part().is_some_and(|part| part.place.start < self.offset()) {
+            let element = rest;
+            rest = self.reader.after_values(rest, values).ok()?;
+            if next_part.is_some_and(|part| part.start < self.whole.len() - rest.len()) {
                 self.reader.rest = element;
                 (0..values).try_for_each(|_| self.add_value())?;
-                kept += 1;
+                (kept, next_part) = (kept + 1, self.next_part());
             }
         }
+        self.reader.rest = rest;
         self.value[start + 1..start + 5].copy_from_slice(&kept.to_be_bytes());
         Some(())
     }

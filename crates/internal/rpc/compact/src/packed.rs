@@ -1,19 +1,22 @@
-//! A list of one kind of number, whose elements have no markers.
+//! A list of one kind of number, or of *rows* of equally many such numbers. Its elements have no markers.
 //!
 //! ```text
-//! c7 | class and width | head of a list | elements, little-endian
+//! c7 | class and width | numbers in a row, if it has rows | head of a list | numbers, little-endian
 //! ```
 //!
 //! It means the same as the plain list of its elements. So a reader cannot tell which width the sender has chosen.
 use crate::reader::Head;
 
-/// The class of a packed list's numbers in the high four bits, and their width in bytes in the low four.
+/// What the elements of a packed list are. The low byte has the class of the numbers in its high four bits, and their width in bytes in
+/// the low four. The high byte has the number of columns, or 0 if each element is one number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Kind(u8);
+pub(crate) struct Kind(u16);
 
 impl Kind {
-    const SIGNED: u8 = 0x10;
-    const FLOAT: u8 = 0x20;
+    const SIGNED: u16 = 0x10;
+    const FLOAT: u16 = 0x20;
+    /// Only in a message: the number of columns follows.
+    const ROWS: u8 = 0x40;
 
     pub(crate) const U8: Self = Self(1);
     pub(crate) const U16: Self = Self(2);
@@ -26,18 +29,45 @@ impl Kind {
     pub(crate) const F32: Self = Self(Self::FLOAT | 4);
     pub(crate) const F64: Self = Self(Self::FLOAT | 8);
 
-    /// An integer may have any width from 1 to 8.
+    /// Reads a kind from the front of `rest`. An integer may have any width from 1 to 8.
     #[inline]
-    pub(crate) fn from_byte(byte: u8) -> Option<Self> {
-        let kind = Self(byte);
-        (matches!(byte & !Self::SIGNED, 1..=8) || matches!(kind, Self::F32 | Self::F64)).then_some(kind)
+    pub(crate) fn read(rest: &mut &[u8]) -> Option<Self> {
+        let &byte = rest.split_off_first()?;
+        let number = Some(Self(u16::from(byte & !Self::ROWS)))
+            .filter(|kind| matches!(kind.0 & !Self::SIGNED, 1..=8) || matches!(*kind, Self::F32 | Self::F64))?;
+        if byte & Self::ROWS == 0 { Some(number) } else { number.in_rows(*rest.split_off_first()?) }
     }
 
+    /// Returns the first byte of the kind in a message.
     #[inline]
     pub(crate) fn to_byte(self) -> u8 {
-        self.0
+        self.0 as u8 | if self.columns() > 0 { Self::ROWS } else { 0 }
     }
 
+    /// Returns the kind of rows that have `columns` of these numbers.
+    #[inline]
+    pub(crate) fn in_rows(self, columns: u8) -> Option<Self> {
+        (columns >= 2 && self.columns() == 0).then_some(Self(self.0 | u16::from(columns) << 8))
+    }
+
+    #[inline]
+    pub(crate) fn columns(self) -> usize {
+        usize::from(self.0 >> 8)
+    }
+
+    /// Returns the kind of the numbers, whether they are in rows or not.
+    #[inline]
+    pub(crate) fn number(self) -> Self {
+        Self(self.0 & 0xff)
+    }
+
+    /// Returns the length of an element.
+    #[inline]
+    pub(crate) fn stride(self) -> usize {
+        self.width() * self.columns().max(1)
+    }
+
+    /// Returns the length of a number.
     #[inline]
     pub(crate) fn width(self) -> usize {
         usize::from(self.0 & 0x0f)
@@ -45,7 +75,7 @@ impl Kind {
 
     #[inline]
     pub(crate) fn with_width(self, width: usize) -> Self {
-        Self(self.0 & 0xf0 | width as u8)
+        Self(self.0 & !0x0f | width as u16)
     }
 
     #[inline]
@@ -59,7 +89,7 @@ impl Kind {
     }
 }
 
-/// The elements of a packed list. The length of `bytes` is a multiple of the width.
+/// The elements of a packed list. The length of `bytes` is a multiple of the stride.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Packed<'de> {
     pub(crate) kind: Kind,
@@ -75,10 +105,10 @@ impl<'de> Packed<'de> {
 
     #[inline]
     pub(crate) fn len(self) -> usize {
-        if self.kind == Kind::U8 { self.bytes.len() } else { self.bytes.len() / self.kind.width() }
+        if self.kind == Kind::U8 { self.bytes.len() } else { self.bytes.len() / self.kind.stride() }
     }
 
-    /// Returns the bits of the first element. A signed one is extended to 64 bits.
+    /// Returns the bits of the first number. A signed one is extended to 64 bits.
     #[inline]
     pub(crate) fn first_bits(self) -> u64 {
         let window = match self.bytes.first_chunk() {
@@ -90,9 +120,19 @@ impl<'de> Packed<'de> {
         if self.kind.is_signed() { (high.cast_signed() >> unused).cast_unsigned() } else { high >> unused }
     }
 
-    /// Returns the head that the first element has in a plain list.
+    /// Returns the first element if it is a row.
     #[inline]
-    pub(crate) fn first(self) -> Head<'static> {
+    pub(crate) fn first_row(self) -> Option<Self> {
+        let bytes = self.bytes.get(..self.kind.stride()).filter(|_| self.kind.columns() > 0)?;
+        Some(Self { kind: self.kind.number(), bytes })
+    }
+
+    /// Returns the head that the first element has by itself.
+    #[inline]
+    pub(crate) fn first(self) -> Head<'de> {
+        if let Some(row) = self.first_row() {
+            return Head::Packed(row);
+        }
         let bits = self.first_bits();
         match self.kind {
             Kind::F32 => Head::F32(f32::from_bits(bits as u32)),
@@ -102,7 +142,7 @@ impl<'de> Packed<'de> {
         }
     }
 
-    /// Returns the length that the first element has in a plain list.
+    /// Returns the length that the first number has in a plain list.
     #[inline]
     pub(crate) fn first_plain_bytes(self) -> usize {
         if self.kind.is_float() {
@@ -119,6 +159,6 @@ impl<'de> Packed<'de> {
     /// Returns the list from each of its elements on.
     #[inline]
     pub(crate) fn tails(self) -> impl Iterator<Item = Self> {
-        (0..self.len()).map(move |index| Self { bytes: &self.bytes[index * self.kind.width()..], ..self })
+        (0..self.len()).map(move |index| Self { bytes: &self.bytes[index * self.kind.stride()..], ..self })
     }
 }

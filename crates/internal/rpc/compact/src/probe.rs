@@ -1,11 +1,11 @@
-//! Finds out whether a value is written as a number or as nil, without writing it.
+//! Finds out whether a value is written as a number, as a row of numbers, as a byte string or as nil, without encoding it.
 //!
 //! The probe stops a `Serialize` at its first call. Once that is inlined, the result is a constant for most types.
 use std::{cell::Cell, fmt::Display};
 
 use serde::{
     Serialize, Serializer,
-    ser::{Error, Impossible},
+    ser::{self, Error, Impossible},
 };
 
 use crate::packed::Kind;
@@ -22,8 +22,13 @@ impl Number {
     /// Returns `None` for any other value, and for a number that has two representations.
     #[inline]
     pub(crate) fn of<T: Serialize + ?Sized>(value: &T) -> Option<Self> {
+        Self::probed(value, None)
+    }
+
+    #[inline]
+    fn probed<T: Serialize + ?Sized>(value: &T, row: Option<&mut [u8]>) -> Option<Self> {
         let is_asked = Cell::new(false);
-        value.serialize(Probe { is_asked: &is_asked }).ok()?.filter(|_| !is_asked.get())
+        value.serialize(Probe { row, ..Probe::new(&is_asked) }).ok()?.filter(|_| !is_asked.get())
     }
 
     #[inline]
@@ -32,14 +37,83 @@ impl Number {
     }
 }
 
+/// Writes a number, or a tuple or an array of one kind of number, to the start of `slot`, and returns its kind as an element of a packed
+/// list. Returns `None` for any other value, and if it does not fit.
+#[inline]
+pub(crate) fn write_element<T: Serialize + ?Sized>(value: &T, slot: &mut [u8]) -> Option<Kind> {
+    let element = Number::probed(value, Some(slot))?;
+    if element.kind.columns() == 0 {
+        slot.get_mut(..element.kind.width())?.copy_from_slice(element.bytes());
+    }
+    Some(element.kind)
+}
+
 /// Returns true for `None`, `()` and a JSON null, also within `Some` or a newtype.
 #[inline]
 pub(crate) fn is_null<T: Serialize + ?Sized>(value: &T) -> bool {
-    matches!(value.serialize(Probe { is_asked: &Cell::new(false) }), Ok(None))
+    matches!(value.serialize(Probe::new(&Cell::new(false))), Ok(None))
 }
+
+/// Returns true if the binary representation of a value is a byte string that passes `test`.
+#[inline]
+pub(crate) fn is_byte_string<T: Serialize + ?Sized>(value: &T, test: impl Fn(&[u8]) -> bool) -> bool {
+    let is_passed = Cell::new(false);
+    let on_bytes = |bytes: &[u8]| is_passed.set(test(bytes));
+    let _it_is_no_number = value.serialize(Probe { on_bytes: Some(&on_bytes), ..Probe::new(&Cell::new(false)) });
+    is_passed.get()
+}
+
+type OnBytes<'a> = &'a dyn Fn(&[u8]);
 
 struct Probe<'a> {
     is_asked: &'a Cell<bool>,
+    /// The place for the numbers of a row. Without it, a tuple is refused.
+    row: Option<&'a mut [u8]>,
+    /// With it, the probe is not human-readable.
+    on_bytes: Option<OnBytes<'a>>,
+}
+
+impl<'a> Probe<'a> {
+    #[inline]
+    fn new(is_asked: &'a Cell<bool>) -> Self {
+        Self { is_asked, row: None, on_bytes: None }
+    }
+}
+
+/// Writes the numbers of a row. Its result has only their kind.
+struct Row<'a> {
+    slot: &'a mut [u8],
+    kind: Option<Kind>,
+    count: usize,
+}
+
+macro_rules! rows {
+    ($($trait:ident $method:ident,)*) => {$(
+        impl ser::$trait for Row<'_> {
+            type Ok = Option<Number>;
+            type Error = Other;
+
+            #[cfg_attr(not(debug_assertions), inline(always))]
+            fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Other> {
+                let number = Number::of(value).filter(|it| *self.kind.get_or_insert(it.kind) == it.kind).ok_or(Other)?;
+                let start = self.count * number.kind.width();
+                self.slot.get_mut(start..start + number.kind.width()).ok_or(Other)?.copy_from_slice(number.bytes());
+                self.count += 1;
+                Ok(())
+            }
+
+            #[inline]
+            fn end(self) -> Probed {
+                let kind = self.kind.zip(self.count.try_into().ok()).and_then(|(kind, columns)| kind.in_rows(columns));
+                Ok(Some(Number { kind: kind.ok_or(Other)?, bytes: [0; 8] }))
+            }
+        }
+    )*};
+}
+
+rows! {
+    SerializeTuple serialize_element,
+    SerializeTupleStruct serialize_field,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -75,12 +149,12 @@ macro_rules! others {
     )*};
 }
 
-impl Serializer for Probe<'_> {
+impl<'a> Serializer for Probe<'a> {
     type Ok = Option<Number>;
     type Error = Other;
     type SerializeSeq = Never;
-    type SerializeTuple = Never;
-    type SerializeTupleStruct = Never;
+    type SerializeTuple = Row<'a>;
+    type SerializeTupleStruct = Row<'a>;
     type SerializeTupleVariant = Never;
     type SerializeMap = Never;
     type SerializeStruct = Never;
@@ -89,7 +163,7 @@ impl Serializer for Probe<'_> {
     #[inline]
     fn is_human_readable(&self) -> bool {
         self.is_asked.set(true);
-        true
+        self.on_bytes.is_none()
     }
 
     numbers! {
@@ -110,17 +184,30 @@ impl Serializer for Probe<'_> {
         serialize_char(char) -> Self::Ok,
         serialize_str(&str) -> Self::Ok,
         collect_str<T: Display>(&T) -> Self::Ok,
-        serialize_bytes(&[u8]) -> Self::Ok,
         serialize_unit_struct(&str) -> Self::Ok,
         serialize_unit_variant(&str, u32, &str) -> Self::Ok,
         serialize_newtype_variant<T: Serialize>(&str, u32, &str, &T) -> Self::Ok,
         serialize_seq(Option<usize>) -> Never,
-        serialize_tuple(usize) -> Never,
-        serialize_tuple_struct(&str, usize) -> Never,
         serialize_tuple_variant(&str, u32, &str, usize) -> Never,
         serialize_map(Option<usize>) -> Never,
         serialize_struct(&str, usize) -> Never,
         serialize_struct_variant(&str, u32, &str, usize) -> Never,
+    }
+
+    #[inline]
+    fn serialize_bytes(self, bytes: &[u8]) -> Probed {
+        self.on_bytes.inspect(|on_bytes| on_bytes(bytes));
+        Err(Other)
+    }
+
+    #[inline]
+    fn serialize_tuple(self, _: usize) -> Result<Row<'a>, Other> {
+        Ok(Row { slot: self.row.ok_or(Other)?, kind: None, count: 0 })
+    }
+
+    #[inline]
+    fn serialize_tuple_struct(self, _: &str, length: usize) -> Result<Row<'a>, Other> {
+        self.serialize_tuple(length)
     }
 
     #[inline]

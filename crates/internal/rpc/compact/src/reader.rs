@@ -126,15 +126,16 @@ fn content<'de>(length: usize, rest: &mut &'de [u8]) -> Result<&'de [u8]> {
 /// Reads what follows the marker of a packed list.
 #[inline(never)]
 pub(crate) fn packed<'de>(rest: &mut &'de [u8]) -> Result<Packed<'de>> {
-    let &[kind, head] = take(rest)?;
-    let Some(kind) = Kind::from_byte(kind) else { return Err(Cause::NoValue(kind).into()) };
+    let &[first] = take(&mut { *rest })?;
+    let Some(kind) = Kind::read(rest) else { return Err(Cause::NoValue(first).into()) };
+    let &[head] = take(rest)?;
     let count = match head {
         m::FIXLIST..m::FIXSTR => usize::from(head - m::FIXLIST),
         m::LIST16 => length::<2>(rest)?,
         m::LIST32 => length::<4>(rest)?,
         _ => return Err(Cause::NoValue(head).into()),
     };
-    Ok(Packed { kind, bytes: content(count.saturating_mul(kind.width()), rest)? })
+    Ok(Packed { kind, bytes: content(count.saturating_mul(kind.stride()), rest)? })
 }
 
 /// Reads what follows a mark: further marks, and nil.
@@ -164,6 +165,13 @@ pub(crate) fn name<'de>(names: &mut &'de [u8]) -> Result<&'de [u8]> {
     }
 }
 
+const BLOCKS_BYTES: usize = 32;
+
+/// Room for the copy of [a short string](Reader::short_text).
+#[derive(Default)]
+#[repr(align(16))]
+pub(crate) struct Blocks([u8; BLOCKS_BYTES]);
+
 #[derive(Debug)]
 pub(crate) struct Reader<'de> {
     /// What is left of the value.
@@ -183,6 +191,23 @@ impl<'de> Reader<'de> {
         Head::read(&mut self.rest)
     }
 
+    /// Reads a short string for a type that keeps it. Returns `None`, and reads nothing, for any other value and near the end.
+    ///
+    /// `str::from_utf8` takes the bytes before and behind its aligned blocks one by one, in loops whose lengths the processor cannot
+    /// predict. A copy that is padded with zeros consists of whole blocks.
+    #[inline(never)]
+    pub(crate) fn short_text<'b>(&mut self, copy: &'b mut Blocks) -> Option<&'b str> {
+        static MASKS: [[u8; BLOCKS_BYTES]; 2] = [[0xff; BLOCKS_BYTES], [0; BLOCKS_BYTES]];
+        let [head @ m::FIXSTR..=m::FIXSTR_LAST, rest @ ..] = self.rest else { return None };
+        let length = usize::from(head - m::FIXSTR);
+        let (window, mask) =
+            (rest.get(..BLOCKS_BYTES)?, &MASKS.as_flattened()[BLOCKS_BYTES - length..][..BLOCKS_BYTES]);
+        copy.0 = std::array::from_fn(|at| window[at] & mask[at]);
+        let text = str::from_utf8(&copy.0).ok()?.get(..length)?;
+        self.rest = &rest[length..];
+        Some(text)
+    }
+
     #[inline]
     pub(crate) fn shape(&self, number: usize) -> Result<Shape<'de>> {
         self.shapes.get(number).ok_or_else(|| Cause::NoShape(number).into())
@@ -198,23 +223,27 @@ impl<'de> Reader<'de> {
 
     /// Skips `count` values.
     pub(crate) fn skip(&mut self, count: usize) -> Result<()> {
-        for _ in 0..count {
-            self.rest = self.skip_in(self.rest)?;
-        }
+        self.rest = self.after_values(self.rest, count)?;
         Ok(())
     }
 
-    /// Returns what follows the first value of `bytes`. It does not recurse, and each step consumes a byte.
-    pub(crate) fn skip_in<'b>(&self, mut bytes: &'b [u8]) -> Result<&'b [u8]> {
-        let mut left = 1_usize;
-        while left > 0 {
-            let parts = match Head::read(&mut bytes)? {
+    /// Returns what follows the first `count` values of `bytes`. It does not recurse, and each step consumes a byte.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    pub(crate) fn after_values<'b>(&self, mut bytes: &'b [u8], mut count: usize) -> Result<&'b [u8]> {
+        while count > 0 {
+            count -= 1;
+            if let [head @ m::FIXSTR..=m::FIXSTR_LAST, rest @ ..] = bytes
+                && let Some(rest) = rest.get(usize::from(head - m::FIXSTR)..)
+            {
+                bytes = rest;
+                continue;
+            }
+            count = count.saturating_add(match Head::read(&mut bytes)? {
                 Head::List(count) => count,
                 Head::Map(count) => count.saturating_mul(2),
                 Head::Record(number) => self.shape(number)?.count,
                 _ => 0,
-            };
-            left = (left - 1).saturating_add(parts);
+            });
         }
         Ok(bytes)
     }

@@ -10,6 +10,7 @@ use std::{any::type_name, cell::Cell, fmt::Display, io::Write, ops::Range};
 use proconsul_msgpack::{DEPTH_MAX, EncodeError};
 use serde::{Serialize, Serializer, ser::Error};
 
+pub(crate) use self::two_forms::HashedParts;
 use self::{
     containers::{Fields, Items},
     put::Counted,
@@ -51,21 +52,13 @@ pub fn encode_into<T: Serialize + ?Sized>(
 }
 
 /// What only a trial of the sender's type can decide.
-#[derive(Clone, Copy)]
 pub(crate) struct Doubts {
-    pub(crate) has_alternatives: bool,
+    pub(crate) parts: Option<HashedParts>,
     pub(crate) has_null_some: bool,
 }
 
-impl Doubts {
-    #[inline]
-    pub(crate) fn has_any(self) -> bool {
-        self.has_alternatives || self.has_null_some
-    }
-}
-
-/// As [`encode_into`], for a sender that resolves the doubts. With `gaps`, which must be empty, lent byte strings are left out of a
-/// message without doubts.
+/// As [`encode_into`], for a sender that resolves the doubts. It writes no alternatives, so a message with doubtful parts may be unfit
+/// to be sent. With `gaps`, which must be empty, lent byte strings are left out of a message without doubts.
 #[inline]
 pub(crate) fn encode<T: Serialize + ?Sized>(
     out: &mut Vec<u8>,
@@ -74,9 +67,10 @@ pub(crate) fn encode<T: Serialize + ?Sized>(
     value: &T,
 ) -> Result<(Outcome, Doubts), EncodeError> {
     let mut encoder = Encoder::begin(out, version, gaps);
-    encoder.two_forms.trusts_known_texts = version >= Version::V2;
+    encoder.two_forms.hashes = Some(Vec::new());
     let result = encoder.value(value);
-    Ok((encoder.finish(result)?, encoder.doubts()))
+    let outcome = encoder.finish(result)?;
+    Ok((outcome, Doubts { parts: encoder.two_forms.take_hashed(encoder.start), has_null_some: encoder.has_null_some }))
 }
 
 /// How an encoder writes the head of a tuple.
@@ -123,9 +117,12 @@ struct Encoder<'o> {
     /// The position of the envelope.
     start: usize,
     shapes: Shapes,
-    depth: u16,
+    /// With 16 bits, the compiler would load more than it has stored, which stalls the processor in each container.
+    depth: usize,
     /// The type whose `Serialize` was called last.
     current: &'static str,
+    /// The type that has asked last for the kind of format. Its name is searched only once.
+    last_asking: Cell<&'static str>,
     needs_dialect: Cell<bool>,
     two_forms: TwoForms,
     /// A `Some` has had nil as its content.
@@ -140,7 +137,7 @@ impl<'o> Encoder<'o> {
     fn begin(out: &'o mut Vec<u8>, version: Version, gaps: Option<&'o mut Gaps>) -> Self {
         let start = out.len();
         out.extend_from_slice(&[0; ENVELOPE_BYTES]);
-        let (needs_dialect, two_forms) = Default::default();
+        let (last_asking, needs_dialect, two_forms) = Default::default();
         Self {
             out: std::mem::take(out),
             target: out,
@@ -148,6 +145,7 @@ impl<'o> Encoder<'o> {
             shapes: Shapes::default(),
             depth: 0,
             current: "",
+            last_asking,
             needs_dialect,
             two_forms,
             has_null_some: false,
@@ -159,7 +157,8 @@ impl<'o> Encoder<'o> {
 
     #[inline]
     fn finish(&mut self, result: Result) -> Result<Outcome> {
-        if self.gaps.is_some() && (self.doubts().has_any() || self.needs_dialect.get() || result.is_err()) {
+        let has_doubts = self.two_forms.has_alternatives() || self.has_null_some;
+        if self.gaps.is_some() && (has_doubts || self.needs_dialect.get() || result.is_err()) {
             self.fill_gaps();
         }
         std::mem::swap(self.target, &mut self.out);
@@ -183,11 +182,6 @@ impl<'o> Encoder<'o> {
         result.map(|()| Outcome::Written).inspect_err(|_| out.truncate(start))
     }
 
-    #[inline]
-    fn doubts(&self) -> Doubts {
-        Doubts { has_alternatives: self.two_forms.has_alternatives(), has_null_some: self.has_null_some }
-    }
-
     /// Makes the message whole, because doubts are resolved by decoding it.
     #[cold]
     fn fill_gaps(&mut self) {
@@ -203,17 +197,7 @@ impl<'o> Encoder<'o> {
         self.current = type_name::<T>();
         let is_nested = self.two_forms.is_asked.get();
         let result = value.serialize(&mut *self);
-        if is_nested || !self.two_forms.is_asked.get() { result } else { self.value_again(value, result) }
-    }
-
-    #[cold]
-    fn value_again<T: Serialize + ?Sized>(&mut self, value: &T, mut result: Result) -> Result {
-        loop {
-            if let Some(result) = self.after_asking(result) {
-                return result;
-            }
-            result = value.serialize(&mut *self);
-        }
+        if is_nested || !self.two_forms.is_asked.get() { result } else { self.end_part(value, result) }
     }
 
     /// Ends a record whose shape is new to the message, or has a long number, or that has no shape.
@@ -245,7 +229,7 @@ impl<'o> Encoder<'o> {
     #[inline]
     fn enter(&mut self) -> Result {
         self.depth += 1;
-        if self.depth > DEPTH_MAX { Err(too_deep()) } else { Ok(()) }
+        if self.depth > DEPTH_MAX.into() { Err(too_deep()) } else { Ok(()) }
     }
 
     /// Begins a variant with content, which is a record with one field.
@@ -269,7 +253,7 @@ impl<'o> Encoder<'o> {
         if self.version == Version::V1 {
             return Ok(());
         }
-        if usize::from(self.depth) + self.out.len() - start > usize::from(DEPTH_MAX) {
+        if self.depth + self.out.len() - start > usize::from(DEPTH_MAX) {
             return Err(too_deep());
         }
         self.out.insert(start, m::SOME);
@@ -305,14 +289,12 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     type SerializeStructVariant = Fields<'a, 'o>;
 
     fn is_human_readable(&self) -> bool {
-        let TwoForms { is_asked, asked_at, is_binary, trusts_known_texts, .. } = &self.two_forms;
+        let TwoForms { is_asked, asked_at, is_binary, .. } = &self.two_forms;
         if *is_binary {
             return false;
         }
-        if *trusts_known_texts && two_forms::has_exact_text(self.current) {
-            return true;
-        }
-        if is_of_dialect(self.current) {
+        let is_new = !std::ptr::eq(self.last_asking.replace(self.current), self.current);
+        if self.needs_dialect.get() || is_new && is_of_dialect(self.current) {
             self.needs_dialect.set(true);
         } else if !is_asked.replace(true) {
             asked_at.set((self.out.len(), self.depth));

@@ -1,4 +1,4 @@
-//! Walks a value without encoding it: for its digest, for its byte strings, and for each `Some` of nil.
+//! Walks a value without encoding it: for its digest, for its byte strings, for its parts with two representations, and for each `Some` of nil.
 use std::{
     any::type_name,
     cell::Cell,
@@ -8,7 +8,11 @@ use std::{
 use proconsul_msgpack::EncodeError;
 use serde::{Serialize, Serializer, ser};
 
-use crate::{probe::is_null, ser::is_of_dialect};
+use crate::{
+    hashers::{Pattern, QuickHash},
+    probe::is_null,
+    ser::is_of_dialect,
+};
 
 type Result<T = ()> = std::result::Result<T, EncodeError>;
 
@@ -58,6 +62,18 @@ pub(crate) fn null_some_count<T: Serialize + ?Sized>(value: &T, is_human_readabl
     survey.null_some_count
 }
 
+/// Appends a hash for each part of the value that has two representations. It covers the binary one.
+#[inline]
+pub(crate) fn hash_parts<T: Serialize + ?Sized>(value: &T, hashes: &mut Vec<u64>) -> Result {
+    Survey::<QuickHash> { parts: Some(hashes), ..Survey::new(false) }.value(value)
+}
+
+/// Appends the [`Pattern`] of a part with this text.
+#[inline]
+pub(crate) fn hash_pattern<T: Serialize + ?Sized>(part: &T, text: &[u8], patterns: &mut Vec<u64>) -> Result {
+    Survey { hasher: Pattern::new(type_name::<T>(), text), parts: Some(patterns), ..Survey::new(false) }.value(part)
+}
+
 /// With this hasher, the compiler removes the walk over all parts without byte strings.
 #[derive(Default)]
 struct NoHash;
@@ -90,8 +106,10 @@ enum Kind {
     End,
 }
 
-struct Survey<H> {
+struct Survey<'p, H> {
     hasher: H,
+    /// With this list, each part with two representations is hashed by itself.
+    parts: Option<&'p mut Vec<u64>>,
     byte_strings: ByteStrings,
     null_some_count: usize,
     is_human_readable: bool,
@@ -100,33 +118,59 @@ struct Survey<H> {
     current: &'static str,
 }
 
-impl<H: Hasher + Default> Survey<H> {
+impl<'p, H: Hasher + Default> Survey<'p, H> {
     fn new(is_human_readable: bool) -> Self {
-        let (hasher, byte_strings, has_two_forms) = Default::default();
-        Self { hasher, byte_strings, null_some_count: 0, is_human_readable, has_two_forms, current: "" }
+        let (byte_strings, has_two_forms) = Default::default();
+        Self {
+            hasher: H::default(),
+            parts: None,
+            byte_strings,
+            null_some_count: 0,
+            is_human_readable,
+            has_two_forms,
+            current: "",
+        }
     }
 
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
         self.current = type_name::<T>();
-        value.serialize(self)
-    }
-
-    fn note(&mut self, kind: Kind, content: impl Hash) -> Result {
-        (kind, content).hash(&mut self.hasher);
+        let may_be_part = self.parts.is_some() && !self.has_two_forms.get();
+        value.serialize(&mut *self)?;
+        if may_be_part && self.has_two_forms.get() {
+            self.end_part();
+        }
         Ok(())
     }
 
-    fn begin(&mut self, variant: &str) -> Result<Container<'_, H>> {
+    #[inline(never)]
+    fn end_part(&mut self) {
+        self.has_two_forms.set(false);
+        let hash = std::mem::take(&mut self.hasher).finish();
+        self.parts.iter_mut().for_each(|parts| parts.push(hash));
+    }
+
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn note(&mut self, kind: Kind, content: impl Hash) -> Result {
+        // What lies between the parts does not count.
+        if self.parts.is_none() || self.has_two_forms.get() {
+            (kind, content).hash(&mut self.hasher);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn begin(&mut self, variant: &str) -> Result<Container<'_, 'p, H>> {
         self.note(Kind::Begin, variant)?;
         Ok(Container { survey: self })
     }
 }
 
-struct Container<'s, H> {
-    survey: &'s mut Survey<H>,
+struct Container<'s, 'p, H> {
+    survey: &'s mut Survey<'p, H>,
 }
 
-impl<H: Hasher + Default> Container<'_, H> {
+impl<H: Hasher + Default> Container<'_, '_, H> {
     fn finish(self) -> Result {
         self.survey.note(Kind::End, ())
     }
@@ -134,25 +178,27 @@ impl<H: Hasher + Default> Container<'_, H> {
 
 macro_rules! scalars {
     ($($method:ident($value:ident: $type:ty) => $kind:ident $content:expr,)*) => {$(
+        #[inline]
         fn $method(self, $value: $type) -> Result {
             self.note(Kind::$kind, $content)
         }
     )*};
 }
 
-impl<'s, H: Hasher + Default> Serializer for &'s mut Survey<H> {
+impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
     type Ok = ();
     type Error = EncodeError;
-    type SerializeSeq = Container<'s, H>;
-    type SerializeTuple = Container<'s, H>;
-    type SerializeTupleStruct = Container<'s, H>;
-    type SerializeTupleVariant = Container<'s, H>;
-    type SerializeMap = Container<'s, H>;
-    type SerializeStruct = Container<'s, H>;
-    type SerializeStructVariant = Container<'s, H>;
+    type SerializeSeq = Container<'s, 'p, H>;
+    type SerializeTuple = Container<'s, 'p, H>;
+    type SerializeTupleStruct = Container<'s, 'p, H>;
+    type SerializeTupleVariant = Container<'s, 'p, H>;
+    type SerializeMap = Container<'s, 'p, H>;
+    type SerializeStruct = Container<'s, 'p, H>;
+    type SerializeStructVariant = Container<'s, 'p, H>;
 
     fn is_human_readable(&self) -> bool {
-        let has_two_forms = !is_of_dialect(self.current);
+        // A message with a type of the dialect has no compact form, so its parts are never hashed.
+        let has_two_forms = self.parts.is_some() || !is_of_dialect(self.current);
         self.has_two_forms.set(self.has_two_forms.get() || has_two_forms);
         self.is_human_readable && has_two_forms
     }
@@ -178,7 +224,7 @@ impl<'s, H: Hasher + Default> Serializer for &'s mut Survey<H> {
 
     fn serialize_bytes(self, bytes: &[u8]) -> Result {
         // A Go string is text to its readers, although it is written as bytes.
-        if !is_of_dialect(self.current) {
+        if self.parts.is_none() && !is_of_dialect(self.current) {
             self.byte_strings.all += 1;
             self.byte_strings.has_text = self.byte_strings.has_text || str::from_utf8(bytes).is_ok();
         }
@@ -218,41 +264,42 @@ impl<'s, H: Hasher + Default> Serializer for &'s mut Survey<H> {
         self.value(value)
     }
 
-    fn serialize_seq(self, _: Option<usize>) -> Result<Container<'s, H>> {
+    fn serialize_seq(self, _: Option<usize>) -> Result<Container<'s, 'p, H>> {
         self.begin("")
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Container<'s, H>> {
+    fn serialize_tuple(self, _: usize) -> Result<Container<'s, 'p, H>> {
         self.begin("")
     }
 
-    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Container<'s, H>> {
+    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Container<'s, 'p, H>> {
         self.begin("")
     }
 
-    fn serialize_tuple_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<Container<'s, H>> {
+    fn serialize_tuple_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<Container<'s, 'p, H>> {
         self.begin(variant)
     }
 
-    fn serialize_map(self, _: Option<usize>) -> Result<Container<'s, H>> {
+    fn serialize_map(self, _: Option<usize>) -> Result<Container<'s, 'p, H>> {
         self.begin("{")
     }
 
-    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Container<'s, H>> {
+    fn serialize_struct(self, _: &'static str, _: usize) -> Result<Container<'s, 'p, H>> {
         self.begin("{")
     }
 
-    fn serialize_struct_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<Container<'s, H>> {
+    fn serialize_struct_variant(self, _: &str, _: u32, variant: &str, _: usize) -> Result<Container<'s, 'p, H>> {
         self.begin(variant)
     }
 }
 
 macro_rules! ordered {
     ($($trait:ident $method:ident($($name:ident)?),)*) => {$(
-        impl<H: Hasher + Default> ser::$trait for Container<'_, H> {
+        impl<H: Hasher + Default> ser::$trait for Container<'_, '_, H> {
             type Ok = ();
             type Error = EncodeError;
 
+            #[cfg_attr(not(debug_assertions), inline(always))]
             fn $method<T: Serialize + ?Sized>(&mut self, $($name: &'static str,)? value: &T) -> Result {
                 $(self.survey.note(Kind::Text, $name)?;)?
                 self.survey.value(value)
@@ -274,7 +321,7 @@ ordered! {
     SerializeStructVariant serialize_field(name),
 }
 
-impl<H: Hasher + Default> ser::SerializeMap for Container<'_, H> {
+impl<H: Hasher + Default> ser::SerializeMap for Container<'_, '_, H> {
     type Ok = ();
     type Error = EncodeError;
 

@@ -77,7 +77,7 @@ impl Budget {
         }
     }
 
-    /// Charges the first element of a packed list, as [`charge_owning`](Self::charge_owning) charges a number.
+    /// Charges the first element of a packed list, as [`charge_owning`](Self::charge_owning) charges a number or a list.
     #[inline]
     pub(crate) fn charge_packed(
         &mut self,
@@ -85,6 +85,9 @@ impl Budget {
         is_owning: bool,
         list: Packed<'_>,
     ) -> Result<(), DecodeError> {
+        if list.kind.columns() > 0 {
+            return self.charge_element(memory_bytes, list.kind.stride(), is_owning);
+        }
         let width = list.kind.width();
         let growth = list.first_plain_bytes().saturating_sub(width).min(self.growth_left);
         self.growth_left -= growth;

@@ -1,19 +1,20 @@
-//! The elements of a packed list, or of a byte string. A type gets each as the decoder gives it a number of a plain list.
+//! The elements of a packed list, or of a byte string. A type gets each as the decoder gives it a number or a row of a plain list.
 use std::mem::needs_drop;
 
 use proconsul_msgpack::EXPANSION_FREE;
 use serde::{
-    Deserializer,
+    Deserialize, Deserializer,
     de::{DeserializeSeed, SeqAccess, Visitor},
 };
 
 use super::{
-    Decoder, Result, all_read,
+    Decoder, Result, all_read, no_tuple,
     number::{Integer, float, integer, visit_f32, visit_untyped},
 };
 use crate::{
-    DecodeError,
+    DecodeError, marker as m,
     packed::{Kind, Packed},
+    reader::{self, Head},
 };
 
 /// How elements count towards the budget.
@@ -34,21 +35,49 @@ impl<'de> Decoder<'de> {
         counting: Counting,
         visitor: V,
     ) -> Result<V::Value> {
-        PackedElements::<false> { decoder: self, list, counting, read: 0 }.visit(visitor)
+        PackedElements::<false>::visit(self, list, counting, visitor)
     }
 
-    /// The same for a type that has asked for a list or an array. Bytes get a loop of their own there.
+    /// The same for a struct, whose fields are the elements.
+    pub(super) fn packed_struct<V: Visitor<'de>>(&mut self, list: Packed<'de>, visitor: V) -> Result<V::Value> {
+        self.budget.charge_elements(list.len()).and_then(|()| self.packed(list, Counting::Free, visitor))
+    }
+
+    /// Reads what is no plain list, for a type that has asked for a list, or for a tuple of this length.
     #[inline(never)]
-    pub(super) fn typed_packed<V: Visitor<'de>>(
+    pub(super) fn other_list<V: Visitor<'de>>(&mut self, length: Option<usize>, visitor: V) -> Result<V::Value> {
+        let (kind, bytes, counting) = if let [m::PACKED, rest @ ..] = self.reader.rest {
+            self.reader.rest = rest;
+            reader::packed(&mut self.reader.rest).map(|list| (list.kind, list.bytes, Counting::AsList))?
+        } else {
+            match self.reader.head()? {
+                Head::Bytes(bytes) if length.is_none_or(|length| length == bytes.len()) => {
+                    (Kind::U8, bytes, Counting::AsByteString)
+                }
+                other => return Err(other.unexpected("a list")),
+            }
+        };
+        match length.map(|length| (Packed { kind, bytes }.len(), length)) {
+            Some((count, length)) if count > length => Err(no_tuple(count, length)),
+            Some(_) => self.typed_packed(kind, bytes, Counting::Free, visitor),
+            None => self.typed_packed(kind, bytes, counting, visitor),
+        }
+    }
+
+    /// As [`packed`](Self::packed), with a loop of its own for bytes. The list comes in registers: a copy of a `Packed` that was just
+    /// written would stall the processor.
+    #[inline(never)]
+    fn typed_packed<V: Visitor<'de>>(
         &mut self,
-        list: Packed<'de>,
+        kind: Kind,
+        bytes: &'de [u8],
         counting: Counting,
         visitor: V,
     ) -> Result<V::Value> {
-        if list.kind != Kind::U8 {
-            return self.packed(list, counting, visitor);
+        if kind != Kind::U8 {
+            return self.packed(Packed { kind, bytes }, counting, visitor);
         }
-        PackedElements::<true> { decoder: self, list, counting, read: 0 }.visit(visitor)
+        PackedElements::<true>::visit(self, Packed::of_bytes(bytes), counting, visitor)
     }
 }
 
@@ -59,13 +88,48 @@ struct PackedElements<'a, 'de, const IS_U8: bool> {
     counting: Counting,
     /// The number of bytes that are read.
     read: usize,
+    /// Gets that number at the end. The visitor owns this value, so that its loop need not store the number for each element.
+    read_at_end: &'a mut usize,
+}
+
+impl<const IS_U8: bool> Drop for PackedElements<'_, '_, IS_U8> {
+    #[inline]
+    fn drop(&mut self) {
+        *self.read_at_end = self.read;
+    }
 }
 
 impl<'de, const IS_U8: bool> PackedElements<'_, 'de, IS_U8> {
     #[inline]
-    fn visit<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value> {
-        let value = visitor.visit_seq(&mut self)?;
-        all_read(self.rest().map_or(0, Packed::len)).map(|()| value)
+    fn visit<V: Visitor<'de>>(
+        decoder: &mut Decoder<'de>,
+        list: Packed<'de>,
+        counting: Counting,
+        visitor: V,
+    ) -> Result<V::Value> {
+        let mut read = 0;
+        let result =
+            visitor.visit_seq(PackedElements::<IS_U8> { decoder, list, counting, read, read_at_end: &mut read });
+        if read < list.bytes.len() && result.is_ok() {
+            all_read(Packed { bytes: &list.bytes[read..], ..list }.len())?;
+        }
+        result
+    }
+
+    /// Returns the next element, and charges it as a `T`.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn next<T>(&mut self) -> Result<Option<Element<'_, 'de>>> {
+        let Some(list) = self.rest() else { return Ok(None) };
+        self.read += list.kind.stride();
+        if const { needs_drop::<T>() || size_of::<T>() > EXPANSION_FREE } {
+            let (budget, memory_bytes) = (&mut self.decoder.budget, size_of::<T>());
+            match self.counting {
+                Counting::Free => {}
+                Counting::AsList => budget.charge_packed(memory_bytes, needs_drop::<T>(), list)?,
+                Counting::AsByteString => budget.charge_element(memory_bytes, 1, false)?,
+            }
+        }
+        Ok(Some(Element { decoder: self.decoder, list }))
     }
 
     #[inline]
@@ -81,17 +145,13 @@ impl<'de, const IS_U8: bool> SeqAccess<'de> for PackedElements<'_, 'de, IS_U8> {
 
     #[inline]
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
-        let Some(list) = self.rest() else { return Ok(None) };
-        self.read += list.kind.width();
-        if const { needs_drop::<T::Value>() || size_of::<T::Value>() > EXPANSION_FREE } {
-            let (budget, memory_bytes) = (&mut self.decoder.budget, size_of::<T::Value>());
-            match self.counting {
-                Counting::Free => {}
-                Counting::AsList => budget.charge_packed(memory_bytes, needs_drop::<T::Value>(), list)?,
-                Counting::AsByteString => budget.charge_element(memory_bytes, 1, false)?,
-            }
-        }
-        seed.deserialize(Element { decoder: self.decoder, list }).map(Some)
+        self.next::<T::Value>()?.map(|element| seed.deserialize(element)).transpose()
+    }
+
+    /// The default has a further call, which is often not inlined for a row.
+    #[inline]
+    fn next_element<T: Deserialize<'de>>(&mut self) -> Result<Option<T>> {
+        self.next::<T>()?.map(T::deserialize).transpose()
     }
 
     #[inline]
@@ -102,11 +162,18 @@ impl<'de, const IS_U8: bool> SeqAccess<'de> for PackedElements<'_, 'de, IS_U8> {
 
 /// The first element of `list`.
 struct Element<'a, 'de> {
-    decoder: &'a Decoder<'de>,
+    decoder: &'a mut Decoder<'de>,
     list: Packed<'de>,
 }
 
-impl Element<'_, '_> {
+impl<'de> Element<'_, 'de> {
+    /// Returns the element for a type that wants a list, or what may stand for one.
+    #[inline]
+    fn row(&self, expected: &str) -> Result<Packed<'de>> {
+        let Packed { kind, bytes } = self.list;
+        self.list.first_row().ok_or_else(|| first(kind, bytes).unexpected(expected))
+    }
+
     /// Returns the element's bytes if it is of this kind.
     #[inline]
     fn bytes<const WIDTH: usize>(&self, kind: Kind) -> Option<[u8; WIDTH]> {
@@ -118,7 +185,7 @@ impl Element<'_, '_> {
     fn integer<T: Integer>(&self) -> Result<T> {
         let Packed { kind, bytes } = self.list;
         // A list of bytes has no other width, unless the sender's type differs.
-        if size_of::<T>() > 1 && !kind.is_float() {
+        if size_of::<T>() > 1 && !kind.is_float() && kind.columns() == 0 {
             let bits = self.list.first_bits();
             let number = if kind.is_signed() { T::try_from(bits.cast_signed()).ok() } else { T::try_from(bits).ok() };
             if let Some(number) = number {
@@ -133,6 +200,13 @@ impl Element<'_, '_> {
 #[inline(never)]
 fn other_integer<T: Integer>(kind: Kind, bytes: &[u8]) -> Result<T> {
     integer(Packed { kind, bytes }.first())
+}
+
+/// As [`Packed::first`], for a type that wants another kind. It takes no reference, so that a list's state can stay in registers.
+#[cold]
+#[inline(never)]
+fn first(kind: Kind, bytes: &[u8]) -> Head<'_> {
+    Packed { kind, bytes }.first()
 }
 
 macro_rules! integers {
@@ -182,28 +256,61 @@ impl<'de> Deserializer<'de> for Element<'_, 'de> {
         deserialize_str() "a string",
         deserialize_string() "a string",
         deserialize_identifier() "a string",
-        deserialize_bytes() "a byte string",
-        deserialize_byte_buf() "a byte string",
         deserialize_unit() "nil",
         deserialize_unit_struct(&str) "nil",
-        deserialize_seq() "a list",
-        deserialize_tuple(usize) "a list",
-        deserialize_tuple_struct(&str, usize) "a list",
         deserialize_map() "a map",
-        deserialize_struct(&str, &[&str]) "a structure",
         deserialize_enum(&str, &[&str]) "an enum",
     }
 
     #[inline]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        visit_untyped(self.list.first(), visitor)
+        match self.list.first_row() {
+            Some(row) => self.decoder.packed(row, Counting::AsList, visitor),
+            None => visit_untyped(self.list.first(), visitor),
+        }
+    }
+
+    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.decoder.packed(self.row("a byte string")?, Counting::AsList, visitor)
+    }
+
+    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.deserialize_bytes(visitor)
+    }
+
+    #[inline]
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        let row = self.row("a list")?;
+        self.decoder.typed_packed(row.kind, row.bytes, Counting::AsList, visitor)
+    }
+
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
+        let row = self.row("a list")?;
+        if self.list.kind.columns() > length {
+            return Err(no_tuple(self.list.kind.columns(), length));
+        }
+        // An array of bytes has a loop of its own.
+        if size_of::<V::Value>() == length {
+            return self.decoder.typed_packed(row.kind, row.bytes, Counting::Free, visitor);
+        }
+        PackedElements::<false>::visit(self.decoder, row, Counting::Free, visitor)
+    }
+
+    #[inline]
+    fn deserialize_tuple_struct<V: Visitor<'de>>(self, _: &'static str, length: usize, visitor: V) -> Result<V::Value> {
+        self.deserialize_tuple(length, visitor)
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value> {
+        self.decoder.packed_struct(self.row("a structure")?, visitor)
     }
 
     #[inline]
     fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match self.bytes(Kind::F32) {
             Some(bytes) => visitor.visit_f32(f32::from_le_bytes(bytes)),
-            None => visit_f32(self.list.first(), visitor),
+            None => visit_f32(first(self.list.kind, self.list.bytes), visitor),
         }
     }
 
@@ -211,7 +318,7 @@ impl<'de> Deserializer<'de> for Element<'_, 'de> {
     fn deserialize_f64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match self.bytes(Kind::F64) {
             Some(bytes) => visitor.visit_f64(f64::from_le_bytes(bytes)),
-            None => visitor.visit_f64(float(self.list.first())?),
+            None => visitor.visit_f64(float(first(self.list.kind, self.list.bytes))?),
         }
     }
 

@@ -1,4 +1,5 @@
 //! Writes lists, maps and records.
+use proconsul_msgpack::DEPTH_MAX;
 use serde::{Serialize, ser};
 
 use super::{
@@ -6,12 +7,19 @@ use super::{
     put::{self, Counted},
     shapes::Node,
 };
-use crate::{ENVELOPE_BYTES, Version, error::BoxedError, marker as m, message::be_length, packed::Kind, probe::Number};
+use crate::{
+    ENVELOPE_BYTES, Version,
+    error::BoxedError,
+    marker as m,
+    message::be_length,
+    packed::Kind,
+    probe::{Number, write_element},
+};
 
 impl<'o> Encoder<'o> {
     /// Begins a list or a map. `levels` of depth end with it.
     #[cfg_attr(not(debug_assertions), inline(always))]
-    pub(super) fn items(&mut self, kind: Counted, length: Option<usize>, levels: u16) -> Result<Items<'_, 'o>> {
+    pub(super) fn items(&mut self, kind: Counted, length: Option<usize>, levels: usize) -> Result<Items<'_, 'o>> {
         self.enter()?;
         let declared = length.unwrap_or(0);
         let start = self.out.len();
@@ -26,7 +34,7 @@ impl<'o> Encoder<'o> {
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
-    pub(super) fn tuple(&mut self, length: usize, levels: u16) -> Result<Items<'_, 'o>> {
+    pub(super) fn tuple(&mut self, length: usize, levels: usize) -> Result<Items<'_, 'o>> {
         let mut items = self.items(Counted::List, Some(length), levels)?;
         if items.encoder.tuples == Tuples::Marked {
             (items.content, items.packing) =
@@ -36,7 +44,7 @@ impl<'o> Encoder<'o> {
     }
 
     #[inline]
-    pub(super) fn fields(&mut self, levels: u16) -> Result<Fields<'_, 'o>> {
+    pub(super) fn fields(&mut self, levels: usize) -> Result<Fields<'_, 'o>> {
         self.enter()?;
         let start = self.out.len();
         self.out.extend_from_slice(&[m::RECORD8, 0]);
@@ -71,7 +79,7 @@ pub(super) struct Items<'a, 'o> {
     declared: usize,
     count: usize,
     /// The levels of depth that end with it.
-    levels: u16,
+    levels: usize,
     packing: Packing,
 }
 
@@ -80,16 +88,19 @@ impl Items<'_, '_> {
     #[inline]
     pub(super) fn collect<T: Serialize>(mut self, mut elements: impl Iterator<Item = T>) -> Result {
         let mut next = elements.next();
+        // A marked tuple needs its own head.
         if self.packing == Packing::Possible
-            && let Some(first) = next.as_ref().and_then(Number::of)
+            && let first = &mut [0; pack::ROW_BYTES_MAX]
+            && let Some(kind) = next.as_ref().and_then(|element| write_element(element, first))
+            && (kind.columns() == 0 || self.encoder.tuples == Tuples::Plain && self.encoder.depth < DEPTH_MAX.into())
         {
-            self.begin_packing(first)?;
-            let (count, other) = pack::extend(&mut self.encoder.out, first.kind, self.declared - 1, &mut elements);
+            self.begin_packing(kind, &first[..kind.stride()])?;
+            let (count, other) = pack::extend(&mut self.encoder.out, kind, self.declared - 1, &mut elements);
             self.count += count;
             next = other.or_else(|| elements.next());
         }
         if next.is_some() {
-            self.stop_packing();
+            self.stop_packing()?;
         }
         while let Some(element) = next {
             self.item(&element)?;
@@ -107,28 +118,28 @@ impl Items<'_, '_> {
                     self.count += 1;
                     return Ok(());
                 }
-                Some(first) if self.count == 0 => return self.begin_packing(first),
-                _ => self.stop_packing(),
+                Some(first) if self.count == 0 => return self.begin_packing(first.kind, first.bytes()),
+                _ => self.stop_packing()?,
             }
         }
         self.item(value)
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
-    fn begin_packing(&mut self, first: Number) -> Result {
-        self.content = pack::begin(&mut self.encoder.out, self.start, first.kind, self.declared)?;
-        self.packing = Packing::Of(first.kind);
-        self.encoder.out.extend_from_slice(first.bytes());
+    fn begin_packing(&mut self, kind: Kind, first: &[u8]) -> Result {
+        self.content = pack::begin(&mut self.encoder.out, self.start, kind, self.declared)?;
+        self.packing = Packing::Of(kind);
+        self.encoder.out.extend_from_slice(first);
         self.count += 1;
         Ok(())
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
-    fn stop_packing(&mut self) {
+    fn stop_packing(&mut self) -> Result {
         if let Packing::Of(kind) = std::mem::replace(&mut self.packing, Packing::Off) {
-            pack::unpack(&mut self.encoder.out, self.start, self.content, kind);
-            self.content -= pack::PREFIX_BYTES;
+            self.content = pack::unpack(&mut self.encoder.out, self.start, self.content, kind)?;
         }
+        Ok(())
     }
 
     #[inline]
@@ -147,7 +158,7 @@ impl Items<'_, '_> {
                 self.encoder.out[self.start + 1] = narrowed.to_byte();
                 return Ok(());
             }
-            self.stop_packing();
+            self.stop_packing()?;
         }
         if self.count == self.declared {
             return Ok(());
@@ -216,7 +227,7 @@ pub(super) struct Fields<'a, 'o> {
     node: Node,
     /// The number of fields within a binary representation, where a struct is a map.
     entries: usize,
-    levels: u16,
+    levels: usize,
 }
 
 impl Fields<'_, '_> {

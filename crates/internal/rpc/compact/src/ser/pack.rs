@@ -11,7 +11,7 @@ use super::{
 use crate::{
     marker as m,
     packed::{Kind, Packed},
-    probe::Number,
+    probe::write_element,
 };
 
 /// Fewest elements of a packed list. Shorter lists gain nothing, and are often tuples of several kinds.
@@ -20,12 +20,12 @@ const ELEMENTS_MIN: usize = 8;
 /// Most arguments of a method. A server takes their list apart, so it is never packed.
 const ARGUMENTS_MAX: usize = 16;
 
-/// Length of what precedes the head of the list.
-pub(super) const PREFIX_BYTES: usize = 2;
+/// Length of the longest row: serde's longest array, of the widest numbers.
+pub(super) const ROW_BYTES_MAX: usize = 32 * size_of::<u64>();
 
 /// Returns true if a list of numbers at this depth is packed. `root` returns the first byte of the whole value.
 #[inline]
-pub(super) fn is_worthwhile(length: usize, depth: u16, root: impl FnOnce() -> Option<u8>) -> bool {
+pub(super) fn is_worthwhile(length: usize, depth: usize, root: impl FnOnce() -> Option<u8>) -> bool {
     // Arguments are the whole value, or a field of a watch's query.
     let is_in_list = || matches!(root(), Some(m::FIXLIST..m::FIXSTR | m::LIST16 | m::LIST32));
     length >= ELEMENTS_MIN && (length > ARGUMENTS_MAX || depth > 2 || depth == 2 && is_in_list())
@@ -36,6 +36,7 @@ pub(super) fn is_worthwhile(length: usize, depth: u16, root: impl FnOnce() -> Op
 pub(super) fn begin(out: &mut Vec<u8>, start: usize, kind: Kind, length: usize) -> Result<usize> {
     out.truncate(start);
     put::marked(out, m::PACKED, [kind.to_byte()]);
+    out.extend((kind.columns() > 0).then_some(kind.columns() as u8));
     put::head(out, Counted::List, length).map(|()| out.len())
 }
 
@@ -49,18 +50,17 @@ pub(super) fn extend<T: Serialize>(
     elements: &mut impl Iterator<Item = T>,
 ) -> (usize, Option<T>) {
     let start = out.len();
-    put::reserve(out, count * kind.width());
-    out.resize(start + count * kind.width(), 0);
+    put::reserve(out, count * kind.stride());
+    out.resize(start + count * kind.stride(), 0);
     let (mut written, mut other) = (0, None);
-    for (slot, element) in out[start..].chunks_exact_mut(kind.width()).zip(elements) {
-        let Some(number) = Number::of(&element).filter(|number| number.kind == kind) else {
+    for (slot, element) in out[start..].chunks_exact_mut(kind.stride()).zip(elements) {
+        if write_element(&element, slot) != Some(kind) {
             other = Some(element);
             break;
-        };
-        slot.copy_from_slice(number.bytes());
+        }
         written += 1;
     }
-    out.truncate(start + written * kind.width());
+    out.truncate(start + written * kind.stride());
     (written, other)
 }
 
@@ -68,7 +68,11 @@ pub(super) fn extend<T: Serialize>(
 /// are shorter in a plain list, as many small numbers beside a large one are.
 #[inline]
 pub(super) fn narrow(out: &mut Vec<u8>, start: usize, kind: Kind) -> Option<Kind> {
-    if kind.is_float() || kind.width() == 1 { Some(kind) } else { narrow_integers(out, start, kind) }
+    if kind.is_float() || kind.width() == 1 {
+        Some(kind)
+    } else {
+        narrow_integers(out, start, kind.number()).map(|narrowed| kind.with_width(narrowed.width()))
+    }
 }
 
 #[inline(never)]
@@ -106,17 +110,25 @@ fn narrow_from<const WIDTH: usize>(out: &mut Vec<u8>, start: usize, kind: Kind) 
     Some(kind.with_width(width))
 }
 
-/// Rewrites the packed list with which `out` ends as a plain one. It begins at `prefix`, and its elements at `start`.
+/// Rewrites the packed list with which `out` ends as a plain one. It begins at `prefix`, and its elements at `start`. Returns the new
+/// start of its elements.
 #[inline(never)]
-pub(super) fn unpack(out: &mut Vec<u8>, prefix: usize, start: usize, kind: Kind) {
+pub(super) fn unpack(out: &mut Vec<u8>, prefix: usize, start: usize, kind: Kind) -> Result<usize> {
     let bytes = out.split_off(start);
-    out.drain(prefix..prefix + PREFIX_BYTES);
-    for tail in (Packed { kind, bytes: &bytes }).tails() {
-        match (kind, tail.first_bits()) {
-            (Kind::F32, bits) => put::f32(out, f32::from_bits(bits as u32)),
-            (Kind::F64, bits) => put::f64(out, f64::from_bits(bits)),
-            (_, bits) if kind.is_signed() => put::int(out, bits.cast_signed()),
-            (_, bits) => put::uint(out, bits),
+    out.drain(prefix..prefix + 2 + usize::from(kind.columns() > 0));
+    let start = out.len();
+    put_elements(out, Packed { kind, bytes: &bytes }).map(|()| start)
+}
+
+fn put_elements(out: &mut Vec<u8>, list: Packed<'_>) -> Result {
+    for tail in list.tails() {
+        match (tail.first_row(), list.kind, tail.first_bits()) {
+            (Some(row), ..) => put::head(out, Counted::List, row.len()).and_then(|()| put_elements(out, row))?,
+            (_, Kind::F32, bits) => put::f32(out, f32::from_bits(bits as u32)),
+            (_, Kind::F64, bits) => put::f64(out, f64::from_bits(bits)),
+            (_, kind, bits) if kind.is_signed() => put::int(out, bits.cast_signed()),
+            (.., bits) => put::uint(out, bits),
         }
     }
+    Ok(())
 }

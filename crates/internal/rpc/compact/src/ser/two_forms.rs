@@ -2,26 +2,46 @@
 //!
 //! The answer is yes at first. When that `Serialize` has returned, it runs again and gets no. The second result moves from the output
 //! to the list of alternatives. Values inside such a value get the same answers, and have no alternatives of their own.
+//!
+//! Most parts survive as text. So a sender that can try its message first keeps only a hash of each binary representation.
 use std::{cell::Cell, ops::Range};
+
+use serde::Serialize;
 
 use super::{Encoder, Result};
 use crate::{
     ENVELOPE_BYTES,
     appendix::{self, Alternative, Status},
+    hashers::Pattern,
     marker as m,
+    probe::is_byte_string,
     reader::Head,
+    survey::{hash_parts, hash_pattern},
 };
+
+/// Most patterns of a message that save trials.
+const PATTERNS_MAX: usize = 16;
+
+/// The parts of a message that are written only as text, although that may have less than their binary representations.
+pub(crate) struct HashedParts {
+    /// Within the value.
+    pub(crate) places: Vec<Range<usize>>,
+    /// See [`hash_parts`]. A part that lacks one of its representations has none.
+    pub(crate) hashes: Vec<u64>,
+}
 
 #[derive(Default)]
 pub(super) struct TwoForms {
     /// A `Serialize` that is still running has asked.
     pub(super) is_asked: Cell<bool>,
     /// The length of the output and the depth at that time.
-    pub(super) asked_at: Cell<(usize, u16)>,
+    pub(super) asked_at: Cell<(usize, usize)>,
     /// The second run is in progress.
     pub(super) is_binary: bool,
-    /// A type whose [text is known to be exact](has_exact_text) is written only as text.
-    pub(super) trusts_known_texts: bool,
+    /// With this list, a part gets a place and a hash, and no alternative.
+    pub(super) hashes: Option<Vec<u64>>,
+    /// The [patterns](Pattern) of the parts that have a hash.
+    patterns: Vec<u64>,
     /// The end of the first run's output, or its error.
     readable: Option<Result<usize>>,
     /// For each alternative, its place in the output and in `binary`, and whether it lacks a readable form.
@@ -32,6 +52,16 @@ pub(super) struct TwoForms {
 impl TwoForms {
     pub(super) fn has_alternatives(&self) -> bool {
         !self.places.is_empty()
+    }
+
+    /// Takes the parts of the message that begins at `start`, if they have hashes.
+    #[inline]
+    pub(super) fn take_hashed(&mut self, start: usize) -> Option<HashedParts> {
+        let (value, hashes) = (start + ENVELOPE_BYTES, self.hashes.take().filter(|_| self.has_alternatives())?);
+        Some(HashedParts {
+            places: self.places.iter().map(|(it, ..)| it.start - value..it.end - value).collect(),
+            hashes,
+        })
     }
 
     /// Follows the output, whose bytes from `position` on have moved by `distance`.
@@ -55,7 +85,7 @@ impl TwoForms {
     /// Appends the appendix of the message that begins at `start`.
     #[inline]
     pub(super) fn append_to(&self, out: &mut Vec<u8>, start: usize) -> Result {
-        if !self.has_alternatives() {
+        if !self.has_alternatives() || self.hashes.is_some() {
             return Ok(());
         }
         let value = start + ENVELOPE_BYTES;
@@ -70,9 +100,39 @@ impl TwoForms {
 }
 
 impl Encoder<'_> {
-    /// Takes the result of a `Serialize` that has asked. Returns `None` if it has to run again.
+    /// Takes the result of a `Serialize` that has asked, and writes what else the value needs.
     #[inline(never)]
-    pub(super) fn after_asking(&mut self, result: Result) -> Option<Result> {
+    pub(super) fn end_part<T: Serialize + ?Sized>(&mut self, value: &T, mut result: Result) -> Result {
+        let Self { out, two_forms: forms, .. } = self;
+        let (start, depth) = forms.asked_at.get();
+        let text = &out[start..];
+        if result.is_ok() && is_byte_string(value, |bytes| spells_in_hex(text, bytes)) {
+            forms.is_asked.set(false);
+            return Ok(());
+        }
+        if let Some(hashes) = &mut forms.hashes {
+            forms.is_asked.set(false);
+            self.depth = depth;
+            if result.is_ok() && repeats_pattern(value, text, &mut forms.patterns) {
+                return Ok(());
+            }
+            forms.places.push((start..out.len(), 0..0, false));
+            if result.is_ok() {
+                let _then_it_has_no_hash = hash_parts(value, hashes);
+            }
+            return Ok(());
+        }
+        loop {
+            if let Some(result) = self.after_run(result) {
+                return result;
+            }
+            result = value.serialize(&mut *self);
+        }
+    }
+
+    /// Takes the result of one run. Returns `None` if there has to be another.
+    #[inline(never)]
+    fn after_run(&mut self, result: Result) -> Option<Result> {
         let Self { out, two_forms: forms, .. } = self;
         let (start, depth) = forms.asked_at.get();
         self.depth = depth;
@@ -91,8 +151,8 @@ impl Encoder<'_> {
             (Err(error), Err(_)) => return Some(Err(error)),
             // The value has only a binary representation, which then stands in both places.
             (Err(_), Ok(())) => (start..out.len(), start),
-            (Ok(end), Ok(())) if !spells_in_hex(&out[start..end], &out[end..]) => (start..end, end),
-            (Ok(end), _) => {
+            (Ok(end), Ok(())) => (start..end, end),
+            (Ok(end), Err(_)) => {
                 out.truncate(end);
                 return Some(Ok(()));
             }
@@ -105,40 +165,44 @@ impl Encoder<'_> {
     }
 }
 
-/// Returns true for the standard library's IP and socket addresses, and for a UUID. Their text has all that their binary representation
-/// has, whatever the value. No trial can show that for a whole type.
+/// Returns true if an earlier part has had the pattern of this one, so that its trial decides for both.
 #[inline]
-pub(super) fn has_exact_text(type_name: &str) -> bool {
-    let name = type_name.trim_start_matches('&');
-    name.starts_with("core::net::") || name == "uuid::Uuid"
+fn repeats_pattern<T: Serialize + ?Sized>(part: &T, mut readable: &[u8], patterns: &mut Vec<u64>) -> bool {
+    let (Ok(Head::Str(text)), earlier) = (Head::read(&mut readable), patterns.len()) else { return false };
+    let pattern = match (hash_pattern(part, text, patterns), &patterns[earlier..]) {
+        (Ok(()), &[pattern]) if pattern != Pattern::NONE => Some(pattern),
+        _ => None,
+    };
+    patterns.truncate(earlier);
+    let is_repeated = pattern.is_some_and(|pattern| patterns.contains(&pattern));
+    patterns.extend(pattern.filter(|_| !is_repeated && earlier < PATTERNS_MAX));
+    is_repeated
 }
 
 /// Returns true if the readable representation is the binary one in hex digits and hyphens, as for a UUID or a hash. Neither can have
 /// more information then, which saves the trial of the most common messages.
-fn spells_in_hex(mut readable: &[u8], mut binary: &[u8]) -> bool {
-    let (Ok(Head::Str(text)), Ok(Head::Bytes(bytes))) = (Head::read(&mut readable), Head::read(&mut binary)) else {
-        return false;
-    };
-    let mut at = 0;
-    for byte in bytes {
-        at += usize::from(text.get(at) == Some(&b'-'));
-        let Some(&[high, low]) = text.get(at..at + 2) else { return false };
-        if HEX_DIGITS[usize::from(high)] << 4 | HEX_DIGITS[usize::from(low)] != u16::from(*byte) {
-            return false;
-        }
-        at += 2;
+#[inline]
+fn spells_in_hex(mut readable: &[u8], bytes: &[u8]) -> bool {
+    /// This bit turns a letter into lower case, and every decimal digit has it.
+    const LOWER_CASE: u16 = 0x2020;
+    let Ok(Head::Str(mut text)) = Head::read(&mut readable) else { return false };
+    for &byte in bytes {
+        let spells = |high, low| u16::from_le_bytes([high, low]) | LOWER_CASE == HEX_DIGITS[usize::from(byte)];
+        text = match *text {
+            [high, low, ref rest @ ..] if spells(high, low) => rest,
+            [b'-', high, low, ref rest @ ..] if spells(high, low) => rest,
+            _ => return false,
+        };
     }
-    at == text.len()
+    text.is_empty()
 }
 
-/// The value of each byte as a hex digit, or a number above 255.
+/// The two hex digits of each byte, in lower case and little-endian.
 static HEX_DIGITS: [u16; 256] = {
-    let (mut values, mut byte) = ([0x100; 256], 0);
-    while byte < values.len() {
-        if let Some(digit) = (byte as u8 as char).to_digit(16) {
-            values[byte] = digit as u16;
-        }
+    let (mut pairs, mut byte, digits) = ([0; 256], 0, b"0123456789abcdef");
+    while byte < pairs.len() {
+        pairs[byte] = u16::from_le_bytes([digits[byte >> 4], digits[byte & 0x0f]]);
         byte += 1;
     }
-    values
+    pairs
 };

@@ -136,3 +136,16 @@ fn whatever_decodes_after_a_mutation_is_one_value_to_the_skipper() {
     }
     assert!(decoded > 1000, "{decoded}");
 }
+
+#[test]
+fn a_short_string_of_any_length_is_validated() {
+    for length in 0..40 {
+        let sent = (format!("{}é", "a".repeat(length)), "z".repeat(40));
+        let mut message = encoded(&sent);
+        assert_eq!(decode::<(String, String)>(&message, BUDGET).unwrap(), sent);
+        // The string now ends within a letter.
+        let at = message.iter().rposition(|byte| *byte == 0xc3).unwrap();
+        message[at..at + 2].copy_from_slice(b"a\xc3");
+        assert!(decode::<(String, String)>(&message, BUDGET).unwrap_err().to_string().contains("not UTF-8"));
+    }
+}

@@ -299,9 +299,10 @@ fn the_passes_over_a_message_are_those_of_the_manual() {
         decode_verified::<(Counter, T)>(&message, BUDGET).unwrap();
         [of_sender, PASSES.take()]
     }
-    assert_eq!([passes(1), passes(IpAddr::from([10, 0, 0, 1]))], [[[1, 0], [0, 1]]; 2]);
+    assert_eq!([passes(1), passes(uuid::Uuid::max())], [[[1, 0], [0, 1]]; 2]);
+    assert_eq!(passes(IpAddr::from([10, 0, 0, 1])), passes(ByteSize(1024)));
     let counted = [passes(ByteSize(1024)), passes(SIZE), passes(tagged(BTreeMap::from([(1, 1)])))];
-    assert_eq!(counted, [[[2, 1], [0, 1]], [[3, 2], [1, 1]], [[1, 0], [1, 1]]]);
+    assert_eq!(counted, [[[2, 1], [0, 1]], [[5, 3], [1, 1]], [[1, 0], [1, 1]]]);
 }
 
 #[test]
@@ -341,4 +342,11 @@ fn parts_within_and_beside_long_values_stay_exact() {
     let sent = (NotEmpty(texts()), SIZE);
     assert_arrives(&sent, &sent);
     assert_as_in_json(&(texts(), ByteSize::mb(100), Keep::Size(ByteSize::gb(5))));
+}
+
+#[test]
+fn of_the_parts_whose_texts_spell_their_numbers_alike_one_is_tried() {
+    let hosts = Vec::from_iter((0..100).map(|host| (Counter, IpAddr::from([10, 0, host / 7, host]))));
+    verified(&hosts);
+    assert_eq!(PASSES.take()[1], 1);
 }

@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use bytesize::ByteSize;
 use fastrand::Rng;
-use proconsul_compact::{Budget, Parts, Version, decode, decode_verified, encode_into};
+use proconsul_compact::{Budget, ELEMENT_BYTES, Parts, Version, decode, decode_verified, encode_into};
 use serde::{
     Deserialize, Serialize, Serializer,
     de::{DeserializeOwned, IgnoredAny},
@@ -89,14 +89,29 @@ enum Either {
     Floats(Vec<f32>),
 }
 
+fn read<T: Debug + Serialize + DeserializeOwned>(message: &[u8]) -> String {
+    format!("{:?}", decode_verified::<T>(message, BUDGET))
+}
+
+macro_rules! readers {
+    ($($type:ty),*) => { [$(read::<Plain<$type>>),*] };
+}
+
+/// Returns numbers of one kind, among which one element may be of another kind or size.
+fn random_list(seed: u64, length: usize) -> Vec<Element> {
+    let random = &mut Rng::with_seed(seed);
+    let (kind, shift) = (random.u8(..12), random.u8(..64));
+    let mut list = Vec::from_iter((0..length).map(|_| element(kind, random.i64(..) >> shift)));
+    match random.u8(..6) {
+        0 => list[random.usize(..length)] = element(random.u8(..13), 1),
+        1 => list[random.usize(..length)] = element(kind, random.choice([i64::MIN, i64::MAX]).unwrap()),
+        _ => {}
+    }
+    list
+}
+
 #[test]
 fn every_reader_gets_the_result_or_the_error_of_the_plain_list() {
-    fn read<T: Debug + Serialize + DeserializeOwned>(message: &[u8]) -> String {
-        format!("{:?}", decode_verified::<T>(message, BUDGET))
-    }
-    macro_rules! readers {
-        ($($type:ty),*) => { [$(read::<Plain<$type>>),*] };
-    }
     let typed = readers! {
         Vec<u8>, Vec<i8>, Vec<u16>, Vec<i32>, Vec<u64>, Vec<i64>, Vec<u128>, Vec<f32>, Vec<f64>, Vec<Id>, Vec<NonZeroU16>, Vec<ByteSize>,
         Vec<Option<u32>>, Vec<Value>, Vec<Keep>, Vec<bool>, Vec<String>, Vec<()>, Vec<Vec<u8>>, Vec<Limits>, Vec<Result<u8, u8>>,
@@ -106,14 +121,7 @@ fn every_reader_gets_the_result_or_the_error_of_the_plain_list() {
         [read::<Tagged<Vec<f32>>>, read::<Untagged<Vec<u8>>>, read::<Flat<[i32; LENGTH]>>, read::<Flat<Bytes>>];
     let mut packed = 0;
     for seed in 0..400 {
-        let random = &mut Rng::with_seed(seed);
-        let (kind, shift) = (random.u8(..12), random.u8(..64));
-        let mut list = Vec::from_iter((0..LENGTH).map(|_| element(kind, random.i64(..) >> shift)));
-        match random.u8(..6) {
-            0 => list[random.usize(..LENGTH)] = element(random.u8(..13), 1),
-            1 => list[random.usize(..LENGTH)] = element(kind, random.choice([i64::MIN, i64::MAX]).unwrap()),
-            _ => {}
-        }
+        let list = random_list(seed, LENGTH);
         packed += usize::from(is_packed(&list));
         let (message, expected) = (encoded(&tagged(&list)), plain(&tagged(&list)));
         assert!(message.len() <= expected.len() + 2, "seed {seed}");
@@ -125,6 +133,41 @@ fn every_reader_gets_the_result_or_the_error_of_the_plain_list() {
         }
     }
     assert!((200..350).contains(&packed), "{packed}");
+}
+
+#[test]
+fn every_reader_gets_the_result_or_the_error_of_the_plain_rows() {
+    let typed = readers! {
+        Vec<[u8; 2]>, Vec<[i64; 2]>, Vec<[f32; 2]>, Vec<(f64, u16)>, Vec<[u64; 3]>, Vec<[u8; 1]>, Vec<Vec<i32>>, Vec<Vec<Vec<u8>>>,
+        Vec<Option<(Id, Id)>>, Vec<Limits>, Vec<Bytes>, Vec<Value>, Vec<Either>, Vec<u8>, Vec<u64>, Vec<f32>, Vec<f64>, Vec<String>,
+        Vec<()>, Vec<Result<u8, u8>>, [[u16; 2]; LENGTH], BTreeSet<(i64, i64)>, Bytes, Limits, Value
+    };
+    let buffered = [read::<Tagged<Vec<[f32; 2]>>>, read::<Untagged<Vec<Vec<u8>>>>, read::<Flat<Vec<Limits>>>];
+    let mut packed = 0;
+    for seed in 0..300 {
+        let rows = Vec::from(random_list(seed, 2 * LENGTH).as_chunks::<2>().0);
+        packed += usize::from(is_packed(&rows));
+        let (message, expected) = (encoded(&tagged(&rows)), plain(&tagged(&rows)));
+        assert!(message.len() <= expected.len(), "seed {seed}");
+        for read in typed.iter().chain(&buffered) {
+            assert_eq!(read(&message), read(&expected), "seed {seed}");
+        }
+    }
+    assert!((120..270).contains(&packed), "{packed}");
+    assert_eq!(
+        encoded(&vec![(1_u32, 0x0203_u32); LENGTH])[10..20],
+        [PACKED, 0x42, 2, 0xdc, 0, LENGTH as u8, 1, 0, 3, 2]
+    );
+}
+
+#[test]
+fn rows_count_towards_the_budget_as_lists_do() {
+    let rows = vec![[200_u8; 2]; 1000];
+    for message in [encoded(&rows), plain(&rows)] {
+        let read = |rows| decode::<Vec<Vec<u8>>>(&message, Budget::of_request(rows * ELEMENT_BYTES));
+        read(1000).unwrap();
+        assert!(read(999).unwrap_err().is_too_large());
+    }
 }
 
 #[test]
@@ -144,7 +187,14 @@ fn a_list_of_arguments_is_not_packed() {
 
 #[test]
 fn numbers_with_two_representations_and_their_neighbours_stay_exact() {
-    let sent = (vec![Millis(1500); LENGTH], HashSet::<_>::from_iter(0..100_u8), [ByteSize(1025)], [0.5; LENGTH]);
+    let sent = (
+        vec![Millis(1500); LENGTH],
+        HashSet::<_>::from_iter(0..100_u8),
+        [ByteSize(1025)],
+        [0.5; LENGTH],
+        HashSet::<_>::from_iter((0..100_u8).map(|x| (x, 1_u8))),
+        vec![[Millis(1500); 2]; LENGTH],
+    );
     assert_eq!(decode_verified(&verified(&sent), BUDGET).ok().as_ref(), Some(&sent));
     assert_eq!(converted(&sent).ok().as_ref(), Some(&sent));
 }

@@ -140,3 +140,70 @@ fn a_digest_does_not_become_an_id() {
     }
     assert_arrives(&[Key::Digest(vec![0xd4; 16].into()), Key::Id(Uuid::from_bytes([0xd4; 16]))]);
 }
+
+#[test]
+fn a_part_that_changes_is_found_among_parts_that_do_not() {
+    let (exact, address) = (ByteSize(1024), IpAddr::from([10, 0, 0, 1]));
+    // The text of 1025 is read as 1024, which the message has too.
+    assert_arrives(&(exact, ByteSize(1025), exact, Uuid::max()));
+    for changed in [0, 17, 99, 100] {
+        let size = |key| if key == changed { ByteSize(1025) } else { exact };
+        let sent =
+            (vec![Uuid::max(); 100], HashMap::<_, _>::from_iter((0..100).map(|key| (key, (address, size(key))))));
+        assert_arrives(&sent);
+        assert_eq!(verified(&sent).last() == Some(&0xff), changed < 100, "only a changed part needs an appendix");
+    }
+}
+
+#[test]
+fn a_text_that_lacks_some_hex_digits_gets_its_bytes() {
+    #[derive(Debug, PartialEq)]
+    struct Abbreviated(Uuid);
+
+    impl Serialize for Abbreviated {
+        fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+            let kept_bits = if to.is_human_readable() { !0xf } else { !0 };
+            Uuid::from_u128(self.0.as_u128() & kept_bits).serialize(to)
+        }
+    }
+
+    impl<'de> Deserialize<'de> for Abbreviated {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            Uuid::deserialize(from).map(Self)
+        }
+    }
+    assert_arrives(&Abbreviated(Uuid::max()));
+}
+
+#[test]
+fn a_text_that_spells_its_numbers_but_not_its_variant_gets_its_binary_representation() {
+    #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+    enum Release {
+        Stable(u8, u8),
+        Beta(u8, u8),
+    }
+    #[derive(Clone, Debug, PartialEq)]
+    struct Shown(Release);
+
+    impl Serialize for Shown {
+        fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+            let (Release::Stable(major, minor) | Release::Beta(major, minor)) = self.0;
+            // It shows only one digit of the minor number.
+            if to.is_human_readable() { format!("{major}.{}", minor % 10).serialize(to) } else { self.0.serialize(to) }
+        }
+    }
+
+    impl<'de> Deserialize<'de> for Shown {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            if !from.is_human_readable() {
+                return Release::deserialize(from).map(Self);
+            }
+            let text = String::deserialize(from)?;
+            let (major, minor) = text.split_once('.').unwrap();
+            Ok(Self(Release::Stable(major.parse().unwrap(), minor.parse().unwrap())))
+        }
+    }
+    for last in [Release::Stable(7, 3), Release::Beta(1, 2), Release::Stable(1, 12)] {
+        assert_arrives(&[vec![Shown(Release::Stable(1, 2)); 100], vec![Shown(last)]].concat());
+    }
+}
