@@ -10,6 +10,7 @@ mod marks; // `Some` of nil
 mod name; // a key that is a string
 mod number; // numbers whose type differs between the sender and the receiver
 mod passes; // decodes again where a type wants something else than it was offered
+mod places; // which marks belong to the same field
 
 use std::{any::type_name, cell::Cell};
 

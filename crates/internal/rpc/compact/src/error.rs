@@ -77,6 +77,10 @@ pub(crate) enum Cause {
         "it fits the size limit only as MessagePack, which changes one of its values: send it in parts, or raise netrpc_message_bytes_max on both sides"
     )]
     ChangedByMessagePack,
+    #[error(
+        "too many values such as `Some(None)` under `tag`, `untagged` or `flatten` have a type that cannot take them, beside others that can: give these fields the sender's type"
+    )]
+    UndecidedMarks,
     #[error("{0}")]
     Text(String),
 }

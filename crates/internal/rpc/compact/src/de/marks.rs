@@ -6,6 +6,9 @@
 //! The next pass follows the other marks. Where a visitor then fails, as for `Option<u32>`, all visitors of its type get `None`. serde's
 //! buffer hides that failure, and may pick another variant instead. So a mark in the buffer is followed only if no more is refused with
 //! it than without it, or if the message then round-trips.
+//!
+//! Nothing shows which of the buffer's marks a type has refused. So a refused set of them is split, until each half is followed or
+//! has only marks of one [place](super::places).
 use std::any::type_name;
 
 use serde::de::{DeserializeOwned, Visitor};
@@ -13,8 +16,15 @@ use serde::de::{DeserializeOwned, Visitor};
 use super::{
     Decoder, Result,
     passes::{Check, Hints, NO_HINTS, PROBES_MAX, Pass, Passes, without},
+    places::{places_of, split},
 };
-use crate::compare::compare;
+use crate::{compare::compare, error::Cause};
+
+/// Most passes for the marks of the buffer. They are enough to try each of [`PROBES_MAX`] marks alone, or to find three among thousands.
+const MARK_PROBES_MAX: usize = 3 * PROBES_MAX;
+
+/// A short message gets more passes, until they have read this many bytes together.
+const PROBED_BYTES_MAX: usize = 256 << 10;
 
 impl<'de> Decoder<'de> {
     /// Visits a marked nil. `is_untyped`: the visitor has not asked for an `Option`, and may be serde's buffer.
@@ -58,30 +68,47 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         }
         let redundant = self.redundant_marks(&plain);
         let untyped = without(&sorted(plain.seen.untyped_marks.clone()), &redundant);
-        let mut ignored = sorted([&redundant[..], &untyped].concat());
+        let ignored = sorted([&redundant[..], &untyped].concat());
         let mut best = plain;
-        let run =
-            |earlier: &Pass<T>, ignored| self.run(Hints { ignored_marks: Some(ignored), ..earlier.hints.clone() });
         if ignored.len() < best.seen.marks.len() {
-            let typed = run(&best, ignored.clone());
+            let typed = self.ignoring(&best, ignored.clone());
             if typed.result.is_ok() || typed.is_too_large() {
                 best = typed;
             }
         }
-        // First all marks of the buffer together, and then each alone.
-        let each = untyped.chunks(1).filter(|_| (2..=PROBES_MAX).contains(&untyped.len()));
-        for marks in [&untyped[..]].into_iter().chain(each) {
-            let others = without(&ignored, marks);
-            if best.result.is_err() || others.len() == ignored.len() {
-                break;
-            }
-            let next = run(&best, others.clone());
+        if untyped.is_empty() { best } else { self.with_buffered_marks(best, ignored, &untyped) }
+    }
+
+    /// Follows those of the `untyped` marks that no type refuses. `best` has ignored all of them.
+    fn with_buffered_marks(&self, mut best: Pass<T>, mut ignored: Vec<usize>, untyped: &[usize]) -> Pass<T> {
+        let places = places_of(self.message, untyped);
+        // The sets that are still to be tried. All fields are told apart before the marks within a field are.
+        let (mut of_fields, mut within_fields, mut followed_fields) = (vec![&places[..]], Vec::new(), Vec::new());
+        for _ in 0..MARK_PROBES_MAX.max(PROBED_BYTES_MAX / self.message.value.len()) {
+            let Some(set) = of_fields.pop().or_else(|| within_fields.pop()).filter(|_| best.result.is_ok()) else {
+                return best;
+            };
+            let marks = sorted(set.iter().map(|place| place.offset).collect());
+            let others = without(&ignored, &marks);
+            let next = self.ignoring(&best, others.clone());
             let is_harmless = next.seen.refusals.count <= best.seen.refusals.count;
-            if next.is_too_large() || next.result.is_ok() && (is_harmless || self.round_trips(&next, marks)) {
+            if next.is_too_large() || next.result.is_ok() && (is_harmless || self.round_trips(&next, &marks)) {
                 (best, ignored) = (next, others);
+                followed_fields.extend(set.first().map(|place| place.field));
+            } else if let Some(halves) = split(set) {
+                let queue = if set[0].field == set[set.len() - 1].field { &mut within_fields } else { &mut of_fields };
+                queue.extend(halves.into_iter().rev());
             }
         }
+        // A field that has refused marks and has taken none is assumed to refuse the rest.
+        if !of_fields.is_empty() || within_fields.iter().any(|set| followed_fields.contains(&set[0].field)) {
+            best.result = best.result.and(Err(Cause::UndecidedMarks.into()));
+        }
         best
+    }
+
+    fn ignoring(&self, earlier: &Pass<T>, ignored: Vec<usize>) -> Pass<T> {
+        self.run(Hints { ignored_marks: Some(ignored), ..earlier.hints.clone() })
     }
 
     /// Returns the ascending offsets of the marks whose `Some` the result has, although the pass has ignored them.

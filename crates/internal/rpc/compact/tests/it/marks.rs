@@ -1,5 +1,8 @@
 //! `Some(None)`, `Some(())` and a JSON null within `Some`.
-use std::{collections::HashMap, fmt::Debug};
+use std::{
+    collections::{BTreeMap, HashMap},
+    fmt::Debug,
+};
 
 use bytesize::ByteSize;
 use proconsul_compact::{Budget, Parts, Version, decode, decode_verified, encode_verified, have_same_contents};
@@ -89,6 +92,52 @@ fn a_reader_that_cannot_take_it_gets_none_and_its_other_fields_keep_their_marks(
     assert_everywhere((Some(()), 1), json!([null, 1]));
     assert_read_as(&vec![(ERASED, ERASED); 1000], &vec![(None::<Limits>, ERASED); 1000]);
     converted::<u32>(&ERASED).unwrap_err();
+}
+
+#[test]
+fn many_marks_arrive_beside_those_that_a_reader_refuses() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Open<A, B> {
+        own: A,
+        #[serde(flatten)]
+        rest: BTreeMap<String, B>,
+    }
+    fn open<A, B: Clone>(own: A, count: usize, other: B) -> Open<A, B> {
+        Open { own, rest: (0..count).map(|key| (key.to_string(), other.clone())).collect() }
+    }
+    for count in [12, 40, 300] {
+        assert_everywhere(open(ERASED, count, ERASED), open(None::<u32>, count, ERASED));
+        assert_everywhere(open(ERASED, count, ERASED), open(None::<u32>, count, None::<u32>));
+        assert_everywhere(vec![open(ERASED, 3, ERASED); count], vec![open(ERASED, 3, None::<u32>); count]);
+        assert_everywhere(vec![(ERASED, ERASED); count], vec![(None::<u32>, ERASED); count]);
+    }
+}
+
+#[test]
+fn variants_with_one_name_for_a_field_take_their_marks_by_themselves() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Change<T> {
+        Name { to: T },
+        Phone { to: Option<Option<u32>> },
+    }
+    fn changes<T: Clone>(to: T) -> Vec<Change<T>> {
+        (0..200)
+            .map(|at| if at == 77 { Change::Phone { to: ERASED } } else { Change::Name { to: to.clone() } })
+            .collect()
+    }
+    assert_everywhere(changes(ERASED), changes(None::<u32>));
+}
+
+#[test]
+fn marks_that_are_too_mixed_for_the_limit_on_passes_fail_their_message() {
+    let read = |text: usize| {
+        let sent = tagged(([(ERASED, ERASED); 32], "x".repeat(text)));
+        converted::<Tagged<([(Option<u32>, Option<Option<u32>>); 32], String)>>(&sent)
+    };
+    assert_eq!(read(0).unwrap(), tagged(([(None, ERASED); 32], String::new())));
+    let error = read(10_000).unwrap_err();
+    assert!(error.to_string().contains("give these fields the sender's type"), "{error}");
 }
 
 #[test]
