@@ -25,6 +25,18 @@ pub trait Encode {
     fn encode_compact(&self, _out: &mut Vec<u8>, _version: proconsul_compact::Version) -> Result<bool, EncodeError> {
         Ok(false)
     }
+
+    /// Fails for a value such as `Some(None)`, which only the latest version of that form carries.
+    #[doc(hidden)]
+    fn check_no_null_some(&self) -> Result<(), EncodeError> {
+        Ok(())
+    }
+}
+
+/// Consul's structures keep their dialect. The test is a constant, so a server does not contain a second encoder for each reply.
+#[inline]
+fn is_of_consul<T: ?Sized>() -> bool {
+    std::any::type_name::<T>().starts_with("proconsul_structs::")
 }
 
 impl<T: serde::Serialize + ?Sized> Encode for T {
@@ -33,11 +45,14 @@ impl<T: serde::Serialize + ?Sized> Encode for T {
     }
 
     fn encode_compact(&self, out: &mut Vec<u8>, version: proconsul_compact::Version) -> Result<bool, EncodeError> {
-        // Consul's structures keep their dialect. The test is a constant, so a server does not contain a second encoder for each reply.
-        if std::any::type_name::<T>().starts_with("proconsul_structs::") {
+        if is_of_consul::<T>() {
             return Ok(false);
         }
         Ok(proconsul_compact::encode_into(out, version, self)? == proconsul_compact::Outcome::Written)
+    }
+
+    fn check_no_null_some(&self) -> Result<(), EncodeError> {
+        if is_of_consul::<T>() { Ok(()) } else { proconsul_compact::check_no_null_some(self) }
     }
 }
 

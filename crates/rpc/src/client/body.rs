@@ -139,7 +139,8 @@ pub(super) fn of_query(codec: Codec, form: Form, query: &impl Message, max: usiz
 
 /// Returns the body of a call by name, whose argument is only borrowed.
 pub(super) fn of_borrowed(argument: &dyn Encode, max: usize) -> Result<Body, CallError> {
-    let declared = crate::method::encode(argument).map(payload_of).map_err(with_remedy);
+    let unmarked = argument.check_no_null_some();
+    let declared = unmarked.clone().and_then(|()| crate::method::encode(argument).map(payload_of).map_err(with_remedy));
     let encode = |version| {
         let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
         argument.encode_compact(&mut encoded, version).and_then(|is_written| match &declared {
@@ -150,7 +151,10 @@ pub(super) fn of_borrowed(argument: &dyn Encode, max: usize) -> Result<Body, Cal
     };
     let latest = encode(Version::LATEST);
     // Most arguments differ between the versions only in their envelopes, and need no third encoding.
-    let first = latest.as_ref().is_ok_and(|it| !fits_first_version(first_part(it))).then(|| encode(Version::V1));
+    let first = latest
+        .as_ref()
+        .is_ok_and(|it| !fits_first_version(first_part(it)))
+        .then(|| unmarked.and_then(|()| encode(Version::V1)));
     let older = move |compact: Option<Version>, latest: &[u8]| match compact {
         Some(_) => first.clone().unwrap_or_else(|| Ok(payload_of(as_first_version(latest)))),
         None => declared.clone(),

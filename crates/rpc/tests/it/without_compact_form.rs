@@ -235,7 +235,9 @@ async fn some_of_none_arrives_or_fails_its_call() {
         assert_eq!(older.erase(Some(Some(1))).await.unwrap(), "Some(Some(1))");
         let patch = || Patch { phone: Some(None) };
         assert_eq!(older.patch(patch()).await.unwrap(), patch());
-        assert_eq!(client.call::<Patch>("Edges.Patch", &patch()).await.unwrap(), patch());
+        assert_not_run(client.call::<String>("Edges.Erase", &Some(None::<u8>)).await, LOST);
+        assert_not_run(client.call::<Patch>("Edges.Patch", &patch()).await, "through its generated client");
+        assert_eq!(client.call::<String>("Edges.Erase", &Some(Some(200))).await.unwrap(), "Some(Some(200))");
     }
     let client = Client::connect(server.address()).await.unwrap();
     let newer = EdgesClient::new(&client);
@@ -243,6 +245,7 @@ async fn some_of_none_arrives_or_fails_its_call() {
     assert_eq!(client.call::<String>("Edges.Erase", &Some(None::<u8>)).await.unwrap(), "Some(None)");
     assert_eq!(newer.erased().await.unwrap(), Some(()));
     assert_not_run(newer.beside_go_string("ann".into(), Some(None)).await, LOST);
+    assert_not_run(client.call::<()>("Edges.BesideGoString", &(GoStr::from("ann"), Some(None::<u8>))).await, LOST);
 }
 
 #[tokio::test]
