@@ -116,10 +116,10 @@ fn a_malformed_message_names_its_fault() {
 fn whatever_decodes_after_a_mutation_is_one_value_to_the_skipper() {
     #[derive(Serialize, Deserialize)]
     enum Tree {
-        Leaf(i128, f32, Bytes, Vec<i32>, Option<Option<u8>>),
+        Leaf(i128, f32, Bytes, Vec<i32>, Vec<[u16; 2]>, Option<Option<u8>>),
         Node { name: String, children: BTreeMap<u8, Tree> },
     }
-    let leaf = || Tree::Leaf(i128::MIN, 0.5, "abc".into(), vec![-70_000; 8], Some(None));
+    let leaf = || Tree::Leaf(i128::MIN, 0.5, "abc".into(), vec![-70_000; 8], vec![[1, 300]; 8], Some(None));
     let original = encoded(&Tree::Node { name: "root".into(), children: [(1, leaf()), (200, leaf())].into() });
     let mut decoded = 0;
     for seed in 0..20_000 {
