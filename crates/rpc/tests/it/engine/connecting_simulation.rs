@@ -3,7 +3,12 @@
 //!
 //! The judge knows nothing of the client's records. A server that has replied has a connection, and no server that has connected ever
 //! fails. So after the first reply from a priority, none of its calls has a reason to wait for a dial.
-use std::{future::pending, io, sync::Arc, time::Duration};
+use std::{
+    future::pending,
+    io,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use fastrand::Rng;
 use futures_util::{StreamExt, stream};
@@ -70,6 +75,9 @@ struct Call {
     began: Duration,
     time: Duration,
     machine: Option<usize>,
+    /// The failover target's first dial has begun with this call. Its reply may still come from the first priority, if that priority's
+    /// share has grown during the dial.
+    has_dialled_failover: bool,
 }
 
 type Violation = (Invariant, String);
@@ -105,7 +113,7 @@ impl Plan {
         }
     }
 
-    async fn client(&self, world: &World) -> Client {
+    async fn client(&self, world: &World, failover_dialled: Arc<OnceLock<Instant>>) -> Client {
         let (machines, hosts, began) = (world.machines.clone(), self.hosts.clone(), Instant::now());
         let failover = self.has_failover.then(|| priority(&[LONG_LIST]));
         let list =
@@ -118,6 +126,7 @@ impl Plan {
         let builder = Client::builder().discover_splits(lists).connect_with(move |to, route| {
             let number = usize::from(to.port() - 1);
             let (machine, host) = if number == LONG_LIST {
+                failover_dialled.get_or_init(Instant::now);
                 (FAILOVER, hosts[0])
             } else {
                 (number % hosts.len(), hosts[number % hosts.len()])
@@ -142,13 +151,19 @@ impl Plan {
     async fn run(&self, has_keys: bool) -> Result<(), Violation> {
         let world = World::new(FAILOVER as u8 + 1).await;
         world.set_links(|link| link.round_trip = self.round_trip);
-        let (client, start) = (&self.client(&world).await, Instant::now());
+        let failover_dialled = Arc::new(OnceLock::new());
+        let (client, start) = (&self.client(&world, Arc::clone(&failover_dialled)).await, Instant::now());
         let calls = (0..CALLS).map(async |number| {
             let options = CallOptions::new().timeout(self.deadline);
             let client = client.with_options(if has_keys { options.key(number.to_be_bytes()) } else { options });
             let began = start.elapsed();
             let (result, time) = timed(Job::write(1).send(&client, self.system)).await;
-            Call { began, time, machine: result.ok() }
+            Call {
+                began,
+                time,
+                machine: result.ok(),
+                has_dialled_failover: failover_dialled.get() == Some(&(start + began)),
+            }
         });
         self.check(&at_intervals(self.interval, calls).await)?;
 
@@ -179,7 +194,8 @@ impl Plan {
             let is_failover = call.machine == Some(FAILOVER);
             require(!is_failover || !all_connect, Invariant::FailoverGetsNoCallBesideReachableServers, call)?;
             if ready_since.is_some_and(|since| since <= call.began) {
-                let holds = call.machine.is_some() && call.time <= if is_failover { with_dial } else { call_time };
+                let time_max = if is_failover || call.has_dialled_failover { with_dial } else { call_time };
+                let holds = call.machine.is_some() && call.time <= time_max;
                 require(holds, Invariant::NoCallWaitsBesideReadyServer, call)?;
             } else if self.servers <= FIRST_DIALS {
                 require(
@@ -214,6 +230,12 @@ fn calls_keep_their_invariants() {
 #[test]
 fn a_new_subset_keeps_a_ready_server() {
     assert_eq!([500_340, 500_380, 500_733].map(|seed| run(seed, false)), [Ok(()), Ok(()), Ok(())]);
+}
+
+/// In these runs a call waits for the failover target's dial, and the first priority gains a usable server meanwhile.
+#[test]
+fn a_waiting_call_returns_to_a_priority_whose_share_has_grown() {
+    assert_eq!([600_021, 602_407].map(|seed| run(seed, false)), [Ok(()), Ok(())]);
 }
 
 #[test]
