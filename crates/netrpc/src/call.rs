@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_budget::{LARGE_REQUEST_BYTES, spare};
+use proconsul_compact::SHARED_BYTES_MIN;
 use proconsul_msgpack::GoStr;
 use proconsul_types::{CallInfo, Secret};
 
@@ -53,7 +54,7 @@ impl<'b> Call<'b> {
     /// As [`new`](Self::new), for a body that [`body_to_keep`](Self::body_to_keep) may share.
     #[inline]
     pub fn shared(info: CallInfo, body: &'b Bytes) -> Self {
-        Self { buffer: Some(body).filter(|body| body.len() >= LARGE_REQUEST_BYTES), ..Self::new(info, body) }
+        Self { buffer: Some(body).filter(|body| body.len() >= SHARED_BYTES_MIN), ..Self::new(info, body) }
     }
 
     /// Returns the body for a handler that needs it after the call has returned. A large body is shared with the server's receive

@@ -7,7 +7,7 @@ use proconsul_budget::{
     spare::{Loan, Recycled},
     spend,
 };
-use proconsul_compact::{declared_length, is_compact};
+use proconsul_compact::{SHARED_BYTES_MIN, declared_length, is_compact};
 use proconsul_msgpack::GoStr;
 
 use super::{
@@ -245,7 +245,7 @@ impl Stream {
             self.hold(chunk);
         }
         let mut held = std::mem::take(&mut self.held);
-        let large = (held.len() >= LARGE_REQUEST_BYTES).then(|| Recycled::new(std::mem::take(&mut held)));
+        let large = (held.len() >= SHARED_BYTES_MIN).then(|| Recycled::new(std::mem::take(&mut held)));
         let data = large.as_ref().map_or(if held.is_empty() { chunk } else { &held }, Recycled::as_ref);
         let (mut at, calls, errors) = (0, turn.served, turn.errors);
         let received = self.since.unwrap_or(now);

@@ -321,12 +321,17 @@ async fn a_connection_yields_between_calls_that_use_up_its_turn() {
 }
 
 #[tokio::test]
-async fn a_large_request_is_kept_without_a_copy_and_the_next_one_is_served() {
+async fn a_buffered_request_is_kept_without_a_copy_and_the_next_one_is_served() {
+    keep_request_that_arrives_in_pieces(3 << 20, 64 * 1024).await;
+    keep_request_that_arrives_in_pieces(17 * 1024, 4096).await;
+}
+
+async fn keep_request_that_arrives_in_pieces(bytes: usize, piece_bytes: usize) {
     let (server, _) = server(Limits::default());
-    let (here, there) = duplex(64 * 1024);
+    let (here, there) = duplex(piece_bytes);
     tokio::spawn(server.single(there, connection()));
     let (mut reader, mut writer) = tokio::io::split(here);
-    let large = proconsul_msgpack::to_vec(&"x".repeat(3 << 20)).expect("a text encodes");
+    let large = proconsul_msgpack::to_vec(&"x".repeat(bytes)).expect("a text encodes");
     let calls = [request(1, "Test.Keep", &large), request(2, "Test.Keep", b"\xa1b")].concat();
     writer.write_all(&calls).await.expect("written");
     let mut expected = Vec::new();
@@ -341,7 +346,7 @@ async fn a_large_request_is_kept_without_a_copy_and_the_next_one_is_served() {
     }
     let mut got = vec![0; expected.len()];
     reader.read_exact(&mut got).await.expect("both responses");
-    assert_eq!(got, expected);
+    assert_eq!(got, expected, "a request of {bytes} bytes");
 }
 
 #[tokio::test]
