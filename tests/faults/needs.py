@@ -34,7 +34,7 @@ def _succeeds(*command: str) -> bool:
         return False
 
 
-GO = Need("Go", lambda: _succeeds("go", "version"), "install Go 1.24 or later")
+GO = Need("Go", lambda: _succeeds("go", "version"), "install Go 1.27 or later")
 IP = _program("ip", "iproute2")
 NFT = _program("nft", "nftables")
 STRACE = _program("strace", "strace")
@@ -42,8 +42,8 @@ MKFS = _program("mkfs.ext4", "e2fsprogs")
 FSFREEZE = _program("fsfreeze", "util-linux")
 NGINX = _program("nginx", "nginx-light")
 HAPROXY = _program("haproxy", "haproxy")
-JDK = _program("javac", "default-jdk-headless")
-MAVEN = _program("mvn", "maven")
+JDK = Need("javac", lambda: _succeeds("javac", "--release", "25", "--version"), "install Java 25 or later")
+MAVEN = Need("mvn", lambda: shutil.which("mvn") is not None, "install Maven 3.10 or later")
 VAULT = Need("vault", lambda: shutil.which("vault") is not None, "install it (micromamba install -c conda-forge vault)")
 NOMAD = Need("nomad", lambda: shutil.which("nomad") is not None, "install it (micromamba install -c conda-forge nomad)")
 ENVOY = Need("envoy", lambda: shutil.which("envoy") is not None, "put Envoy on the PATH; see CONTRIBUTING.md")

@@ -62,7 +62,7 @@ class Node:
         for words in (f"route add {ROUTER} dev eth0", f"route replace {SUBNET}.0/24 via {ROUTER}"):
             run(*self.network.enter, "ip", *words.split())
 
-    def configure(self, peers: Iterable["Node"], bootstrap_expect: int = 0) -> None:
+    def configure(self, peers: Iterable[Node], bootstrap_expect: int = 0) -> None:
         """Writes the configuration, in keys that both kinds of server have. SIGTERM means: leave, then exit."""
         config: dict[str, Json] = {
             "server": True,
@@ -127,7 +127,7 @@ class Node:
         copy.rename(self.image)
         run("mount", "-o", "loop", self.image, self.disk)
 
-    def drop_packets_from(self, others: Sequence["Node"]) -> None:
+    def drop_packets_from(self, others: Sequence[Node]) -> None:
         """Replaces the set of servers whose packets this one drops. The client still gets through."""
         rules = ["flush ruleset"]
         if others:

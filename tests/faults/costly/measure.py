@@ -45,7 +45,7 @@ class Cost:
         return f"{self.cpu_seconds * 1000:6.0f} {self.memory_mib:5.0f} {self.ping_seconds * 1000:8.0f}"
 
     @staticmethod
-    def highest(costs: Sequence["Cost"]) -> "Cost":
+    def highest(costs: Sequence[Cost]) -> Cost:
         return Cost(*map(max, zip(*(vars(cost).values() for cost in costs), strict=True)))
 
     def violations(self) -> list[str]:

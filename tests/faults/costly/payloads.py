@@ -12,11 +12,11 @@ A protobuf message is a dict by field number.
 import struct
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, TypeAlias
+from typing import Any
 
 from faults.lab import enc
 
-Template: TypeAlias = Any
+type Template = Any
 
 N = "#######"
 _ENVELOPE_BYTES = 4096

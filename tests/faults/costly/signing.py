@@ -4,11 +4,10 @@ import base64
 import hashlib
 import json
 import secrets
-from typing import TypeAlias
 
 from faults.lab import Json
 
-_Point: TypeAlias = tuple[int, int]
+type _Point = tuple[int, int]
 
 _PRIME = 2**256 - 2**224 + 2**192 + 2**96 - 1
 _ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551

@@ -38,7 +38,7 @@ class Trials:
         self._binary, self._through_follower = binary, through_follower
         self._datacenter: Datacenter | None = None
 
-    def __enter__(self) -> "Trials":
+    def __enter__(self) -> Trials:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeAlias
 
 from faults.failed_servers.followers import distant_follower, slow_follower
 from faults.lab import ACL, CALL_ERRORS, ROOT, Failure, Json, until, wait_for
@@ -15,7 +14,7 @@ from faults.lab.bed import Bed, Node, between, dialled_by, federate, leader_firs
 from faults.lab.network import delay_on_loopback
 from faults.lab.relay import YAMUX
 
-Finding: TypeAlias = tuple[bool, str]
+type Finding = tuple[bool, str]
 
 _ROUND_TRIP_SECONDS = 0.01
 _RETRANSMISSION_GAP_SECONDS = 0.04

@@ -117,7 +117,7 @@ class Node(Agent):
         port = f"meta l4proto {{ tcp, udp }} th dport {_SERF_WAN_PORT}"
         return self._firewall([f"{end} {port} drop" for end in (f"meta mark {self.group}", f"ip daddr {self.ip}")])
 
-    def deaf_to(self, caller: "Node") -> contextlib.AbstractContextManager[None]:
+    def deaf_to(self, caller: Node) -> contextlib.AbstractContextManager[None]:
         """Drops a caller's packets to this server's RPC port, but not the packets in return. Needs `nft`."""
         sources, targets = (f"{{ {node.ip}, {node.hidden_ip} }}" for node in (caller, self))
         return self._firewall([f"ip saddr {sources} ip daddr {targets} tcp dport {PORTS['server']} drop"])
@@ -143,7 +143,7 @@ class Node(Agent):
         """The names of the members that this node's LAN gossip does not list as alive."""
         return {member["Name"] for member in self.call("GET", "agent/members", timeout=2) if member["Status"] != 1}
 
-    def registered(self) -> "Node":
+    def registered(self) -> Node:
         """Waits until the catalog has this node."""
 
         def is_known() -> Json:

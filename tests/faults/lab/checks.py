@@ -2,11 +2,8 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from faults.lab.rpc import CALL_ERRORS
-
-T = TypeVar("T")
 
 
 class Failure(Exception):
@@ -17,7 +14,7 @@ class _TimeIsUp(Failure):
     """Distinguishes the end of a wait from a `Failure` that its condition raises."""
 
 
-def wait_for(what: str, condition: Callable[[], T | None], seconds: float = 30, pause: float = 0.05) -> T:
+def wait_for[T](what: str, condition: Callable[[], T | None], seconds: float = 30, pause: float = 0.05) -> T:
     """Returns the first true result of `condition`, or raises `Failure`. A failed call counts as false."""
     deadline, last_error = time.monotonic() + seconds, ""
     while True:
@@ -31,7 +28,7 @@ def wait_for(what: str, condition: Callable[[], T | None], seconds: float = 30, 
         time.sleep(pause)
 
 
-def until(condition: Callable[[], T | None], seconds: float = 30, pause: float = 0.05) -> T | None:
+def until[T](condition: Callable[[], T | None], seconds: float = 30, pause: float = 0.05) -> T | None:
     """Returns the first true result of `condition`, or None when the time is up. A failed call counts as false."""
     try:
         return wait_for("a condition", condition, seconds, pause)

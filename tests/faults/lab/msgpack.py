@@ -2,9 +2,9 @@
 
 import struct
 from collections.abc import Callable
-from typing import Any, TypeAlias
+from typing import Any
 
-Json: TypeAlias = Any
+type Json = Any
 """A decoded value: None, bool, int, float, str, or a list or dict of these."""
 
 _CONSTANTS = {0xC0: None, 0xC2: False, 0xC3: True}

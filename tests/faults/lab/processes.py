@@ -11,9 +11,9 @@ import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import IO, TypeAlias
+from typing import IO
 
-Stream: TypeAlias = int | IO[bytes] | None
+type Stream = int | IO[bytes] | None
 
 _PR_SET_PDEATHSIG = 1
 _NICE = -5

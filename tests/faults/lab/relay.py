@@ -6,7 +6,6 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeAlias, TypeVar
 
 from faults.lab.rpc import Address
 from faults.lab.wire import PIECE_BYTES, STALL_POLL_SECONDS, Wire
@@ -17,8 +16,6 @@ RAFT, YAMUX, GRPC = 1, 4, 8
 _HTTP2_PREFACE_BYTES, _HTTP2_HEADER_BYTES, _HTTP2_HEADERS = 24, 9, 1
 _REQUEST = re.compile(rb"ServiceMethod.{1,3}?([A-Z]\w+)\.", re.DOTALL)
 _REQUEST_BYTES_MAX = 48
-
-T = TypeVar("T")
 
 
 def background(work: Callable[[], object]) -> threading.Thread:
@@ -80,8 +77,8 @@ class Link:
                 end.shutdown(socket.SHUT_RDWR)
 
 
-Choice: TypeAlias = Callable[[Link], bool]
-Delay: TypeAlias = Callable[[int], float]
+type Choice = Callable[[Link], bool]
+type Delay = Callable[[int], float]
 """The seconds that a piece of so many bytes takes."""
 
 
@@ -194,7 +191,7 @@ def _close_in_order(end: socket.socket) -> None:
 
 
 @contextlib.contextmanager
-def _listed(items: list[T], item: T) -> Iterator[None]:
+def _listed[T](items: list[T], item: T) -> Iterator[None]:
     items.append(item)
     try:
         yield

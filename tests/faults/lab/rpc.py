@@ -4,11 +4,10 @@ import selectors
 import socket
 import ssl
 from collections.abc import Iterable
-from typing import TypeAlias
 
 from faults.lab.msgpack import Json, dec, enc
 
-Address: TypeAlias = tuple[str, int]
+type Address = tuple[str, int]
 
 ROOT = "11111111-1111-4111-8111-111111111111"
 """The management token of servers that have ACLs, and the default token of every call."""
@@ -64,7 +63,7 @@ class Conn:
             self.s.sendall(bytes([byte]))
         self.f = self.s.makefile("rb")
 
-    def __enter__(self) -> "Conn":
+    def __enter__(self) -> Conn:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -98,7 +98,7 @@ class Server:
     def running(self) -> bool:
         return hasattr(self, "p") and self.p.poll() is None
 
-    def start(self, output: Stream = None) -> "Server":
+    def start(self, output: Stream = None) -> Server:
         """Starts the process with `conf` as it is now. It writes to the log file, unless `output` is given."""
         config = self.dir / "conf.json"
         config.write_text(json.dumps(self.conf))
@@ -143,7 +143,7 @@ class Server:
             response = conn.getresponse()
             return response.status, response.read()
 
-    def ready(self, seconds: float = 90) -> "Server":
+    def ready(self, seconds: float = 90) -> Server:
         """Waits until a write through this server succeeds."""
         if not until(lambda: not self.running or self.put("ready"), seconds) or not self.running:
             raise Failure(f"{self.name} did not start:\n{self.log()[-2000:]}")

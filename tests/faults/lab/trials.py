@@ -10,14 +10,11 @@ import traceback
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from faults.lab.checks import Checks, Failure
 from faults.lab.msgpack import Json
 from faults.lab.processes import clean_up, spawn, work_dir
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 _LOG_LINES = 10
 
@@ -52,7 +49,7 @@ def be_trial(work: Callable[[], object]) -> NoReturn:
     os._exit(code)
 
 
-def side_by_side(
+def side_by_side[Item, Result](
     work: Callable[[Item], Result], items: Iterable[Item], jobs: int, stagger: float = 0
 ) -> Iterator[tuple[Item, Result]]:
     """Yields each item with its result, as they finish. The first `jobs` items begin `stagger` seconds apart."""

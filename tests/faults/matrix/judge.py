@@ -4,7 +4,7 @@ import copy
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias, TypedDict
+from typing import TypedDict
 
 from faults.matrix.plan import (
     BACK_SECONDS_MAX,
@@ -52,7 +52,7 @@ class Row(TypedDict):
     """The seconds in which the harness or the agent hardly got a core."""
 
 
-Rows: TypeAlias = Mapping[str, Row]
+type Rows = Mapping[str, Row]
 
 
 def outage(attempts: Iterable[Attempt], start: float, end: float) -> float:

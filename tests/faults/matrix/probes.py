@@ -8,7 +8,7 @@ import threading
 import time
 from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
-from typing import IO, TypeAlias
+from typing import IO
 
 from faults.lab import CALL_ERRORS, Json, Refused, dns, spawn, until
 from faults.lab.agents import PORTS
@@ -18,7 +18,7 @@ from faults.matrix.deployment import PEER, Deployment, instance
 from faults.matrix.plan import DEADLINE, PERIOD, PROBES
 from faults.matrix.watches import Beacon, Watch, background, blocking_query
 
-Call: TypeAlias = Callable[[], object]
+type Call = Callable[[], object]
 """An attempt, which fails by raising one of `CALL_ERRORS`."""
 
 _BEACON_TIMEOUT = 6

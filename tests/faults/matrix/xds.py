@@ -21,7 +21,7 @@ _LENGTH_DELIMITED = 2
 _encode = Encoder(limit=0, halvings=0, resolve=lambda value: value).protobuf
 
 
-def endpoints(agent: Agent, proxy: str, token: str, timeout: float | None = None) -> Generator[bytes, None, None]:
+def endpoints(agent: Agent, proxy: str, token: str, timeout: float | None = None) -> Generator[bytes]:
     """Yields each response with endpoints that the proxy gets, undecoded."""
     with Conn((agent.host.ip, PORTS["grpc"]), byte=None, timeout=timeout) as conn:
         stream = GrpcStream(conn, _METHOD, token)

@@ -7,13 +7,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from email.message import Message
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import TypeAlias
 
 from faults.lab import Checks, Json, free_ports, wait_for
 from faults.mesh.lab import Envoy, application, get, sidecar
 from faults.switching.host import Host
 
-Responder: TypeAlias = Callable[[str, Message], tuple[int, dict[str, str], str]]
+type Responder = Callable[[str, Message], tuple[int, dict[str, str], str]]
 """Gets the path and headers of a request, and returns the status, headers and body of the response."""
 
 

@@ -206,7 +206,7 @@ def _terminating_gateway(checks: Checks, host: Host) -> list[Envoy]:
     _soon(checks, lambda: _request(port, sni, with_leaf).status == 200, "it serves a direct client with a leaf")
     try:
         outcome = f"status {_request(port, sni, _trusting(host, checks_name=False)).status}"
-    except (OSError, Refused):
+    except OSError, Refused:
         outcome = "refused"
     checks.check(outcome == "refused", f"it refuses the same client without a certificate: {outcome}")
     _soon(checks, lambda: gateway.count("ssl.fail_verify_no_cert") > 0, "Envoy counts the missing certificate")

@@ -64,7 +64,7 @@ class Stream:
         headers = {":method": "POST", ":scheme": "http", ":path": "/", ":authority": "localhost"}
         self._frames.send(_HEADERS, _END_HEADERS, _STREAM, hpack.encode(headers))
 
-    def exchange(self) -> "Stream":
+    def exchange(self) -> Stream:
         """Sends a byte, and waits for its echo. Raises one of `CALL_ERRORS` if the stream or its connection closes."""
         self._frames.send(_DATA, 0, _STREAM, b"x")
         while True:

@@ -76,7 +76,7 @@ class Envoy:
         with self.log.open("wb") as log:
             self.p = spawn(command, stdout=log, stderr=log, env=variables(host))
 
-    def ready(self) -> "Envoy":
+    def ready(self) -> Envoy:
         wait_for(f"Envoy is ready ({self.log})", lambda: get(self.admin, "/ready")[0] == 200, 90)
         return self
 

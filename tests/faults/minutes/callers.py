@@ -13,7 +13,6 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
-from typing import TypeAlias
 
 from faults.lab import CALL_ERRORS, Json, until
 from faults.lab.agents import Response
@@ -34,7 +33,7 @@ _READ_BACK_SECONDS = 0.5
 _PERIOD = BEAT // 2
 _THREADS_MAX = 1000
 
-Send: TypeAlias = Callable[[Node, str, str, Json, float], Response]
+type Send = Callable[[Node, str, str, Json, float], Response]
 """Makes a request to an agent, with a method, a path, a body and a timeout in seconds."""
 
 

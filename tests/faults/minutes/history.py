@@ -84,7 +84,7 @@ class History:
         """The second before which all writes are given up. The failure of any other write would move the agent."""
         return max((math.ceil(fault.end) for fault in self.faults if fault.kind == CUT_OFF), default=0)
 
-    def only(self, numbers: Collection[int]) -> "History":
+    def only(self, numbers: Collection[int]) -> History:
         """A shorter history, with some of the faults."""
         return replace(self, faults=tuple(fault for fault in self.faults if fault.number in numbers))
 
@@ -95,7 +95,7 @@ class History:
         return json.dumps(asdict(self))
 
     @staticmethod
-    def from_json(text: str) -> "History":
+    def from_json(text: str) -> History:
         fields = json.loads(text)
         return History(**fields | {"faults": tuple(Fault(**fault) for fault in fields["faults"])})
 

@@ -19,7 +19,6 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeAlias
 
 from faults.lab import Failure, spawn, work_dir
 from faults.lab.processes import run
@@ -30,7 +29,7 @@ _INSTALLED = Path(__file__).parents[3] / "target/faults/peers"
 _PATIENCE_SECONDS = 240
 """How much longer an order may take than its own pauses."""
 
-Outcomes: TypeAlias = Counter[str]
+type Outcomes = Counter[str]
 """How many calls ended with `OK SERVER`, or with each status."""
 
 

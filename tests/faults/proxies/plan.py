@@ -46,7 +46,7 @@ class Path:
     def rows(self) -> list[str]:
         return [row for row in ROWS if self.proxy or row != RELOAD]
 
-    def on_tonic(self) -> "Path":
+    def on_tonic(self) -> Path:
         client, server = (end.replace("proconsul", "tonic") for end in (self.client, self.server))
         return replace(self, client=client, server=server)
 

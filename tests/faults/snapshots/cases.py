@@ -8,14 +8,13 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
-from typing import TypeAlias
 
 from faults.lab import ACL, ROOT, Json, Refused, is_consul, until, wait_for
 from faults.lab.agents import PORTS, SETUP_SECONDS, healthy_leader
 from faults.lab.bed import Bed, Node, leader_first
 from faults.lab.relay import RAFT
 
-Finding: TypeAlias = tuple[bool, str]
+type Finding = tuple[bool, str]
 
 
 def returning_follower(bed: Bed, _: Path) -> Finding:
@@ -163,7 +162,7 @@ def _writing(leader: Node, size: int, a_second: int) -> Iterator[list[float]]:
                 connection.request("PUT", "/v1/kv/config", secrets.token_bytes(size), {"X-Consul-Token": ROOT})
                 if connection.getresponse().read().strip() == b"true":
                     acknowledged.append(time.monotonic())
-            except (OSError, HTTPException):
+            except OSError, HTTPException:
                 connection.close()
 
     with ThreadPoolExecutor(writers) as pool:

@@ -8,14 +8,13 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeAlias
 
 from faults.failed_servers.cases import given_up_write, server_without_new_tokens
 from faults.lab import CALL_ERRORS, Failure, Json, until, wait_for
 from faults.lab.agents import GRPC_TLS_PORT, SETUP_SECONDS
 from faults.lab.bed import Bed, Node, between, bulky, dialled_by, federate, gossip_key, instance, leader_first
 
-Finding: TypeAlias = tuple[bool, str]
+type Finding = tuple[bool, str]
 
 _PATIENCE_SECONDS = 60
 

@@ -34,7 +34,7 @@ class Host(Server):
     def config_file(self) -> Path:
         return self.dir / "conf.json"
 
-    def start(self, output: Stream = None) -> "Host":
+    def start(self, output: Stream = None) -> Host:
         self.config_file.write_text(json.dumps(self.conf))
         self.consul = is_consul(self.binary)
         flags = [] if self.consul else ["-admin-port=-1"]

@@ -5,15 +5,14 @@ import time
 import urllib.parse
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from faults.costly.interfaces.node import Node
 from faults.costly.limits_table import constant
 from faults.costly.measure import CPU_SECONDS_MAX, Cost
 from faults.lab import Json
 
-Request: TypeAlias = Callable[[], str]
-Prepare: TypeAlias = Callable[[Node], Request]
+type Request = Callable[[], str]
+type Prepare = Callable[[Node], Request]
 """Writes the data of a case, and returns the request that is measured."""
 
 REFUSAL_CPU_SECONDS_MAX = 1

@@ -26,7 +26,7 @@ _TXN_OPERATIONS = 100
 class Node(Server):
     """Its clients return the beginning of a response as text, for a case to match."""
 
-    def __init__(self, binary: Path, server: "Node | None" = None) -> None:
+    def __init__(self, binary: Path, server: Node | None = None) -> None:
         tokens = dict.fromkeys(["initial_management", "agent", "dns"], ROOT)
         super().__init__(binary, "client" if server else "server", start=False, acl={**ACL, "tokens": tokens})
         self.ports.update(zip(["http", "dns"], free_ports(2), strict=True), grpc_tls=-1, serf_wan=-1)

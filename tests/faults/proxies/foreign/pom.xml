@@ -5,7 +5,8 @@
   <artifactId>java-peer</artifactId>
   <version>1</version>
   <properties>
-    <grpc.version>1.75.0</grpc.version>
+    <!-- The latest version that all of these libraries have. -->
+    <grpc.version>1.85.1</grpc.version>
   </properties>
   <dependencies>
     <dependency>
@@ -31,7 +32,7 @@
     <dependency>
       <groupId>org.apache.tomcat.embed</groupId>
       <artifactId>tomcat-embed-core</artifactId>
-      <version>10.1.46</version>
+      <version>11.0.30</version>
     </dependency>
   </dependencies>
 </project>
