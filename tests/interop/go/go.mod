@@ -1,6 +1,6 @@
 module proconsul.test/interop
 
-go 1.24
+go 1.27
 
 require (
 	github.com/fullstorydev/grpcurl v1.8.9

@@ -1,6 +1,6 @@
 module proconsul.test/api
 
-go 1.24
+go 1.27
 
 require (
 	github.com/google/go-cmp v0.6.0

@@ -1,6 +1,6 @@
 module proconsul.test/interop/conformance
 
-go 1.24
+go 1.27
 
 require google.golang.org/grpc v1.65.0
 
