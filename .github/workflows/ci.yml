@@ -29,6 +29,17 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - run: rustup update stable
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       # Vault comes from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
       # Compiled dependencies, for the tests and for the lints. Only the gate on main renews them.
@@ -63,6 +74,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - run: rustup update stable
       - uses: Swatinem/rust-cache@v2
         with:
           save-if: ${{ github.event_name == 'push' }}

@@ -71,10 +71,6 @@ pub(crate) fn test_under_wine() -> Result<()> {
 
     let mut cargo = WINE.cargo(&rust, "test");
     cargo.env("WINEPREFIX", folder.join("prefix")).env("WINEPATH", &folder).env("WINEDEBUG", "-all");
-    // conda-forge has no standard library for this target, so it is built from `rust-src`.
-    if !rust.has_target(WINE.target) {
-        cargo.arg("-Zbuild-std").env("RUSTC_BOOTSTRAP", "1");
-    }
     WINE.test(cargo)
 }
 

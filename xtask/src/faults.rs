@@ -69,7 +69,7 @@ pub(crate) fn run_on_debug_binary(scenario: &[&str]) -> Result<()> {
 /// # Errors
 /// Go is missing, or one of the two has a complaint.
 pub(crate) fn lint_go(module: &str) -> Result<()> {
-    let gofmt = command("gofmt", &["-l", module]).output().context("gofmt cannot be started: install Go 1.24")?;
+    let gofmt = command("gofmt", &["-l", module]).output().context("gofmt cannot be started: install Go 1.27")?;
     ensure!(
         gofmt.status.success() && gofmt.stdout.is_empty(),
         "not formatted; run `gofmt -w {module}`:\n{}{}",
@@ -82,8 +82,8 @@ pub(crate) fn lint_go(module: &str) -> Result<()> {
 /// A Python that finds the package `faults`, and writes no bytecode into the checkout.
 fn python() -> Result<Command> {
     ensure!(
-        runs(Path::new("python3"), &["-c", "import sys; sys.exit(sys.version_info < (3, 11))"]),
-        "the fault tests need `python3`, version 3.11 or newer (Debian: apt-get install python3)"
+        runs(Path::new("python3"), &["-c", "import sys; sys.exit(sys.version_info < (3, 15))"]),
+        "the fault tests need `python3`, version 3.15 or newer"
     );
     let mut python = Command::new("python3");
     python.arg("-B").env("PYTHONPATH", workspace_root().join("tests"));

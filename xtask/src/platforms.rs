@@ -68,9 +68,9 @@ fn library_flags(messages: &[u8], target: &str) -> Vec<String> {
     let mut flags = Vec::new();
     for message in serde_json::Deserializer::from_slice(messages).into_iter::<Value>().flatten() {
         let file = PathBuf::from(message["filenames"][0].as_str().unwrap_or_default());
-        let Some(folder) = file.parent().filter(|folder| folder.ends_with("deps")) else { continue };
+        let Some(folder) = file.parent().filter(|folder| folder.ends_with("out")) else { continue };
         flags.push(format!("-Ldependency={}", folder.display()));
-        if message["target"]["kind"][0] == "lib" && folder.ends_with(format!("{target}/debug/deps")) {
+        if message["target"]["kind"][0] == "lib" && folder.iter().any(|part| part == target) {
             let name = message["target"]["name"].as_str().unwrap_or_default();
             flags.push(format!("--extern={name}={}", file.display()));
         }

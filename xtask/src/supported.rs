@@ -56,12 +56,6 @@ impl OldestRust {
         &self.target_directory
     }
 
-    /// Returns true if the target's standard library is installed.
-    pub(crate) fn has_target(&self, target: &str) -> bool {
-        let files = fs::read_dir(self.programs.with_file_name("lib").join("rustlib").join(target).join("lib"));
-        files.into_iter().flatten().flatten().any(|file| file.file_name().to_string_lossy().starts_with("libstd-"))
-    }
-
     /// Returns a command of this toolchain's cargo, in the workspace's folder.
     pub(crate) fn cargo(&self, args: &[&str]) -> Command {
         let mut cargo = cargo_at(self.programs.join("cargo"));

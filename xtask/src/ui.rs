@@ -16,7 +16,7 @@ const FOLDER: &str = "crates/internal/agent/http/ui";
 pub(crate) fn check() -> Result<()> {
     ensure!(
         workspace_root().join(FOLDER).join("node_modules").is_dir(),
-        "the linters of the web UI are not installed. With Node.js 18.18 or newer, run in the workspace's folder:\n  \
+        "the linters of the web UI are not installed. With Node.js 26 or newer, run in the workspace's folder:\n  \
          npm ci --prefix {FOLDER}"
     );
     succeed(&mut command("npm", &["run", "--silent", "--prefix", FOLDER, "check"]))

@@ -38,8 +38,8 @@ pub(crate) fn split_compound(bytes: &[u8]) -> Result<(Vec<&[u8]>, bool), Refusal
     let (&count, rest) = bytes.split_first().ok_or(Refusal::Truncated)?;
     let (lengths, mut rest) = rest.split_at_checked(usize::from(count) * 2).ok_or(Refusal::Truncated)?;
     let mut parts = Vec::with_capacity(count.into());
-    for length in lengths.chunks_exact(2) {
-        let length = u16::from_be_bytes([length[0], length[1]]);
+    for length in lengths.as_chunks().0 {
+        let length = u16::from_be_bytes(*length);
         let Some((part, more)) = rest.split_at_checked(length.into()) else { return Ok((parts, true)) };
         parts.push(part);
         rest = more;

@@ -193,7 +193,7 @@ pub trait RequestLimitsExt {
 impl<C: Clock + Clone> RequestLimitsExt for RequestLimits<C> {
     fn give_back(&self, operation: Operation) {
         if let Some(Bucket::Counted { returned, burst, .. }) = self.now.load().of(operation) {
-            let _full = returned.fetch_update(Relaxed, Relaxed, |calls| (calls < burst.get()).then(|| calls + 1));
+            let _full = returned.try_update(Relaxed, Relaxed, |calls| (calls < burst.get()).then(|| calls + 1));
         }
     }
 }
@@ -264,7 +264,7 @@ impl<C: Clock + Clone> Bucket<C> {
             Self::Any => true,
             Self::Closed => false,
             Self::Counted { limiter, returned, .. } => {
-                returned.fetch_update(Relaxed, Relaxed, |calls| calls.checked_sub(1)).is_ok() || limiter.check().is_ok()
+                returned.try_update(Relaxed, Relaxed, |calls| calls.checked_sub(1)).is_ok() || limiter.check().is_ok()
             }
         }
     }

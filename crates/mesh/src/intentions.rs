@@ -119,7 +119,7 @@ impl Intentions {
             Ok(policy) => self.update(|copy| copy.policy = policy),
             Err(error) => {
                 self.failed(&error, rejected_since);
-                return pending().await;
+                pending::<!>().await
             }
         }
         // The default is a setting of the agent, which may have restarted.

@@ -19,6 +19,7 @@
 //! for its service traits and calls by name, add `tls_after_byte(3)` to the port.
 use std::{error::Error, net::SocketAddr, sync::Arc};
 
+use proconsul_mux::rustls::crypto::aws_lc_rs::default_provider;
 use proconsul_mux::rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use proconsul_mux::rustls::{ClientConfig, RootCertStore, ServerConfig, server::WebPkiClientVerifier};
 use proconsul_mux::tls::create::{self, CaRequest, CertRequest, Kind, Pair};
@@ -86,13 +87,18 @@ impl Authority {
 
     fn server(&self) -> Result<ServerConfig> {
         let (certificate, key) = self.issue(Kind::Server { node: None })?;
-        let verifier = WebPkiClientVerifier::builder(self.roots()?).build()?;
-        Ok(ServerConfig::builder().with_client_cert_verifier(verifier).with_single_cert(vec![certificate], key)?)
+        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots()?, default_provider().into()).build()?;
+        Ok(ServerConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(vec![certificate], key)?)
     }
 
     fn client(&self) -> Result<(Certificate, ClientConfig)> {
         let (certificate, key) = self.issue(Kind::Client)?;
-        let builder = ClientConfig::builder().with_root_certificates(self.roots()?);
+        let builder = ClientConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(self.roots()?);
         Ok((certificate.clone(), builder.with_client_auth_cert(vec![certificate], key)?))
     }
 }

@@ -144,9 +144,11 @@ impl Certificates {
     ///
     /// ```
     /// # use proconsul_rpc::{Certificates, Server, ServerBuilder, rustls::{ServerConfig, server::ResolvesServerCert}};
-    /// fn with_resolver(resolver: std::sync::Arc<dyn ResolvesServerCert>) -> ServerBuilder {
-    ///     let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(resolver);
-    ///     Server::builder().tls(Certificates::rustls_server(config))
+    /// # use proconsul_rpc::{Result, rustls::crypto::aws_lc_rs::default_provider};
+    /// fn with_resolver(resolver: std::sync::Arc<dyn ResolvesServerCert>) -> Result<ServerBuilder> {
+    ///     let builder = ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
+    ///     let config = builder.with_no_client_auth().with_cert_resolver(resolver);
+    ///     Ok(Server::builder().tls(Certificates::rustls_server(config)))
     /// }
     /// ```
     pub fn rustls_server(config: impl Into<Arc<ServerConfig>>) -> Self {

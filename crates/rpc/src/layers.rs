@@ -196,7 +196,7 @@ impl Passes {
     /// # Errors
     /// The caller has its error already. A layer with a queue may still deliver the call, which then must not run.
     pub(crate) fn count(&self) -> Result<(), BoxError> {
-        let counted = self.0.passes.fetch_update(SeqCst, SeqCst, |count| (count != Self::CLOSED).then(|| count + 1));
+        let counted = self.0.passes.try_update(SeqCst, SeqCst, |count| (count != Self::CLOSED).then(|| count + 1));
         counted.map(drop).map_err(|_| "the call has ended already".into())
     }
 

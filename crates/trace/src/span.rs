@@ -230,9 +230,8 @@ impl Context {
 
     #[inline(never)]
     fn child(self, name: Cow<'static, str>, kind: Kind) -> Span {
-        let take_one = |call: &Arc<RecordedCall>| {
-            call.spans_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
-        };
+        let take_one =
+            |call: &Arc<RecordedCall>| call.spans_left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok();
         if !self.call.as_ref().is_some_and(take_one) {
             // The next process continues the trace below the innermost span that was recorded.
             return Span::carrying(Self { hops: None, call: None, ..self });

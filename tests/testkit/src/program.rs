@@ -10,8 +10,9 @@ use std::{env, path::PathBuf};
 /// The program has not been built.
 pub fn built_program(name: &str) -> PathBuf {
     let test = env::current_exe().expect("the test has a path");
-    let deps = test.parent().expect("the test is in a folder");
-    let program = deps.with_file_name(name).with_extension(env::consts::EXE_EXTENSION);
+    // A test is `PROFILE/build/PACKAGE/HASH/out/NAME`.
+    let builds = test.ancestors().nth(4).expect("the test is in cargo's folder of builds");
+    let program = builds.with_file_name(name).with_extension(env::consts::EXE_EXTENSION);
     assert!(program.is_file(), "{} is missing: run `cargo test --workspace --no-run`", program.display());
     program
 }

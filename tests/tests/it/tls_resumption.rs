@@ -112,7 +112,7 @@ async fn who_resumes_is_still_who_it_was() {
                     .await
                     .expect("net/rpc is for all");
                 resumed += usize::from(is_resumed(&stream));
-                let told = server.registry().entries().into_iter().filter_map(|entry| entry.tls().cloned()).last();
+                let told = server.registry().entries().into_iter().rev().find_map(|entry| entry.tls().cloned());
                 let told = told.expect("the connection is there");
                 assert_eq!(told.resumed, is_resumed(&stream), "TLS {version}");
                 let names = told.certificate.expect("the certificate is known").names;

@@ -266,7 +266,7 @@ const TYPES: &[(&str, &str)] = &[
 fn bytes(hex: &Value) -> Vec<u8> {
     let hex = hex.as_str().unwrap_or_default().as_bytes();
     let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
-    hex.chunks_exact(2).map_while(|pair| Some(digit(pair[0])? << 4 | digit(pair[1])?)).collect()
+    hex.as_chunks().0.iter().map_while(|&[high, low]| Some(digit(high)? << 4 | digit(low)?)).collect()
 }
 
 /// Encodes a yamux frame from its recorded fields. A recorded length of 0 stands for the length of the data.

@@ -92,7 +92,8 @@ impl Matcher {
     /// Returns the leftmost match and its groups; nothing without a match.
     pub(super) fn submatches<'a>(&self, text: &'a str, evaluation: &mut Evaluation) -> Result<Vec<&'a str>, Exhausted> {
         let slots = self.search(text, 2 * (self.groups as usize + 1), evaluation)?.unwrap_or_default();
-        Ok(slots.chunks_exact(2).map(|ends| text.get(ends[0] as usize..ends[1] as usize).unwrap_or_default()).collect())
+        let groups = slots.as_chunks().0.iter();
+        Ok(groups.map(|&[start, end]| text.get(start as usize..end as usize).unwrap_or_default()).collect())
     }
 
     /// Returns the first `width` slots of the match. With none to report, the search ends at the first match that it sees.

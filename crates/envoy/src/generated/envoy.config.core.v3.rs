@@ -506,6 +506,8 @@ pub struct RetryPolicy {
     pub retry_host_predicate: ::prost::alloc::vec::Vec<retry_policy::RetryHostPredicate>,
     #[prost(int64, tag = "6")]
     pub host_selection_retry_max_attempts: i64,
+    #[prost(message, optional, tag = "7")]
+    pub per_try_timeout: ::core::option::Option<::prost_types::Duration>,
 }
 /// Nested message and enum types in `RetryPolicy`.
 pub mod retry_policy {
@@ -739,6 +741,8 @@ pub mod grpc_service {
         pub max_receive_message_length: ::core::option::Option<u32>,
         #[prost(bool, tag = "5")]
         pub skip_envoy_headers: bool,
+        #[prost(message, optional, tag = "6")]
+        pub per_stream_buffer_limit_bytes: ::core::option::Option<u32>,
     }
     #[derive(Clone, PartialEq, ::prost::Message)]
     #[prost(skip_debug)]
@@ -1084,6 +1088,8 @@ pub struct HealthStatusSet {
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct HealthCheck {
+    #[prost(string, tag = "27")]
+    pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "1")]
     pub timeout: ::core::option::Option<::prost_types::Duration>,
     #[prost(message, optional, tag = "2")]
@@ -1180,6 +1186,8 @@ pub mod health_check {
             tag = "10"
         )]
         pub codec_client_type: i32,
+        #[prost(bool, tag = "15")]
+        pub use_alpn_protocol: bool,
         #[prost(message, optional, tag = "11")]
         pub service_name_matcher: ::core::option::Option<
             super::super::super::super::r#type::matcher::v3::StringMatcher,

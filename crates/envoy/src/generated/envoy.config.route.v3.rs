@@ -447,6 +447,8 @@ pub mod route_action {
         >,
         #[prost(string, tag = "8")]
         pub host_rewrite_literal: ::prost::alloc::string::String,
+        #[prost(string, tag = "9")]
+        pub stat_prefix: ::prost::alloc::string::String,
     }
     #[derive(Clone, PartialEq, ::prost::Message)]
     #[prost(skip_debug)]

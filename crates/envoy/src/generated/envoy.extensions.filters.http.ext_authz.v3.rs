@@ -15,6 +15,10 @@ pub struct ExtAuthz {
     pub with_request_body: ::core::option::Option<BufferSettings>,
     #[prost(bool, tag = "6")]
     pub clear_route_cache: bool,
+    #[prost(string, repeated, tag = "34")]
+    pub clear_route_cache_headers: ::prost::alloc::vec::Vec<
+        ::prost::alloc::string::String,
+    >,
     #[prost(message, optional, tag = "7")]
     pub status_on_error: ::core::option::Option<
         super::super::super::super::super::r#type::v3::HttpStatus,
@@ -69,6 +73,8 @@ pub struct ExtAuthz {
     pub charge_cluster_response_stats: ::core::option::Option<bool>,
     #[prost(bool, tag = "23")]
     pub encode_raw_headers: bool,
+    #[prost(bool, tag = "35")]
+    pub read_raw_header_value: bool,
     #[prost(message, optional, tag = "26")]
     pub decoder_header_mutation_rules: ::core::option::Option<
         super::super::super::super::super::config::common::mutation_rules::v3::HeaderMutationRules,

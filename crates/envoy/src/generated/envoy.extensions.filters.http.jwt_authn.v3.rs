@@ -14,6 +14,8 @@ pub struct JwtProvider {
     pub require_expiration: bool,
     #[prost(message, optional, tag = "21")]
     pub max_lifetime: ::core::option::Option<::prost_types::Duration>,
+    #[prost(enumeration = "jwt_provider::Algorithm", repeated, tag = "22")]
+    pub allowed_algorithms: ::prost::alloc::vec::Vec<i32>,
     #[prost(bool, tag = "5")]
     pub forward: bool,
     #[prost(message, repeated, tag = "6")]
@@ -56,6 +58,66 @@ pub mod jwt_provider {
         pub space_delimited_claims: ::prost::alloc::vec::Vec<
             ::prost::alloc::string::String,
         >,
+    }
+    #[derive(Debug)]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[repr(i32)]
+    pub enum Algorithm {
+        Rs256 = 0,
+        Rs384 = 1,
+        Rs512 = 2,
+        Es256 = 3,
+        Es384 = 4,
+        Es512 = 5,
+        Ps256 = 6,
+        Ps384 = 7,
+        Ps512 = 8,
+        Hs256 = 9,
+        Hs384 = 10,
+        Hs512 = 11,
+        Eddsa = 12,
+    }
+    impl Algorithm {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Rs256 => "RS256",
+                Self::Rs384 => "RS384",
+                Self::Rs512 => "RS512",
+                Self::Es256 => "ES256",
+                Self::Es384 => "ES384",
+                Self::Es512 => "ES512",
+                Self::Ps256 => "PS256",
+                Self::Ps384 => "PS384",
+                Self::Ps512 => "PS512",
+                Self::Hs256 => "HS256",
+                Self::Hs384 => "HS384",
+                Self::Hs512 => "HS512",
+                Self::Eddsa => "EDDSA",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "RS256" => Some(Self::Rs256),
+                "RS384" => Some(Self::Rs384),
+                "RS512" => Some(Self::Rs512),
+                "ES256" => Some(Self::Es256),
+                "ES384" => Some(Self::Es384),
+                "ES512" => Some(Self::Es512),
+                "PS256" => Some(Self::Ps256),
+                "PS384" => Some(Self::Ps384),
+                "PS512" => Some(Self::Ps512),
+                "HS256" => Some(Self::Hs256),
+                "HS384" => Some(Self::Hs384),
+                "HS512" => Some(Self::Hs512),
+                "EDDSA" => Some(Self::Eddsa),
+                _ => None,
+            }
+        }
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     #[prost(skip_debug)]

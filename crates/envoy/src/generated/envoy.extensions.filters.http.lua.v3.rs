@@ -23,4 +23,6 @@ pub struct Lua {
     pub package_paths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "8")]
     pub package_cpaths: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "9")]
+    pub shared_vm_id: ::prost::alloc::string::String,
 }

@@ -37,4 +37,6 @@ pub struct ExtAuthz {
     >,
     #[prost(bool, tag = "12")]
     pub shadow_mode: bool,
+    #[prost(bool, tag = "13")]
+    pub check_on_new_connection: bool,
 }

@@ -157,6 +157,8 @@ pub struct HttpConnectionManager {
     pub add_proxy_protocol_connection_state: ::core::option::Option<bool>,
     #[prost(message, optional, tag = "61")]
     pub forward_proto_config: ::core::option::Option<ForwardProtoConfig>,
+    #[prost(bool, tag = "63")]
+    pub record_route_resolution_stats: bool,
     #[prost(oneof = "http_connection_manager::RouteSpecifier", tags = "3, 4, 31")]
     pub route_specifier: ::core::option::Option<http_connection_manager::RouteSpecifier>,
     #[prost(oneof = "http_connection_manager::StripPortMode", tags = "42")]

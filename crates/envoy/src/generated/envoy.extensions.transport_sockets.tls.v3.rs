@@ -477,6 +477,8 @@ pub struct CommonTlsContext {
     >,
     #[prost(message, optional, tag = "15")]
     pub key_log: ::core::option::Option<TlsKeyLog>,
+    #[prost(message, optional, tag = "17")]
+    pub max_send_fragment: ::core::option::Option<u32>,
     #[prost(
         oneof = "common_tls_context::ValidationContextType",
         tags = "3, 7, 8, 10, 12"

@@ -4,6 +4,8 @@
 pub struct CustomTag {
     #[prost(string, tag = "1")]
     pub tag: ::prost::alloc::string::String,
+    #[prost(enumeration = "custom_tag::ValueType", tag = "7")]
+    pub value_type: i32,
     #[prost(oneof = "custom_tag::Type", tags = "2, 3, 4, 5, 6")]
     pub r#type: ::core::option::Option<custom_tag::Type>,
 }
@@ -44,6 +46,42 @@ pub mod custom_tag {
         >,
         #[prost(string, tag = "3")]
         pub default_value: ::prost::alloc::string::String,
+    }
+    #[derive(Debug)]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[repr(i32)]
+    pub enum ValueType {
+        Unspecified = 0,
+        String = 1,
+        Int = 2,
+        Double = 3,
+        Bool = 4,
+    }
+    impl ValueType {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "UNSPECIFIED",
+                Self::String => "STRING",
+                Self::Int => "INT",
+                Self::Double => "DOUBLE",
+                Self::Bool => "BOOL",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "UNSPECIFIED" => Some(Self::Unspecified),
+                "STRING" => Some(Self::String),
+                "INT" => Some(Self::Int),
+                "DOUBLE" => Some(Self::Double),
+                "BOOL" => Some(Self::Bool),
+                _ => None,
+            }
+        }
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     #[prost(skip_debug)]

@@ -124,16 +124,12 @@ fn a_member_refutes_that_it_leaves() {
 #[test]
 fn a_partition_heals_by_itself() {
     let mut pool = pool_of(6, config);
-    for at in 3..6 {
-        pool.sides[at] = Some(1);
-    }
+    pool.sides[3..6].fill(Some(1));
     let failed =
         |pool: &Pool| (0..3).all(|at| (3..6).all(|of| status(pool, at, &format!("n{of}")) == Some(Status::Failed)));
     wait(&mut pool, failed);
     pool.run(10 * MINUTE);
-    for at in 3..6 {
-        pool.sides[at] = Some(0);
-    }
+    pool.sides[3..6].fill(Some(0));
     let whole =
         |pool: &Pool| (0..6).all(|at| (0..6).all(|of| status(pool, at, &format!("n{of}")) == Some(Status::Alive)));
     wait(&mut pool, whole);

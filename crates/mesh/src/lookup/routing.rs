@@ -94,7 +94,7 @@ fn servers_of<'i>(
     known: impl Fn(&Target) -> Known<'i>,
 ) -> Option<Split<Endpoint>> {
     let priority = |target: &Target, instances: &Instances, addresses: &[(SocketAddr, u32)]| {
-        let sni = Some(&target.sni).filter(|_| instances.is_behind_gateway);
+        let sni = instances.is_behind_gateway.then_some(&target.sni);
         let endpoint = |address| Endpoint {
             address,
             sni: sni.cloned(),

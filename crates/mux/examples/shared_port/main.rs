@@ -1,4 +1,5 @@
 //! An echo protocol and a tonic server on one port, in clear and over TLS: `shared_port ADDRESS CERT.pem KEY.pem`.
+use proconsul_mux::rustls::crypto::aws_lc_rs::default_provider;
 use proconsul_mux::rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use proconsul_mux::{Match, Port, rustls::ServerConfig};
 use tokio::{io, net::TcpListener};
@@ -32,7 +33,9 @@ async fn main() -> Result<(), Error> {
     };
     let chain = CertificateDer::pem_file_iter(cert)?.collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_file(key)?;
-    let tls = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key)?;
+    let builder =
+        ServerConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions()?;
+    let tls = builder.with_no_client_auth().with_single_cert(chain, key)?;
     serve(TcpListener::bind(address).await?, tls, tokio::signal::ctrl_c()).await
 }
 

@@ -112,7 +112,7 @@ impl Flights {
                 // The server may have computed the reply before this call began, which a consistent read must not see.
                 break;
             }
-            unchanged = Some(reply).filter(|_| !options.require_consistent);
+            unchanged = (!options.require_consistent).then_some(reply);
             flight = self.join(query, None, &options, Persistence::Hold).0;
         }
         match unchanged {

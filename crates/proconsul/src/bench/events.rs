@@ -146,10 +146,9 @@ impl Subscriptions {
     }
 
     fn settings(&mut self, payload: &[u8]) -> Result<()> {
-        for setting in payload.chunks_exact(6) {
-            let [n0, n1, v0, v1, v2, v3] = setting else { continue };
-            let value = u32::from_be_bytes([*v0, *v1, *v2, *v3]);
-            if u16::from_be_bytes([*n0, *n1]) == MAX_CONCURRENT_STREAMS && (value as usize) < self.wanted {
+        for &[n0, n1, value @ ..] in payload.as_chunks::<6>().0 {
+            let value = u32::from_be_bytes(value);
+            if u16::from_be_bytes([n0, n1]) == MAX_CONCURRENT_STREAMS && (value as usize) < self.wanted {
                 bail!("the server allows {value} subscriptions on a connection: a higher -c, or a lower -n?");
             }
         }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use hickory_proto::{
-    op::{Message, MessageType, Query, ResponseCode},
+    op::{Message, MessageType, OpCode, Query, ResponseCode},
     rr::{Name, RData, Record, RecordType, rdata::A},
 };
 use serde_json::json;
@@ -36,8 +36,9 @@ fn register(server: &Running, service: &str, address: &str) {
 }
 
 fn query(name: &str, kind: RecordType) -> Vec<u8> {
-    let mut message = Message::new();
-    message.set_id(4711).set_recursion_desired(true).add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
+    let mut message = Message::new(4711, MessageType::Query, OpCode::Query);
+    message.metadata.recursion_desired = true;
+    message.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
     message.to_vec().unwrap()
 }
 
@@ -59,7 +60,7 @@ pub(crate) fn over_udp(to: SocketAddr, name: &str, kind: RecordType) -> Message 
     let socket = connected(to);
     socket.send(&query(name, kind)).unwrap();
     let response = receive(&socket);
-    assert_eq!(response.id(), 4711);
+    assert_eq!(response.id, 4711);
     response
 }
 
@@ -77,14 +78,15 @@ fn read_frame(stream: &mut TcpStream) -> Message {
 }
 
 pub(crate) fn answers(response: &Message) -> Vec<String> {
-    response.answers().iter().map(|record| record.data().to_string()).collect()
+    response.answers.iter().map(|record| record.data.to_string()).collect()
 }
 
 /// The response of a recursor that gives every name this address.
 fn resolved(query: &Message, address: [u8; 4]) -> Message {
-    let record = Record::from_rdata(query.queries()[0].name().clone(), 30, RData::A(A(Ipv4Addr::from(address))));
+    let record = Record::from_rdata(query.queries[0].name.clone(), 30, RData::A(A(Ipv4Addr::from(address))));
     let mut response = query.clone();
-    response.set_message_type(MessageType::Response).add_answer(record);
+    response.metadata.message_type = MessageType::Response;
+    response.add_answer(record);
     response
 }
 
@@ -109,9 +111,9 @@ fn services_are_found_over_udp_and_tcp_in_both_domains() {
     let (server, dns) = start(r#"alt_domain = "example.""#);
     register(&server, "web", "10.0.0.2");
     let response = over_udp(dns, "web.service.consul.", RecordType::A);
-    assert_eq!((answers(&response), response.recursion_available()), (vec!["10.0.0.2".to_owned()], false));
+    assert_eq!((answers(&response), response.recursion_available), (vec!["10.0.0.2".to_owned()], false));
     assert_eq!(answers(&over_udp(dns, "1.0.0.10.in-addr.arpa.", RecordType::PTR)), ["n1.node.dc1.consul."]);
-    assert_eq!(over_udp(dns, "a.test.", RecordType::A).response_code(), ResponseCode::Refused);
+    assert_eq!(over_udp(dns, "a.test.", RecordType::A).response_code, ResponseCode::Refused);
     let mut stream = TcpStream::connect(dns).unwrap();
     for (name, expected) in [("web.service.example.", "10.0.0.2"), ("n1.node.consul.", "10.0.0.1")] {
         write_frame(&mut stream, &query(name, RecordType::A));
@@ -129,7 +131,7 @@ fn a_message_that_is_no_query_harms_no_later_one() {
     for message in [&b""[..], b"\0", &[0xFF; 2000], &looping] {
         socket.send(message).unwrap();
     }
-    assert_eq!(receive(&socket).response_code(), ResponseCode::FormErr);
+    assert_eq!(receive(&socket).response_code, ResponseCode::FormErr);
     // This connection announces 65,535 bytes and sends none.
     let mut stalled = TcpStream::connect(dns).unwrap();
     stalled.write_all(&[0xFF, 0xFF]).unwrap();
@@ -146,19 +148,24 @@ fn lookups_have_only_the_permissions_of_the_dns_token() {
             r#"acl {{ enabled = true, default_policy = "deny", tokens {{ initial_management = "root", dns = "{token}" }} }}"#
         ));
         server.reply("Catalog.Register", r#"{"Node": "n1", "Address": "10.0.0.1", "Token": "root"}"#);
-        assert_eq!(over_udp(dns, "n1.node.consul.", RecordType::A).response_code(), expected);
+        assert_eq!(over_udp(dns, "n1.node.consul.", RecordType::A).response_code, expected);
     }
 }
 
 #[test]
 fn recursors_that_are_silent_fail_or_lie_are_passed_over() {
     let silent = recursor(|_| Vec::new());
-    let failing =
-        recursor(|query| vec![resolved(query, [10, 6, 6, 6]).set_response_code(ResponseCode::ServFail).clone()]);
+    let failing = recursor(|query| {
+        let mut failure = resolved(query, [10, 6, 6, 6]);
+        failure.metadata.response_code = ResponseCode::ServFail;
+        vec![failure]
+    });
     let answering = recursor(|query| {
-        let other_id = resolved(query, [10, 6, 6, 6]).set_id(query.id().wrapping_add(1)).clone();
+        let mut other_id = resolved(query, [10, 6, 6, 6]);
+        other_id.metadata.id = query.id.wrapping_add(1);
         let other_name = Message::from_vec(&self::query("other.test.", RecordType::A)).unwrap();
-        let other_name = resolved(&other_name, [10, 6, 6, 6]).set_id(query.id()).clone();
+        let mut other_name = resolved(&other_name, [10, 6, 6, 6]);
+        other_name.metadata.id = query.id;
         vec![other_id, other_name, resolved(query, [192, 0, 2, 1])]
     });
     let (server, dns) = start(&format!(r#"recursors = ["{silent}", "{failing}", "{answering}"]"#));
@@ -169,7 +176,7 @@ fn recursors_that_are_silent_fail_or_lie_are_passed_over() {
         scope.spawn(|| assert_eq!(answers(&over_udp(dns, "9.9.9.10.in-addr.arpa.", RecordType::PTR)), ["192.0.2.1"]));
         let alias = over_udp(dns, "db.service.consul.", RecordType::A);
         assert_eq!(answers(&alias), ["db.test.", "192.0.2.1"]);
-        assert!(alias.recursion_available());
+        assert!(alias.recursion_available);
     });
 }
 
@@ -185,7 +192,7 @@ fn a_query_over_tcp_is_forwarded_over_tcp_and_fails_without_a_recursor() {
     assert_eq!(answers(&read_frame(&mut stream)), ["192.0.2.1"]);
     write_frame(&mut stream, &query("b.test.", RecordType::A));
     drop(listener.accept().unwrap());
-    assert_eq!(read_frame(&mut stream).response_code(), ResponseCode::ServFail);
+    assert_eq!(read_frame(&mut stream).response_code, ResponseCode::ServFail);
     assert!(server.logged("a query to the recursor failed").contains(&listener.local_addr().unwrap().to_string()));
     server.logged("all recursors failed");
 }
@@ -200,7 +207,7 @@ fn a_reload_changes_the_settings_of_responses() {
     std::fs::write(&file, r#"dns_config { node_ttl = "30s" }"#).unwrap();
     server.signal("HUP");
     server.logged("reloaded");
-    assert_eq!(over_udp(dns_address(&server), "n1.node.consul.", RecordType::A).answers()[0].ttl(), 30);
+    assert_eq!(over_udp(dns_address(&server), "n1.node.consul.", RecordType::A).answers[0].ttl, 30);
 }
 
 #[test]

@@ -21,7 +21,10 @@ async fn one_port_serves_all_three_protocols_and_a_certificate_authorizes_a_call
     assert_eq!(guest.write::<String>("Jobs.Stop", "backup").await.unwrap_err().answered(), Some("Permission denied"));
 
     let name = || "localhost".try_into().unwrap();
-    let without_certificate = ClientConfig::builder().with_root_certificates(authority.roots()?).with_no_client_auth();
+    let without_certificate = ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(authority.roots()?)
+        .with_no_client_auth();
     let stranger = Client::builder().servers([address]).tls(without_certificate, name()).tls_first();
     stranger.retry_for(Duration::ZERO).build()?.read::<Vec<String>>("Jobs.List", &()).await.unwrap_err();
 

@@ -48,7 +48,7 @@ impl Attempt<'_> {
         if !is_open {
             self.report(&status, latency);
         }
-        self.call.finish(Some(status).filter(|_| !is_open), now);
+        self.call.finish((!is_open).then_some(status), now);
     }
 
     /// Records a failure, and returns true if it is an answer: the server has responded, and the status is no fault.
@@ -66,7 +66,7 @@ impl Attempt<'_> {
             self.blame(&refusing, list, now);
             self.count_in_metrics(list, if class.is_refusal && !is_answer { Outcome::Busy } else { outcome });
         }
-        self.record_connection(breaker_change, Some(cause).filter(|_| outcome == Outcome::Failed), now);
+        self.record_connection(breaker_change, (outcome == Outcome::Failed).then_some(cause), now);
         self.report(&status, latency);
         is_answer
     }

@@ -36,8 +36,11 @@ const SMALL_MAX: i128 = 1024;
 pub(super) fn integer_range(name: &str) -> Option<(i128, i128)> {
     let (sign, bits) = name.split_at_checked(1)?;
     let bits = bits.parse::<u32>().ok()?.min(64);
-    Some(if sign == "u" { (0, (1 << bits) - 1) } else { (-1 << (bits - 1), (1 << (bits - 1)) - 1) })
-        .filter(|_| sign != "f")
+    match sign {
+        "f" => None,
+        "u" => Some((0, (1 << bits) - 1)),
+        _ => Some((-1 << (bits - 1), (1 << (bits - 1)) - 1)),
+    }
 }
 
 /// Returns the values to try for the scalar `name`, each with its name in a schema. The empty value comes first.

@@ -75,11 +75,20 @@ const CASES: &[(&str, &str)] = &[
     ("fn a() {\nlet _ = Server::builder().service(1_u8); //\n}", "`u8` is not a net/rpc service"),
 ];
 
+/// The outputs of all builds of this profile, which are in `build/PACKAGE/HASH/out`, as this test is.
+static OUTPUTS: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
+    let test = env::current_exe().unwrap();
+    let builds = entries(test.ancestors().nth(4).unwrap()).flat_map(|package| entries(&package));
+    builds.map(|build| build.join("out")).collect()
+});
+
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path())
+}
+
 /// The build of this crate that the test is linked with. Builds with other features or compilers may lie beside it.
 static LIBRARY: LazyLock<PathBuf> = LazyLock::new(|| {
-    let folder = env::current_exe().unwrap().with_file_name("");
-    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    let builds = Vec::from_iter(paths.filter(|path| {
+    let builds = Vec::from_iter(OUTPUTS.iter().flat_map(|folder| entries(folder)).filter(|path| {
         let name = path.file_name().unwrap().to_string_lossy();
         name.starts_with("libproconsul_rpc-") && name.ends_with(".rlib")
     }));
@@ -99,7 +108,8 @@ fn is_linked(library: &Path) -> bool {
 fn compile(program: &str, library: &Path, flags: &[&str], folder: &Path) -> String {
     let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or("rustc".into()));
     rustc.args(["-", "--edition=2024", "--error-format=short", "--color=never", "--out-dir"]).arg(folder).args(flags);
-    rustc.arg("-L").arg(library.with_file_name("")).arg(format!("--extern=proconsul_rpc={}", library.display()));
+    rustc.args(OUTPUTS.iter().map(|folder| format!("-Ldependency={}", folder.display())));
+    rustc.arg(format!("--extern=proconsul_rpc={}", library.display()));
     let mut child = rustc.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     write!(child.stdin.take().unwrap(), "use proconsul_rpc::*;\n{program}").unwrap();
     String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap()

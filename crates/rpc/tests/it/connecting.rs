@@ -232,13 +232,19 @@ async fn a_port_of_the_mux_is_reached_over_tls_once_it_has_the_setting_that_the_
     use proconsul_mux::{Match, Port};
     use proconsul_rpc::rustls::{
         ServerConfig,
+        crypto::aws_lc_rs::default_provider,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     };
 
     let [ca, own, _] = crate::tls::issue();
     let chain = vec![CertificateDer::from_pem_slice(own.cert_pem.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).unwrap();
-    let tls = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap();
+    let tls = ServerConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain, key)
+        .unwrap();
     for has_setting in [false, true] {
         let listener = tokio::net::TcpListener::bind(ANY_PORT).await.unwrap();
         let client = Client::builder().servers([listener.local_addr().unwrap()]);

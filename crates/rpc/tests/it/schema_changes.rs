@@ -27,7 +27,7 @@ struct Version {
 fn meaning(value: &impl Debug) -> Meaning {
     let text = format!("{value:?}");
     let inner = text.strip_prefix("Wrapped(").and_then(|rest| rest.strip_suffix(')')).unwrap_or(&text);
-    Some(inner.to_owned()).filter(|_| text != "Unknown" && text != "Absent")
+    (text != "Unknown" && text != "Absent").then(|| inner.to_owned())
 }
 
 /// Each row is a name, the attributes and the type of the field, and values that the version may send.

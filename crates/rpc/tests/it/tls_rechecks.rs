@@ -14,6 +14,7 @@ use proconsul_rpc::{
     Certificates, Client, Server,
     rustls::{
         ClientConfig, RootCertStore, ServerConfig,
+        crypto::aws_lc_rs::default_provider,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
         server::WebPkiClientVerifier,
     },
@@ -65,11 +66,19 @@ impl Authority {
         let (mut roots, own) = (RootCertStore::empty(), self.issue(lifetime));
         roots.add(der(&self.0)).unwrap();
         let key = || PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).unwrap();
-        let verifier = WebPkiClientVerifier::builder(roots.clone().into()).build().unwrap();
-        let server =
-            ServerConfig::builder().with_client_cert_verifier(verifier).with_single_cert(vec![der(&own)], key());
-        let client =
-            ClientConfig::builder().with_root_certificates(roots).with_client_auth_cert(vec![der(&own)], key());
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone().into(), default_provider().into())
+            .build()
+            .unwrap();
+        let server = ServerConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(vec![der(&own)], key());
+        let client = ClientConfig::builder_with_provider(default_provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_client_auth_cert(vec![der(&own)], key());
         (server.unwrap(), client.unwrap())
     }
 }

@@ -132,7 +132,7 @@ impl Gateways for Locator {
         if reached {
             self.failures.store(0, Relaxed);
         } else {
-            let _bounded = self.failures.fetch_update(Relaxed, Relaxed, |failures| failures.checked_add(1));
+            let _bounded = self.failures.try_update(Relaxed, Relaxed, |failures| failures.checked_add(1));
         }
     }
 }

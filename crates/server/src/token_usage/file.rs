@@ -190,7 +190,7 @@ fn restore(path: &Path, name: &str, usage: &Usage, seen_servers: &SeenServers, n
         last_address: last_address.into(),
         ..TokenCounts::default()
     };
-    usage.restore(Some(since).filter(|_| now.saturating_sub(saved) <= GAP_MAX_MS), tokens.into_iter().map(load));
+    usage.restore((now.saturating_sub(saved) <= GAP_MAX_MS).then_some(since), tokens.into_iter().map(load));
     Ok(())
 }
 

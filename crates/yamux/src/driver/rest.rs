@@ -62,6 +62,7 @@ impl Rest {
 #[derive(Debug)]
 pub(super) struct ResumeDriver(Shared);
 
+#[expect(clippy::manual_noop_waker, reason = "its drop has the effect")]
 impl Wake for ResumeDriver {
     fn wake(self: Arc<Self>) {}
 }

@@ -165,7 +165,10 @@ async fn connect<C: EchoClient>(clients: &mut Vec<C>, load: Load, count: usize, 
                 ensure!(client.echo_value(kind.sample()).await? == kind.sample(), "the value differs")
             }
             Message::Other(exchange) if exchange.call != Call::NewConnection => {
-                ensure!(client.echo_record(exchange.record().into()).await? == exchange.record().into(), "the record differs")
+                ensure!(
+                    client.echo_record(exchange.record().into()).await? == exchange.record().into(),
+                    "the record differs"
+                )
             }
             _ => ensure!(client.echo(payload.clone()).await? == payload, "the reply differs from the request"),
         }
@@ -229,12 +232,7 @@ async fn order_beside_computing<C: EchoClient>(mut client: C) -> Result<Vec<Dura
     Ok(latencies)
 }
 
-async fn call_until<C: EchoClient>(
-    mut client: C,
-    load: Load,
-    payload: Bytes,
-    until: Until,
-) -> Result<Vec<Duration>> {
+async fn call_until<C: EchoClient>(mut client: C, load: Load, payload: Bytes, until: Until) -> Result<Vec<Duration>> {
     let message = load.message;
     let mut latencies = Vec::new();
     // A reply is the next request, so that no copy of a record is measured.

@@ -37,7 +37,9 @@ impl FromStr for Message {
                 .map(Self::Shop)
                 .or_else(|_| Kind::from_str(text, false).map(Self::Value))
                 .or_else(|_| text.parse().map(Self::Other))
-                .or(Err("write a positive number of bytes, record, stream, or a job, a value or a call that --help lists")),
+                .or(Err(
+                    "write a positive number of bytes, record, stream, or a job, a value or a call that --help lists",
+                )),
         }
     }
 }

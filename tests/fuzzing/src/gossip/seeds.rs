@@ -99,8 +99,8 @@ fn kind(message: &[u8]) -> String {
     match message {
         [7, count, rest @ ..] => {
             let (lengths, mut parts) = rest.split_at(usize::from(*count) * 2);
-            let kinds = lengths.chunks_exact(2).map(|length| {
-                let (part, behind) = parts.split_at(usize::from(length[0]) << 8 | usize::from(length[1]));
+            let kinds = lengths.as_chunks().0.iter().map(|length| {
+                let (part, behind) = parts.split_at(u16::from_be_bytes(*length).into());
                 parts = behind;
                 kind(part)
             });

@@ -6,6 +6,7 @@ use proconsul_rpc::{
     CallError, Certificates, Client, ClientBuilder, GrpcClientSettings, Listener,
     rustls::{
         ServerConfig,
+        crypto::aws_lc_rs::default_provider,
         pki_types::{PrivateKeyDer, pem::PemObject},
     },
 };
@@ -93,8 +94,12 @@ async fn ordinary_certificates_serve_both_systems_on_tcp_and_on_a_unix_socket() 
     let folder = tempfile::tempdir().unwrap();
     let socket = format!("unix://{}/echo.sock", folder.path().display());
     let key = PrivateKeyDer::from_pem_slice(pki.server.key_pem.as_bytes()).unwrap();
-    let own =
-        ServerConfig::builder().with_no_client_auth().with_single_cert(vec![der(&pki.server.cert_pem)], key).unwrap();
+    let own = ServerConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![der(&pki.server.cert_pem)], key)
+        .unwrap();
     let anonymous = Certificates::ca_pem(&pki.ca);
     let known = anonymous.clone().identity_pem(&pki.client.cert_pem, &pki.client.key_pem);
     for (of_server, of_client, is_known) in [
@@ -190,8 +195,11 @@ async fn settings_that_would_weaken_tls_silently_are_rejected() {
 
 #[tokio::test(start_paused = true)]
 async fn the_connect_timeout_covers_a_silent_server_on_both_systems() {
-    let silent =
-        to("127.0.0.1:1").connect_with(async |_, _| Ok(tokio::io::join(tokio::io::simplex(1).0, tokio::io::sink())));
+    let silent = to("127.0.0.1:1").connect_with(async |_, _| {
+        // The connection holds both ends of its input, so that it stays open.
+        let (near, far) = tokio::io::duplex(1);
+        Ok(tokio::io::join(tokio::io::AsyncReadExt::chain(near, far), tokio::io::sink()))
+    });
     tokio::time::timeout(3 * SECOND, assert_not_run(silent.connect_timeout(SECOND), "stayed silent")).await.unwrap();
 }
 

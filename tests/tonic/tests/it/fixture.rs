@@ -10,6 +10,7 @@ use proconsul_rpc::{
     BoxError, Certificates, Channel, Context, Listener, Server, ServerBuilder,
     rustls::{
         ClientConfig, RootCertStore,
+        crypto::aws_lc_rs::default_provider,
         pki_types::{CertificateDer, pem::PemObject},
     },
 };
@@ -167,7 +168,11 @@ pub(crate) fn mutual(pki: &Pki) -> Certificates {
 pub(crate) fn rustls_client(pki: &Pki, alpn: Option<&str>) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add(der(&pki.ca)).unwrap();
-    let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let mut config = ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     config.alpn_protocols.extend(alpn.map(Vec::from));
     Arc::new(config)
 }

@@ -152,7 +152,7 @@ fn place(suffixes: &[&str]) -> Option<Place> {
         [] => {}
         [datacenter] => place.datacenter = Some((*datacenter).to_owned()),
         [_, _] | [_, _, _, _] => {
-            for pair in suffixes.chunks_exact(2) {
+            for pair in suffixes.as_chunks().0 {
                 match pair {
                     [name, "dc"] => place.datacenter = Some((*name).to_owned()),
                     [name, "peer"] => place.peer = Some((*name).to_owned()),

@@ -187,7 +187,7 @@ impl Connection {
 
     /// Marks the connection as in use; `None` if it is being closed for being idle.
     pub(crate) fn begin(self: &Arc<Self>) -> Option<InFlight> {
-        self.in_flight.fetch_update(Relaxed, Relaxed, |count| count.checked_add(1)).ok()?;
+        self.in_flight.try_update(Relaxed, Relaxed, |count| count.checked_add(1)).ok()?;
         Some(InFlight { connection: Arc::clone(self), is_blocking: false })
     }
 

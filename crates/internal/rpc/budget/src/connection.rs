@@ -107,7 +107,7 @@ impl Reservation {
     pub fn new(bytes: usize) -> Option<Self> {
         let share = Share::current();
         let add = |reserved: usize| reserved.checked_add(bytes).filter(|sum| *sum <= LARGE_REQUESTS_BYTES_MAX);
-        share.reserved_bytes.fetch_update(Relaxed, Relaxed, add).ok()?;
+        share.reserved_bytes.try_update(Relaxed, Relaxed, add).ok()?;
         Some(Self { share, bytes })
     }
 }

@@ -204,7 +204,8 @@ fn handler(service: &Ident, implementation: &Ident, client: &Ident, method: &Met
             quote_spanned!(at_output=> |#error| ::proconsul_rpc::__private::typed_error::<#ty>(#error))
         }
         ErrorForm::TypedIfResult(outcome) => quote_spanned!(at_output=> #outcome::boxed),
-        ErrorForm::Text => quote_spanned!(at_output=> |#error| ::proconsul_rpc::__private::boxed_error(#error)),
+        // The error of a plain reply is `!`, so a closure would give users a warning about unreachable code.
+        ErrorForm::Text => quote_spanned!(at_output=> ::proconsul_rpc::__private::boxed_error),
     };
     let (constructor, convert_items) = match method.returns {
         Returns::Reply => ("replying", None),

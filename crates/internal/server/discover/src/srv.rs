@@ -132,7 +132,7 @@ async fn exchange(server: SocketAddr, query: &[u8]) -> io::Result<Vec<u8>> {
             break header;
         }
     };
-    if !header.truncated() {
+    if !header.truncation {
         return Ok(response);
     }
     let mut stream = TcpStream::connect(server).await?;

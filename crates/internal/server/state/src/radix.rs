@@ -22,7 +22,7 @@ use std::mem;
 use std::sync::Arc;
 
 /// A key that is built for one lookup or change. Usual keys need no allocation.
-pub(crate) type Key = SmallVec<[u8; INLINE_KEY_BYTES]>;
+pub(crate) type Key = SmallVec<u8, INLINE_KEY_BYTES>;
 pub(crate) const INLINE_KEY_BYTES: usize = 64;
 
 /// Map from byte strings to values, iterated in byte order. Clones share their nodes.
@@ -53,7 +53,7 @@ impl<V> Drop for Node<V> {
             return;
         }
         // An outdated version of a tree usually owns a single path, so one list at a time waits here.
-        let mut doomed = SmallVec::from_buf([mem::take(&mut self.children)]);
+        let mut doomed = SmallVec::<_, 1>::from([mem::take(&mut self.children)]);
         while let Some(children) = doomed.pop() {
             for (_, child) in children {
                 if let Some(mut last) = Arc::into_inner(child)

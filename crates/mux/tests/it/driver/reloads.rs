@@ -14,7 +14,7 @@ use proconsul_tls::{
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_rustls::{
     TlsConnector,
-    rustls::{ClientConfig, version::TLS12},
+    rustls::{ClientConfig, crypto::aws_lc_rs::default_provider, version::TLS12},
 };
 
 use super::lab::{Holder, Port, ends, eventually, lab, says, settings, within};
@@ -120,7 +120,10 @@ async fn a_removed_ca_closes_its_clients_connections() {
 async fn a_higher_minimum_version_closes_older_connections() {
     let (port, tls) = start(|_| {});
     let mut dial = lab().dial(Holder::Nobody);
-    let builder = ClientConfig::builder_with_protocol_versions(&[&TLS12]).dangerous();
+    let builder = ClientConfig::builder_with_provider(default_provider().into())
+        .with_protocol_versions(&[&TLS12])
+        .unwrap()
+        .dangerous();
     let verifier = std::sync::Arc::new(proconsul_tls::internal::ServerVerifier::AcceptAny);
     dial.config = builder.with_custom_certificate_verifier(verifier).with_no_client_auth().into();
     let mut newer = open(&port, Route::RpcMulti, &lab().type_byte(Holder::Nobody)).await;

@@ -5,6 +5,7 @@ use proconsul_mux::{
     Dialler, Match,
     rustls::{
         ClientConfig, RootCertStore, ServerConfig,
+        crypto::aws_lc_rs::default_provider,
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
         server::WebPkiClientVerifier,
     },
@@ -30,14 +31,26 @@ pub(crate) fn roots() -> RootCertStore {
 
 /// A client may present a certificate.
 pub(crate) fn server_config() -> ServerConfig {
-    let verifier = WebPkiClientVerifier::builder(roots().into()).allow_unauthenticated().build().unwrap();
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots().into(), default_provider().into())
+        .allow_unauthenticated()
+        .build()
+        .unwrap();
     let chain = vec![CertificateDer::from_pem_slice(CERTS.leaf.cert_pem.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(CERTS.leaf.key_pem.as_bytes()).unwrap();
-    ServerConfig::builder().with_client_cert_verifier(verifier).with_single_cert(chain, key).unwrap()
+    ServerConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(verifier)
+        .with_single_cert(chain, key)
+        .unwrap()
 }
 
 pub(crate) fn client_config() -> ClientConfig {
-    ClientConfig::builder().with_root_certificates(roots()).with_no_client_auth()
+    ClientConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots())
+        .with_no_client_auth()
 }
 
 pub(crate) fn over_tls(route: Match) -> Dialler {

@@ -13,6 +13,7 @@ use proconsul_mux::{
         ALL_VERSIONS, ClientConfig, HandshakeKind, ServerConfig, SignatureScheme, SupportedProtocolVersion,
         client::ResolvesClientCert,
         crypto::aws_lc_rs::Ticketer,
+        crypto::aws_lc_rs::default_provider,
         pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject},
         sign::CertifiedKey,
         time_provider::TimeProvider,
@@ -70,7 +71,10 @@ fn issue(days: u32, spare: &str) -> Arc<CertifiedKey> {
 
 fn client(version: &'static SupportedProtocolVersion, pair: Arc<CertifiedKey>) -> (Arc<ClientConfig>, Arc<Identity>) {
     let identity = Arc::new(Identity(Mutex::new(pair)));
-    let builder = ClientConfig::builder_with_protocol_versions(&[version]).with_root_certificates(roots());
+    let builder = ClientConfig::builder_with_provider(default_provider().into())
+        .with_protocol_versions(&[version])
+        .unwrap()
+        .with_root_certificates(roots());
     (Arc::new(builder.with_client_cert_resolver(identity.clone())), identity)
 }
 

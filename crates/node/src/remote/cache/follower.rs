@@ -159,7 +159,7 @@ impl<'a> Follower<'a> {
     /// Keeps the entry current by blocking queries while its subscription waits at a server that does not respond. The subscription stays,
     /// because that server may only have paused, and the other servers may lag. An entry that nobody reads during the stall adds no load.
     async fn query_during_stalls(&mut self) -> Infallible {
-        let Some(mut stalls) = self.state.upstream.stalls() else { return pending().await };
+        let Some(mut stalls) = self.state.upstream.stalls() else { pending::<!>().await };
         while stalls.wait_for(|is_stalled| *is_stalled).await.is_ok() {
             let queries = async {
                 let read = self.id.notified();

@@ -95,7 +95,7 @@ impl<'a> Capture<'a> {
         let mut ticks = interval(period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         print::line(&format!("==> Beginning capture interval {} (0)", readable_time()));
-        for count in 0_u64.. {
+        for count in 0..=u64::MAX {
             ticks.tick().await;
             let (folder, mut is_complete) = (timestamp(), true);
             for name in ["heap", "goroutine"] {

@@ -62,12 +62,12 @@ fn dns_fails_rather_than_repeat_an_answer_from_before_the_last_two_seconds() {
     let folder = Folder::new();
     let (server, client) = pair(&folder, &json!({}));
     let look_up = || over_udp(client.address("dns").parse().unwrap(), "db.service.consul.", RecordType::A);
-    assert_eq!(look_up().response_code(), ResponseCode::NXDomain);
+    assert_eq!(look_up().response_code, ResponseCode::NXDomain);
     add_db(&server, "192.0.2.1");
     // Nothing changes this index, so the query takes its whole wait.
     client.send("GET", "kv/?keys&index=999999&wait=2100ms", "").ok();
     drop(server);
-    assert_eq!(look_up().response_code(), ResponseCode::ServFail);
+    assert_eq!(look_up().response_code, ResponseCode::ServFail);
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn sent_over_tcp(dns: SocketAddr, name: &str) -> TcpStream {
 }
 
 fn is_for(query: &Message, name: &str) -> bool {
-    query.queries()[0].name().to_ascii() == name
+    query.queries[0].name.to_ascii() == name
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn a_silent_recursor_is_skipped_until_it_is_back() {
     static IS_BACK: AtomicBool = AtomicBool::new(false);
     static TXT_QUERIES: AtomicUsize = AtomicUsize::new(0);
     let first = recursor(|query| {
-        TXT_QUERIES.fetch_add(usize::from(query.queries()[0].query_type() == RecordType::TXT), Relaxed);
+        TXT_QUERIES.fetch_add(usize::from(query.queries[0].query_type() == RecordType::TXT), Relaxed);
         Vec::from_iter((IS_BACK.load(Relaxed) && !is_for(query, ".")).then(|| resolved(query, [192, 0, 2, 1])))
     });
     let second = recursor(|query| vec![resolved(query, [192, 0, 2, 2])]);
@@ -102,7 +102,7 @@ fn the_only_recursor_is_asked_although_it_was_silent() {
     let only = recursor(|query| Vec::from_iter(is_for(query, "b.test.").then(|| resolved(query, [192, 0, 2, 1]))));
     let (server, dns) = start(&format!(r#"recursors = ["{only}"]"#));
     register(&server, "db", "db.test");
-    assert_eq!(over_udp(dns, "a.test.", RecordType::A).response_code(), ResponseCode::ServFail);
+    assert_eq!(over_udp(dns, "a.test.", RecordType::A).response_code, ResponseCode::ServFail);
     server.logged("the recursor is silent");
     assert_eq!(addresses(dns, "db.service.consul."), ["db.test."]);
     assert_eq!(addresses(dns, "b.test."), ["192.0.2.1"]);
@@ -128,5 +128,5 @@ fn an_overdue_query_does_not_hold_up_its_connection() {
     stream.shutdown(std::net::Shutdown::Write).unwrap();
     assert_eq!(answers(&read_frame(&mut stream)), ["192.0.2.5"]);
     drop(listener.accept().unwrap());
-    assert_eq!(read_frame(&mut stream).response_code(), ResponseCode::ServFail);
+    assert_eq!(read_frame(&mut stream).response_code, ResponseCode::ServFail);
 }

@@ -198,8 +198,8 @@ impl Connect for Network {
     fn open<'a>(&'a self, to: &'a Peer, _route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>> {
         Box::pin(async move {
             self.dial(to).await?;
-            // A connection on which nothing arrives.
-            let (reader, writer) = tokio::io::simplex(1);
+            // A connection on which nothing arrives. It holds both ends, so that it stays open.
+            let (reader, writer) = tokio::io::duplex(1);
             Ok(Box::new(tokio::io::join(reader, writer)) as Box<dyn Io>)
         })
     }

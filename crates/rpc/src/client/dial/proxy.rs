@@ -74,7 +74,7 @@ impl Proxy {
 
 /// Splits a proxy's URL into its address and its credentials, unless it is malformed.
 fn parse(url: &str) -> Option<Intercept> {
-    let proxy = Matcher::builder().https(url).build().intercept(&Uri::from_static("https://server"))?;
+    let proxy = Matcher::builder().https(url).build_strict().ok()?.intercept(&Uri::from_static("https://server"))?;
     let (uri, authority) = (proxy.uri(), proxy.uri().authority()?.as_str());
     // A reserved character in a password, or a missing host, would make credentials look like the proxy's address.
     let follows_credentials = url.split_once('@').is_none_or(|(_, rest)| rest.trim_end_matches('/') == authority);

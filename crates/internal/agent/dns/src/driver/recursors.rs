@@ -134,14 +134,10 @@ mod tests {
 
     fn response(query: &[u8], addresses: u8, is_truncated: bool) -> Vec<u8> {
         let mut message = Message::from_vec(query).unwrap();
-        let name = message.queries()[0].name().clone();
+        let name = message.queries[0].name.clone();
         let records = (0..addresses).map(|last| Record::from_rdata(name.clone(), 60, RData::A(A::new(10, 0, 0, last))));
-        message
-            .set_message_type(MessageType::Response)
-            .set_truncated(is_truncated)
-            .add_answers(records)
-            .to_vec()
-            .unwrap()
+        (message.metadata.message_type, message.metadata.truncation) = (MessageType::Response, is_truncated);
+        message.add_answers(records).to_vec().unwrap()
     }
 
     #[tokio::test]

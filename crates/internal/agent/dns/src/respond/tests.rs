@@ -130,13 +130,13 @@ fn lines(settings: &Settings, catalog: &Few, name: &str, record_type: u16) -> Ve
     let read = Read::from_vec(&bytes).unwrap();
     let section = |mark: &'static str, records: &[hickory_proto::rr::Record]| {
         let line = move |record: &hickory_proto::rr::Record| {
-            format!("{mark} {} {} {} {}", record.name(), record.ttl(), record.record_type(), record.data())
+            format!("{mark} {} {} {} {}", record.name, record.ttl, record.record_type(), record.data)
         };
         records.iter().map(line).collect::<Vec<_>>()
     };
-    let code = vec![read.response_code().to_str().to_owned()];
-    let (answers, authorities) = (section("=", read.answers()), section("^", read.name_servers()));
-    [code, answers, authorities, section("+", read.additionals())].concat()
+    let code = vec![read.response_code.to_str().to_owned()];
+    let (answers, authorities) = (section("=", &read.answers), section("^", &read.authorities));
+    [code, answers, authorities, section("+", &read.additionals)].concat()
 }
 
 fn check(name: &str, record_type: u16, expected: &[&str]) {
@@ -276,8 +276,8 @@ fn an_answer_is_as_long_as_its_transport_allows() {
     let settings = Settings { node_meta_txt: false, ..Settings::default() };
     let count = |transport, record_type, udp_size, count| {
         let read = answered(&settings, transport, record_type, udp_size, count);
-        assert!(!read.truncated());
-        (read.answers().len(), read.additionals().len(), read.extensions().is_some())
+        assert!(!read.truncation);
+        (read.answers.len(), read.additionals.len(), read.edns.is_some())
     };
     use Transport::{Tcp, Udp};
     assert_eq!(count(Udp, A, None, 9), (3, 0, false));
@@ -290,8 +290,8 @@ fn an_answer_is_as_long_as_its_transport_allows() {
     let (answers, additionals, has_options) = count(Udp, SRV, Some(1400), 100);
     assert!((20..30).contains(&answers) && answers == additionals && !has_options, "{answers} {additionals}");
     let telling = Settings { enable_truncate: true, a_record_limit: 2, ..settings.clone() };
-    assert!(answered(&telling, Udp, SRV, None, 9).truncated());
-    assert_eq!(answered(&telling, Udp, A, None, 9).answers().len(), 2);
+    assert!(answered(&telling, Udp, SRV, None, 9).truncation);
+    assert_eq!(answered(&telling, Udp, A, None, 9).answers.len(), 2);
 }
 
 #[test]
@@ -299,7 +299,7 @@ fn an_answer_is_in_random_order() {
     let first = |seed| {
         let request = request("web.service.consul", A, None);
         let bytes = respond(&Settings::default(), &many(3), Transport::Tcp, &request, Moment { seed, ..NOW });
-        Read::from_vec(&bytes).unwrap().answers()[0].data().to_string()
+        Read::from_vec(&bytes).unwrap().answers[0].data.to_string()
     };
     let mut seen: Vec<_> = (0..50).map(first).collect();
     seen.sort();
@@ -344,7 +344,7 @@ fn the_order_of_a_prepared_query_stays_and_holds_only_for_the_clients_network() 
         respond(&Settings::default(), &catalog, Transport::Tcp, &request, NOW)
     };
     let read = Read::from_vec(&ask("web-1s.query.consul")).unwrap();
-    let addresses: Vec<_> = read.answers().iter().map(|record| record.data().to_string()).collect();
+    let addresses: Vec<_> = read.answers.iter().map(|record| record.data.to_string()).collect();
     assert_eq!(addresses, [4, 1, 2, 3, 5].map(|n| format!("10.0.0.{n}")));
     for (name, scope) in [("web-1s.query.consul", 32), ("empty-1s.query.consul", 0), ("web.service.consul", 0)] {
         assert!(ask(name).ends_with(&[32, scope, 10, 0, 0, 4]), "{name}");

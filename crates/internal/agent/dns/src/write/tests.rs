@@ -69,12 +69,12 @@ fn another_library_reads_what_is_written() {
     message.additional =
         vec![record(".", Data::Opt { udp_size: 4096, subnet: None }), record("n1.node.dc1.consul.", a())];
     let read = Read::from_vec(&write(&message).unwrap()).unwrap();
-    let answers: Vec<_> = read.answers().iter().map(|record| record.data().to_string()).collect();
+    let answers: Vec<_> = read.answers.iter().map(|record| record.data.to_string()).collect();
     assert_eq!(answers, ["1 1 80 n1.node.dc1.consul.", "n1.node.dc1.consul.", r"a\bA"]);
-    assert_eq!(read.name_servers()[0].data().to_string(), "ns.consul. hostmaster.consul. 1 2 3 4 5");
-    assert_eq!(read.extensions().as_ref().unwrap().max_payload(), 4096);
-    assert_eq!(read.additionals()[0].record_type(), RecordType::A);
-    assert!(matches!(read.additionals()[0].data(), RData::A(address) if address.0 == Ipv4Addr::new(10, 0, 0, 1)));
+    assert_eq!(read.authorities[0].data.to_string(), "ns.consul. hostmaster.consul. 1 2 3 4 5");
+    assert_eq!(read.edns.as_ref().unwrap().max_payload(), 4096);
+    assert_eq!(read.additionals[0].record_type(), RecordType::A);
+    assert!(matches!(read.additionals[0].data, RData::A(address) if address.0 == Ipv4Addr::new(10, 0, 0, 1)));
 }
 
 fn any_name() -> impl Strategy<Value = String> {
@@ -105,6 +105,6 @@ proptest! {
         let written = write(&message).unwrap();
         prop_assert_eq!(length(&message), written.len());
         let read = Read::from_vec(&written).unwrap();
-        prop_assert_eq!(read.answers().len(), records.len());
+        prop_assert_eq!(read.answers.len(), records.len());
     }
 }

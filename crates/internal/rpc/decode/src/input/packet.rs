@@ -82,7 +82,7 @@ fn is_ip(bytes: &[u8]) -> bool {
             let header = usize::from(first & 0x0f) * 4;
             let length = usize::from(u16::from_be_bytes([l0, l1]));
             let Some(words) = bytes.get(..header) else { return false };
-            let sum: u32 = words.chunks_exact(2).map(|word| u32::from(u16::from_be_bytes([word[0], word[1]]))).sum();
+            let sum: u32 = words.as_chunks().0.iter().map(|word| u32::from(u16::from_be_bytes(*word))).sum();
             let right = (sum & 0xffff) + (sum >> 16) == 0xffff;
             // The checksum is still zero if the network card computes it.
             let left_out = words[10..12] == [0, 0] && length == bytes.len();

@@ -17,18 +17,20 @@ use crate::srv::message::records;
 
 fn respond(query: &[u8], over_udp: bool) -> Vec<u8> {
     let mut message = Message::from_vec(query).unwrap();
-    message.set_message_type(MessageType::Response);
-    let name = message.queries()[0].name().clone();
+    message.metadata.message_type = MessageType::Response;
+    let name = message.queries[0].name.clone();
     let srv = |priority, port, target: &str| RData::SRV(SRV::new(priority, 1, port, target.parse().unwrap()));
-    let answers = match name.to_string().as_str() {
+    let mut answers = Vec::new();
+    match name.to_string().as_str() {
         "_serf._tcp.dc.test." => {
-            vec![RData::CNAME(CNAME(name.clone())), srv(2, 1, "a.dc.test."), srv(1, 2, "b.dc.test."), srv(1, 3, ".")]
+            answers.push(RData::CNAME(CNAME(name.clone())));
+            answers.extend([srv(2, 1, "a.dc.test."), srv(1, 2, "b.dc.test."), srv(1, 3, ".")]);
         }
-        "_large._udp.dc.test." if !over_udp => vec![srv(1, 4, "c.dc.test.")],
-        "_large._udp.dc.test." => return message.set_truncated(true).to_vec().unwrap(),
-        "_broken._tcp.dc.test." => return message.set_response_code(ResponseCode::ServFail).to_vec().unwrap(),
-        _ => return message.set_response_code(ResponseCode::NXDomain).to_vec().unwrap(),
-    };
+        "_large._udp.dc.test." if !over_udp => answers.push(srv(1, 4, "c.dc.test.")),
+        "_large._udp.dc.test." => message.metadata.truncation = true,
+        "_broken._tcp.dc.test." => message.metadata.response_code = ResponseCode::ServFail,
+        _ => message.metadata.response_code = ResponseCode::NXDomain,
+    }
     message.add_answers(answers.into_iter().map(|data| Record::from_rdata(name.clone(), 1, data))).to_vec().unwrap()
 }
 

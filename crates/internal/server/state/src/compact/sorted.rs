@@ -229,7 +229,7 @@ struct Walk<'a, T> {
     /// Rest of the current leaf.
     rows: &'a [Arc<T>],
     /// Subtrees behind it, the next one last.
-    ahead: SmallVec<[&'a Sorted<T>; 8]>,
+    ahead: SmallVec<&'a Sorted<T>, 8>,
 }
 
 impl<'a, T> Walk<'a, T> {

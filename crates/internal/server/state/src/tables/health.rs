@@ -44,7 +44,7 @@ use std::sync::Arc;
 pub struct StoredHealth {
     instance: Arc<StoredInstance>,
     /// Most instances have one check, and so has their node.
-    checks: SmallVec<[Arc<StoredCheck>; 2]>,
+    checks: SmallVec<Arc<StoredCheck>, 2>,
 }
 
 impl StoredHealth {

@@ -16,7 +16,7 @@ pub(crate) fn of_peer<const N: usize>(peer: Peer<'_>, names: [&[u8]; N]) -> Key 
         // Nearly all lookups take this way. The ends of both names are zeros, so only the name has to be written.
         let mut bytes = [0; INLINE_KEY_BYTES];
         bytes[END.len()..][..name.len()].copy_from_slice(name);
-        return Key::from_buf_and_len(bytes, name.len() + 2 * END.len());
+        return Key::inline_with_length(bytes, name.len() + 2 * END.len());
     }
     let mut key = Key::new();
     append(&mut key, peer.name());
@@ -42,13 +42,13 @@ fn append(key: &mut Key, name: &[u8]) {
 
 fn append_folded(key: &mut Key, name: &[u8]) {
     if is_plain(name) {
-        return key.extend_from_slice(name);
+        return key.extend_from_slice_copy(name);
     }
     for (position, piece) in fold(name).split(|byte| *byte == 0).enumerate() {
         if position > 0 {
-            key.extend_from_slice(&[0, ESCAPED]);
+            key.extend_from_slice_copy(&[0, ESCAPED]);
         }
-        key.extend_from_slice(piece);
+        key.extend_from_slice_copy(piece);
     }
 }
 

@@ -98,7 +98,7 @@ impl NodeTable {
 /// Index key of an id, or of a prefix of one: unlike composed keys, it has no end.
 fn id_key(peer: Peer<'_>, digits: &[u8]) -> Key {
     let mut key = of_peer(peer, []);
-    key.extend_from_slice(digits);
+    key.extend_from_slice_copy(digits);
     key
 }
 

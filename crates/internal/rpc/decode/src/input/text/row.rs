@@ -38,7 +38,7 @@ impl<'t> Row<'t> {
         let ends = rest.trim().is_empty() && offset.len() >= 6;
         if words {
             // `hexdump` and `od -x` print little-endian words.
-            bytes.chunks_exact_mut(2).for_each(<[u8]>::reverse);
+            bytes.as_chunks_mut::<2>().0.iter_mut().for_each(|word| word.reverse());
         } else if colon.is_none() && width != 2 && !ends {
             return None;
         }

@@ -162,7 +162,7 @@ impl SubscriptionPermits {
     /// Counts a subscription. `None` if there are too many.
     pub(super) fn take(self: &Arc<Self>) -> Option<SubscriptionPermit> {
         let more = |taken| (taken < self.max).then_some(taken + 1);
-        self.taken.fetch_update(Relaxed, Relaxed, more).ok().map(|_| SubscriptionPermit(Arc::clone(self)))
+        self.taken.try_update(Relaxed, Relaxed, more).ok().map(|_| SubscriptionPermit(Arc::clone(self)))
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) struct Checked {
 }
 
 #[derive(Default)]
-struct InstancesByName(HashMap<PeeredName, SmallVec<[Arc<StoredInstance>; 2]>, RandomState>);
+struct InstancesByName(HashMap<PeeredName, SmallVec<Arc<StoredInstance>, 2>, RandomState>);
 
 impl InstancesByName {
     fn add(&mut self, name: &GoStr, instance: &Arc<StoredInstance>) {
