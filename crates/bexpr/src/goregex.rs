@@ -20,6 +20,7 @@ use crate::error::FilterError;
 use crate::gotext;
 use crate::limits::{REGEX_BYTES_MAX, REGEX_GROUPS_MAX};
 
+pub(crate) use class::unicode_table;
 pub(crate) use search::{Buffers, Matcher};
 pub(crate) use tree::Tree;
 

@@ -110,15 +110,14 @@ fn quote_char(char: char, out: &mut String) {
     }
 }
 
-/// Go's `unicode.IsPrint`: everything but controls, formats, unassigned, private and spaces other than U+0020.
-///
-/// The standard library has the same set, but shows it only through `escape_debug`; a combining mark is escaped there
-/// when it comes first, hence the letter before it.
-fn is_printable(char: char) -> bool {
-    let mut buffer = [b'a', 0, 0, 0, 0];
-    let length = 1 + char.encode_utf8(&mut buffer[1..]).len();
-    let text = std::str::from_utf8(&buffer[..length]).unwrap_or_default();
-    text.escape_debug().nth(1) == Some(char)
+/// Go's `unicode.IsPrint`: letters, marks, numbers, punctuation, symbols, and the space U+0020.
+pub fn is_printable(char: char) -> bool {
+    if char.is_ascii() {
+        return !char.is_ascii_control();
+    }
+    ["L", "M", "N", "P", "S"].into_iter().filter_map(crate::goregex::unicode_table).any(|ranges| {
+        ranges.get(ranges.partition_point(|(_, last)| *last < char)).is_some_and(|(first, _)| *first <= char)
+    })
 }
 
 #[cfg(test)]

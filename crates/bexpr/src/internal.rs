@@ -1,2 +1,2 @@
-//! Items that only the macros of this crate use. They may change in any release.
-pub use crate::value::kind_of;
+//! Items that only the macros of this crate and the crates of this workspace use. They may change in any release.
+pub use crate::{gotext::is_printable, value::kind_of};

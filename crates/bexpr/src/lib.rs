@@ -17,7 +17,7 @@ mod goregex;
 mod gotext;
 mod grammar;
 #[doc(hidden)]
-pub mod internal; // for this crate's macros
+pub mod internal; // for this crate's macros, and the workspace's crates
 mod limits;
 mod number;
 mod peg;

@@ -70,7 +70,7 @@ fn unicode(text: &[u8]) -> Result<(NamedClass, &[u8]), Error> {
 }
 
 /// Members of a Unicode category or script. Each table is loaded once, and all patterns share it.
-fn unicode_table(name: &str) -> Option<&'static [Range]> {
+pub(crate) fn unicode_table(name: &str) -> Option<&'static [Range]> {
     const COUNT: usize = CATEGORIES.len() + SCRIPTS.len();
     static TABLES: [OnceLock<Option<Vec<Range>>>; COUNT] = [const { OnceLock::new() }; COUNT];
     match name {

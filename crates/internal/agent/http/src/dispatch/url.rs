@@ -80,10 +80,7 @@ pub(super) fn is_printable(path: &[u8]) -> bool {
     if path.is_ascii() {
         return !path.iter().any(u8::is_ascii_control);
     }
-    // Rust escapes the same categories as Go, and also a combining mark at the start of a text.
-    let is_shown =
-        |c: char| if c.is_ascii() { !c.is_ascii_control() } else { format!("a{c}").escape_debug().count() == 2 };
-    String::from_utf8_lossy(path).chars().all(is_shown)
+    String::from_utf8_lossy(path).chars().all(proconsul_bexpr::internal::is_printable)
 }
 
 /// Returns the names and values of a query in their order.
