@@ -268,10 +268,10 @@ mod tests {
         let slot = Clients::default().take(address.ip(), 0).expect("a slot");
         let guard = ConnectionGuard { registration, _slot: slot, _alive: watch::channel(()).1 };
         let (one, two) = (TcpStream::connect(address).await, TcpStream::connect(address).await);
-        // The handler in this test is its argument, kept twice.
+        // The handler in this test is its argument.
         let at_rest = size_of_val(&Arc::clone(&dispatcher).serve_connection(one.expect("a connection").into(), guard));
         let arriving = size_of_val(&dispatcher.find_route(two.expect("a connection").into(), entry));
-        let at_rest = at_rest - 2 * size_of::<Accepted>();
+        let at_rest = at_rest - size_of::<Accepted>();
         assert!(at_rest <= 256, "{at_rest} bytes beside the handler's own");
         assert!(arriving <= 1024, "{arriving} bytes until the route is found");
         assert!(size_of::<Entry>() <= 144, "{} bytes in the registry", size_of::<Entry>());
