@@ -78,8 +78,23 @@ impl RouteAction {
         let Some((length, replacement)) = &self.prefix_rewrite else { return Ok(()) };
         let (path, query) = (head.uri.path(), head.uri.query().map(|query| format!("?{query}")).unwrap_or_default());
         let rewritten = format!("{replacement}{}{query}", path.get(*length..).unwrap_or_default());
-        head.headers.try_insert("x-envoy-original-path", format!("{path}{query}").try_into()?)?;
+        // A path may have UTF-8, which a header takes only as bytes.
+        head.headers.try_insert("x-envoy-original-path", format!("{path}{query}").into_bytes().try_into()?)?;
         head.uri = http::uri::Builder::from(head.uri.clone()).path_and_query(rewritten).build()?;
         Ok(())
+    }
+}
+
+#[cfg(all(test, feature = "grpc"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_with_utf_8_is_rewritten() {
+        let action = RouteAction { prefix_rewrite: Some((4, "/new".into())), ..RouteAction::default() };
+        let (mut head, ()) = http::Request::get("/old/é?a=b").body(()).unwrap().into_parts();
+        action.rewrite_path(&mut head).unwrap();
+        assert_eq!(head.uri, "/new/é?a=b");
+        assert_eq!(head.headers["x-envoy-original-path"].as_bytes(), "/old/é?a=b".as_bytes());
     }
 }

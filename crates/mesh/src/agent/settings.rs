@@ -183,7 +183,7 @@ fn first_headers(endpoint: &Endpoint, variable: impl Fn(&'static str) -> Option<
 }
 
 fn secret_value(text: &str) -> Option<HeaderValue> {
-    let mut value = HeaderValue::from_str(text.trim()).ok()?;
+    let mut value = HeaderValue::from_bytes(text.trim().as_bytes()).ok()?;
     value.set_sensitive(true);
     Some(value)
 }

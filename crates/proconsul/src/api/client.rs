@@ -202,7 +202,7 @@ impl Client {
         // Without this field, a gateway before the agent may choose any coding.
         builder = builder.header(header::ACCEPT_ENCODING, "identity");
         for (name, value) in headers {
-            builder = builder.header(name, value);
+            builder = builder.header(name, value.as_bytes());
         }
         if !token.reveal().is_empty() {
             builder = builder.header("x-consul-token", HeaderValue::from_bytes(token.reveal().as_bytes()).ok()?);

@@ -199,7 +199,8 @@ fn headers(arguments: &CallArguments) -> Result<HeaderMap> {
         let (name, value) = given.split_once('=').context("--metadata is NAME=VALUE")?;
         let name: HeaderName =
             name.trim().to_lowercase().parse().with_context(|| format!("--metadata: no name: {name}"))?;
-        let value = HeaderValue::from_str(value).with_context(|| format!("--metadata: no value for {name}"))?;
+        let value =
+            HeaderValue::from_bytes(value.as_bytes()).with_context(|| format!("--metadata: no value for {name}"))?;
         headers.append(name, value);
     }
     let token = match &arguments.token {

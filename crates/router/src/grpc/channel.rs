@@ -195,7 +195,7 @@ impl GrpcChannel {
 
     fn add_token(&self, request: &mut Request<Body>) -> Result<(), Status> {
         if let Some(token) = self.token() {
-            let mut value = http::HeaderValue::from_str(token.reveal())
+            let mut value = http::HeaderValue::from_bytes(token.reveal().as_bytes())
                 .map_err(|_| Status::invalid_argument("the token has a control character, such as a newline"))?;
             value.set_sensitive(true);
             request.headers_mut().entry("x-consul-token").or_insert(value);

@@ -73,7 +73,7 @@ mod tests {
 
     fn given(text: &str) -> Option<Duration> {
         let mut headers = HeaderMap::new();
-        headers.insert(TIMEOUT_KEY, HeaderValue::from_str(text).expect("a value"));
+        headers.insert(TIMEOUT_KEY, HeaderValue::from_bytes(text.as_bytes()).expect("a value"));
         read(&headers)
     }
 

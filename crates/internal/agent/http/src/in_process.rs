@@ -25,7 +25,8 @@ impl WatchApi for InProcess {
             let head = http::Request::get(request.target).version(Version::HTTP_2).body(());
             let (mut head, ()) = head.map_err(|error| error.to_string())?.into_parts();
             if !request.token.is_empty() {
-                let token = HeaderValue::try_from(request.token).map_err(|_| "the token has a control character")?;
+                let token = HeaderValue::try_from(request.token.into_bytes())
+                    .map_err(|_| "the token has a control character")?;
                 head.headers.insert("x-consul-token", token);
             }
             let admission = self.clients.admit(None).ok_or("too many watches")?;

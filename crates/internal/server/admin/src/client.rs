@@ -221,7 +221,7 @@ impl Client {
         };
         let mut request = Request::builder().method(method).uri(path).header(HOST, host).header(CONNECTION, "close");
         if let Some(token) = token {
-            request = request.header(TOKEN_HEADER, token.reveal());
+            request = request.header(TOKEN_HEADER, token.reveal().as_bytes());
         }
         let request = request.body(Full::new(body)).map_err(|error| self.broken(path, error))?;
 

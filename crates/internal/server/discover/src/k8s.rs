@@ -46,7 +46,8 @@ pub(crate) async fn addresses(arguments: &Arguments, environment: &Environment) 
     let mut url = first.clone();
     let mut found = Vec::new();
     loop {
-        let request = headers.iter().fold(http.get(url), |request, (name, value)| request.header(name, value));
+        let request =
+            headers.iter().fold(http.get(url), |request, (name, value)| request.header(name, value.as_bytes()));
         let page = http.json(request).await.map_err(|cause| cause.during("listing pods"))?;
         found.extend(items(&page["items"]).iter().filter_map(|pod| address(pod, on_host)));
         let Some(token) = text(&page["metadata"]["continue"]) else { return Ok(found) };

@@ -165,13 +165,13 @@ impl Transport {
     ) -> Result<Response, Failure> {
         let mut call = self.client.request(request.method.clone(), url).header("X-Vault-Request", "true");
         if !token.is_empty() {
-            let value = HeaderValue::from_str(token);
+            let value = HeaderValue::from_bytes(token.as_bytes());
             let mut value = value.map_err(|_| Failure::Other("the token contains a control character".into()))?;
             value.set_sensitive(true);
             call = call.header("X-Vault-Token", value);
         }
         if !request.namespace.is_empty() {
-            call = call.header("X-Vault-Namespace", request.namespace);
+            call = call.header("X-Vault-Namespace", request.namespace.as_bytes());
         }
         if let Some(body) = &request.body {
             call = call.header(CONTENT_TYPE, "application/json").body(body.to_string());

@@ -164,7 +164,8 @@ impl Port {
         };
         let mut request = Request::new(message);
         if let Some(token) = token {
-            let mut token = AsciiMetadataValue::try_from(token).context("the token cannot be sent in metadata")?;
+            let mut token =
+                AsciiMetadataValue::try_from(token.as_bytes()).context("the token cannot be sent in metadata")?;
             token.set_sensitive(true);
             request.metadata_mut().insert(TOKEN_KEY, token);
         }

@@ -6,7 +6,8 @@ use serde_json::json;
 use super::servers::{Node, until};
 use crate::support::{Running, err, out, proconsul};
 
-const MANAGEMENT: &str = "11111111-2222-3333-4444-555555555555";
+/// The initial token may be any text, and a header takes UTF-8 only as bytes.
+const MANAGEMENT: &str = "geheimer-schlüssel";
 
 #[test]
 #[ignore = "needs time"]

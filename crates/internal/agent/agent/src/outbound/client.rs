@@ -215,7 +215,7 @@ impl HttpRequest {
             false => request.uri(path),
         };
         if !is_h2 {
-            request = request.header(HOST, host);
+            request = request.header(HOST, host.as_bytes());
             if !self.headers.get_all(CONNECTION).iter().any(|value| value.as_bytes().eq_ignore_ascii_case(b"close")) {
                 request = request.header(CONNECTION, "close");
             }

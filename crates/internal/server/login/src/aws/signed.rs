@@ -193,7 +193,7 @@ fn parse_headers(json: &str) -> Result<HeaderMap, String> {
         given.iter().filter(|(name, _)| !FRAMING_HEADERS.iter().any(|framing| framing.eq_ignore_ascii_case(name)));
     kept.flat_map(|(name, values)| values.iter().map(move |value| (name, value)))
         .map(|(name, value)| {
-            let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
+            let header = HeaderName::try_from(name).ok().zip(HeaderValue::from_bytes(value.as_bytes()).ok());
             header.ok_or_else(|| format!("invalid header field {}", GoQuoted(name)))
         })
         .collect()
