@@ -23,6 +23,10 @@ const OLDEST_VERSION: &str = env!("CARGO_PKG_RUST_VERSION");
 /// Names the folder of that version's toolchain, if rustup has not installed it.
 const TOOLCHAIN_VARIABLE: &str = "PROCONSUL_OLDEST_RUST";
 
+/// Names the libraries of the toolchain that runs this program. Another compiler of the same version would load them, and then look for
+/// its targets beside them.
+const LIBRARY_PATH_VARIABLE: &str = "LD_LIBRARY_PATH";
+
 /// The toolchain of the oldest supported Rust.
 pub(crate) struct OldestRust {
     programs: PathBuf,
@@ -61,13 +65,14 @@ impl OldestRust {
         let mut cargo = cargo_at(self.programs.join("cargo"));
         cargo.args(args).current_dir(workspace_root()).env("CARGO_TARGET_DIR", &self.target_directory);
         cargo.env("RUSTC", self.programs.join("rustc")).env("RUSTDOC", self.programs.join("rustdoc"));
+        cargo.env_remove(LIBRARY_PATH_VARIABLE);
         cargo
     }
 
     /// Returns a command of this toolchain's rustc, in the workspace's folder.
     pub(crate) fn rustc(&self, args: &[&str]) -> Command {
         let mut rustc = Command::new(self.programs.join("rustc"));
-        rustc.args(args).current_dir(workspace_root());
+        rustc.args(args).current_dir(workspace_root()).env_remove(LIBRARY_PATH_VARIABLE);
         rustc
     }
 }
