@@ -1,5 +1,5 @@
 //! The steps `macos` and `windows` of CI: the code that needs no C compiler is type-checked for other platforms.
-use std::{path::PathBuf, process::Stdio};
+use std::{collections::BTreeMap, path::PathBuf, process::Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -63,18 +63,24 @@ fn check(target: &str, crates: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns rustc's flags for the libraries in cargo's messages: those for the target by name, and the folders of all.
+/// Returns rustc's flags for the libraries in cargo's messages: the folders of all, and by name those for the target, each in its
+/// latest version.
 fn library_flags(messages: &[u8], target: &str) -> Vec<String> {
-    let mut flags = Vec::new();
+    let (mut flags, mut versions) = (Vec::new(), BTreeMap::<_, BTreeMap<_, _>>::new());
     for message in serde_json::Deserializer::from_slice(messages).into_iter::<Value>().flatten() {
         let file = PathBuf::from(message["filenames"][0].as_str().unwrap_or_default());
         let Some(folder) = file.parent().filter(|folder| folder.ends_with("out")) else { continue };
         flags.push(format!("-Ldependency={}", folder.display()));
         if message["target"]["kind"][0] == "lib" && folder.iter().any(|part| part == target) {
             let name = message["target"]["name"].as_str().unwrap_or_default();
-            flags.push(format!("--extern={name}={}", file.display()));
+            // The ID ends with the version.
+            let version =
+                message["package_id"].as_str().and_then(|id| id.rsplit(['@', '#']).next()).unwrap_or_default();
+            let numbers = Vec::from_iter(version.split('.').map(|number| number.parse::<u64>().ok()));
+            versions.entry(name.to_owned()).or_default().insert(numbers, format!("--extern={name}={}", file.display()));
         }
     }
+    flags.extend(versions.into_values().filter_map(|of_library| of_library.into_values().next_back()));
     flags.sort();
     flags.dedup();
     flags
