@@ -23,7 +23,9 @@ use crate::{
 
 /// Consul's log stores: import, and the way back.
 pub mod consul {
-    pub use crate::storage::consul::{LogStore, Summary, export, import, inspect, is_consuls};
+    #[cfg(feature = "engine")]
+    pub use crate::storage::consul::export;
+    pub use crate::storage::consul::{LogStore, Summary, import, inspect, is_consuls};
 }
 
 /// The effect of a `peers.json` on an import.

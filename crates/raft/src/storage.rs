@@ -16,12 +16,17 @@ pub(crate) mod snapshot_meta; // meta.json
 pub(crate) mod snapshots; // the store of snapshots
 
 pub use disk::{Disk, File, FileSystem};
+#[cfg(feature = "engine")]
 pub(crate) use disk::{read_file, remove_durably};
 pub use error::StorageError;
-pub(crate) use log::{Log, Vote};
+#[cfg(feature = "engine")]
+pub(crate) use log::Log;
+pub(crate) use log::Vote;
 pub(crate) use recovery::Recovered;
 #[cfg(feature = "engine")]
 pub(crate) use recovery::reconcile;
 pub(crate) use segment::LogReader;
 pub(crate) use snapshot_meta::SnapshotMeta;
-pub(crate) use snapshots::{SnapshotReader, SnapshotWriter, Snapshots};
+pub(crate) use snapshots::SnapshotReader;
+#[cfg(feature = "engine")]
+pub(crate) use snapshots::{SnapshotWriter, Snapshots};
