@@ -5,6 +5,7 @@
 
 mod batch;
 pub(crate) mod control;
+mod gather;
 mod read_buffer;
 pub(crate) mod request;
 mod rest;
@@ -22,6 +23,7 @@ use crate::{
 use batch::Batch;
 use bytes::BufMut;
 pub use control::{Control, Incoming, PingError};
+use gather::Gather;
 pub use read_buffer::ReadBuffer;
 use rest::{Order, Rest};
 pub use shared::ReplyBuffer;
@@ -94,6 +96,7 @@ impl Connection {
             sleep: None,
             ending: None,
             rest: Rest::of_current_runtime(),
+            gather: Gather::default(),
         };
         (Control::new(shared.clone()), Incoming::new(shared), driver)
     }
@@ -113,6 +116,7 @@ pub struct Driver<IO> {
     sleep: Option<(Instant, Pin<Box<Sleep>>)>,
     ending: Option<Ending>,
     rest: Rest,
+    gather: Gather,
 }
 
 /// State after the session's end: the rest of the output is written, then the connection is closed.
@@ -161,6 +165,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         if order == Order::Wait {
             return Ok(());
         }
+        if order == Order::Usual && status.begins_exchange && self.gather.yields() {
+            cx.waker().wake_by_ref();
+            return Ok(());
+        }
         let mut total = 0;
         for reads in 1..=READS_PER_POLL {
             let mut space = READ_BUFFER.take().unwrap_or_default();
@@ -169,6 +177,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             let read = read?;
             if let Poll::Ready(count) = read {
                 total += count;
+                self.gather.on_input();
             }
             let reads_on = read.is_ready() && total <= BYTES_PER_POLL && reads < READS_PER_POLL;
             let has_output = status.waiting > 0 || status.has_writers || status.can_frame || self.is_blocked;

@@ -68,6 +68,31 @@ async fn the_writes_that_follow_one_read_are_gathered() {
     tokio::spawn(test).await.expect("passed");
 }
 
+/// See the test above for the runtime.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_requests_of_a_burst_leave_in_few_writes() {
+    const CALLS: usize = 100;
+    let test = async {
+        let (_peer, input) = tokio::io::duplex(4096);
+        let (report, mut writes) = mpsc::channel(CALLS);
+        let (client, _in, driver) =
+            Connection::new(tokio::io::join(input, Writes(report)), Side::Client, Config::default());
+        tokio::spawn(driver);
+        let call = |_| {
+            let client = client.clone();
+            tokio::spawn(async move { begin(&client, b"request", Bytes::new()) })
+        };
+        let _streams = Vec::from_iter((0..CALLS).map(call));
+        let (mut bytes, mut count) = (0, 0);
+        while bytes < CALLS * (2 * 12 + b"request".len()) {
+            bytes += writes.recv().await.expect("the driver runs");
+            count += 1;
+        }
+        assert!(count <= 5, "{count} writes");
+    };
+    tokio::spawn(test).await.expect("passed");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_keepalive_ping_may_wait_behind_output_for_as_long_as_the_peer_reads() {
     let (here, mut peer) = tokio::io::duplex(1024);
