@@ -20,18 +20,15 @@ use bytes::{Buf, Bytes, BytesMut};
 use proconsul_msgpack::{DecodeError, EncodeError, GoStr, Scan, Scanner, Value};
 use proconsul_trace::internal::ContextExt as _;
 use proconsul_types::{RequestSeq, Secret};
-use proconsul_yamux::internal::Request;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 pub use self::multiplexed::MultiplexedClient;
-use self::request::{CallHeader, RequestBody, RequestParts, Responded};
+use self::request::{CallHeader, RequestParts};
 use crate::{
     HEADER_BYTES_MAX,
     extras::Payload,
-    header::{
-        ExtendedResponse, ResponseFlags, ResponseHeader, TokenUse, read_confirming_response, read_usual_response,
-    },
+    header::{ExtendedResponse, ResponseFlags, ResponseHeader, read_confirming_response, read_usual_response},
     kept_token::Support,
 };
 
@@ -44,17 +41,8 @@ const RESPONSE_HEADER_BYTES_MAX: usize = HEADER_BYTES_MAX * 4;
 /// Size of the first read of a response, and the least by which the buffer grows for later reads.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Room for a request's header, which is shorter for every method of Consul.
-const HEADER_ROOM_BYTES: usize = 192;
-
-/// Size up to which a body is copied behind its header. A larger body is written from where it is.
-const COPY_BYTES_MAX: usize = 4 * 1024;
-
 /// Appends received bytes to a buffer, and returns their number. 0 is the end of the stream.
 type Read<IO> = fn(&mut IO, &mut Context<'_>, &mut BytesMut) -> Poll<io::Result<usize>>;
-
-/// Hands a whole request to the task of a stream's connection, which sends it whether or not the call is polled.
-type Submit<IO> = fn(&mut IO, Request);
 
 /// Client side of one net/rpc stream: one call at a time. It holds no buffer while it waits for a response, nor between calls.
 ///
@@ -64,8 +52,6 @@ type Submit<IO> = fn(&mut IO, Request);
 pub struct Client<IO> {
     io: IO,
     read: Read<IO>,
-    /// `None`: the call writes its request itself.
-    submit: Option<Submit<IO>>,
     seq: u64,
     input: BytesMut,
     /// A call was begun and not ended, so the position in the stream is unknown.
@@ -117,7 +103,6 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         Self {
             io,
             read: poll_copy,
-            submit: None,
             seq: 0,
             input: BytesMut::new(),
             broken: false,
@@ -170,61 +155,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         caller: Option<SocketAddr>,
     ) -> Result<Bytes, CallError> {
         let header = CallHeader { caller, ..CallHeader::new(method) };
-        let request = RequestParts { timeout, ..RequestParts::new(&header, RequestBody::Plain(body)) };
-        let Responded { error, body, .. } = self.send(&request).await?;
-        if error.as_bytes().is_empty() { Ok(body) } else { Err(CallError::Answered(error)) }
-    }
-
-    /// Sends a request, and waits for its response. An error of the server is a response here.
-    async fn send(&mut self, parts: &RequestParts<'_>) -> Result<Responded, CallError> {
-        if self.broken {
-            return Err(CallError::Broken);
-        }
-        self.seq += 1;
-        let seq = RequestSeq(self.seq);
-        self.broken = true;
-        let token_use = self.support.plan(&mut self.kept_token, parts.header.token);
-        let is_sent = {
-            let takes_parts = self.submit.is_some() || self.io.is_write_vectored();
-            let copied = parts.body.whole().filter(|body| body.len() <= COPY_BYTES_MAX || !takes_parts);
-            let token = parts.header.token.or(self.token.as_ref());
-            let token = token.filter(|_| token_use != TokenUse::Same).map(|token| token.reveal().as_bytes());
-            let header_bytes = HEADER_ROOM_BYTES + token.map_or(0, <[u8]>::len);
-            let mut request = Vec::with_capacity(header_bytes + copied.map_or(0, <[u8]>::len));
-            parts.write_header(&mut request, seq, token, token_use);
-            request.extend_from_slice(copied.unwrap_or_default());
-            let rest = if copied.is_some() { RequestBody::Plain(&[]) } else { parts.body };
-            if let Some(submit) = self.submit {
-                submit(&mut self.io, rest.owned_behind(request, parts.continuation));
-                true
-            } else if copied.is_some_and(|body| body.len() <= COPY_BYTES_MAX) {
-                self.io.write_all(&request).await?;
-                true
-            } else {
-                // Boxed, because this future is the memory of a forwarded blocking query.
-                Box::pin(self.upload(&request, rest, parts.continuation)).await?
-            }
-        };
-        if is_sent {
-            self.io.flush().await?;
-        }
-        if self.input.is_empty() && self.read_more().await? == 0 {
-            return Err(CallError::Lost(seq));
-        }
-        let (header, ResponseFlags { is_refusal, is_token_kept }) = match take_usual_header(&mut self.input) {
-            Some(usual) => usual,
-            None => decode_response_header(&self.value(seq, RESPONSE_HEADER_BYTES_MAX).await?)?,
-        };
-        if header.seq != seq.0 {
-            return Err(CallError::OutOfStep { got: header.seq, expected: seq.0 });
-        }
-        if token_use == TokenUse::Keep {
-            self.support.note(is_token_kept);
-            self.kept_token = parts.header.token.filter(|_| is_token_kept).cloned();
-        }
-        let reply = self.value(seq, REPLY_BYTES_MAX).await?;
-        self.broken = !is_sent;
-        Ok(Responded { error: header.error, body: reply, is_refusal })
+        RequestParts { timeout, ..RequestParts::new(&header, body.into()) }.send_on(self).await?.into_reply()
     }
 
     /// Returns the byte stream, for inspection or to close it early.
@@ -243,41 +174,88 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
     }
 
     /// Writes a large request. Returns false if the server has responded and closed the stream before the request's end.
-    async fn upload(&mut self, start: &[u8], rest: RequestBody<'_>, continuation: &[Payload]) -> io::Result<bool> {
-        match rest.write_behind(start, continuation, &mut upload::Upload::new(self)).await {
+    async fn upload(&mut self, head: &[u8], body: &Payload<'_>) -> io::Result<bool> {
+        let (mut io, mut before) = (upload::Upload::new(self), Buf::chain(head, &*body.start));
+        let written = async {
+            for part in &body.rest {
+                io.write_all_buf(&mut (&mut before).chain(&**part)).await?;
+            }
+            io.write_all_buf(&mut before).await
+        };
+        match written.await {
             Err(error) if self.input.is_empty() => Err(error),
             written => Ok(written.is_ok()),
         }
     }
+}
 
-    /// Reads one msgpack value.
-    async fn value(&mut self, seq: RequestSeq, limit: usize) -> Result<Bytes, CallError> {
-        if proconsul_compact::whole_length(&self.input) == Some(self.input.len()) {
-            return Ok(large_reply::freeze(std::mem::take(&mut self.input)));
+impl<IO> Client<IO> {
+    /// Reads the header of the response to the latest request, and returns its error text.
+    #[inline]
+    async fn response_header(&mut self) -> Result<(GoStr, ResponseFlags), CallError> {
+        if self.input.is_empty() {
+            poll_fn(|cx| self.poll_read_more(cx)).await?;
         }
-        let mut scanner = Scanner::standard();
-        let mut scanned = 0;
-        loop {
-            match scanner.feed(&self.input[scanned..])? {
-                // Splitting would allocate a reference count.
-                Scan::Complete { used } if scanned + used == self.input.len() => {
-                    return Ok(large_reply::freeze(std::mem::take(&mut self.input)));
-                }
-                Scan::Complete { used } => return Ok(self.input.split_to(scanned + used).freeze()),
-                Scan::More => scanned = self.input.len(),
-            }
-            if scanner.announced_bytes().saturating_add(scanned as u64) > limit as u64 {
-                return Err(CallError::TooLarge(limit));
-            }
-            large_reply::make_room(&mut self.input, proconsul_yamux::INITIAL_WINDOW_BYTES as usize);
-            if self.read_more().await? == 0 {
-                return Err(CallError::Lost(seq));
-            }
+        let (header, flags) = match take_usual_header(&mut self.input) {
+            Some(usual) => usual,
+            None => decode_response_header(&self.value(RESPONSE_HEADER_BYTES_MAX).await?)?,
+        };
+        if header.seq != self.seq {
+            return Err(CallError::OutOfStep { got: header.seq, expected: self.seq });
         }
+        Ok((header.error, flags))
     }
 
-    fn read_more(&mut self) -> impl Future<Output = io::Result<usize>> {
-        poll_fn(|cx| (self.read)(&mut self.io, cx, &mut self.input))
+    /// Reads one msgpack value.
+    #[inline]
+    fn value(&mut self, limit: usize) -> impl Future<Output = Result<Bytes, CallError>> {
+        // Most values arrive in one piece. The scanner is boxed, because each call in flight has this future.
+        let mut unfinished = None;
+        poll_fn(move |cx| {
+            loop {
+                if let Some(value) = self.take_value(&mut unfinished, limit)? {
+                    return Poll::Ready(Ok(value));
+                }
+                ready!(self.poll_read_more(cx))?;
+            }
+        })
+    }
+
+    /// Takes the next value from the input, if all of it has arrived. `unfinished` has the scanner of a value that earlier calls have found
+    /// incomplete, and the number of bytes that it has seen.
+    fn take_value(
+        &mut self,
+        unfinished: &mut Option<Box<(Scanner, usize)>>,
+        limit: usize,
+    ) -> Result<Option<Bytes>, CallError> {
+        let arrived = self.input.len();
+        let length = match proconsul_compact::whole_length(&self.input).filter(|length| *length <= limit) {
+            Some(length) => length,
+            None => {
+                let mut first = (Scanner::standard(), 0);
+                let (scanner, scanned) = unfinished.as_deref_mut().unwrap_or(&mut first);
+                let Scan::Complete { used } = scanner.feed(&self.input[*scanned..])? else {
+                    if scanner.announced_bytes().saturating_add(arrived as u64) > limit as u64 {
+                        return Err(CallError::TooLarge(limit));
+                    }
+                    *scanned = arrived;
+                    unfinished.get_or_insert_with(|| Box::new(first));
+                    large_reply::make_room(&mut self.input, proconsul_yamux::INITIAL_WINDOW_BYTES as usize);
+                    return Ok(None);
+                };
+                *scanned + used
+            }
+        };
+        // Splitting would allocate a reference count.
+        Ok(Some(match length == arrived {
+            true => large_reply::freeze(std::mem::take(&mut self.input)),
+            false => self.input.split_to(length).freeze(),
+        }))
+    }
+
+    fn poll_read_more(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), CallError>> {
+        let count = ready!((self.read)(&mut self.io, cx, &mut self.input))?;
+        Poll::Ready(if count == 0 { Err(CallError::Lost(RequestSeq(self.seq))) } else { Ok(()) })
     }
 }
 

@@ -1,25 +1,38 @@
 //! Keys of a request's header that only services other than Consul's use. Go's codec neither writes nor reads them.
-use std::fmt;
+use std::{borrow::Cow, fmt};
 
 use bytes::Bytes;
 use proconsul_compact::Version;
 
-/// An encoded argument: `start`, and then `tail`.
+/// The encoded argument of one request: `start`, and then each part of `rest`.
 #[derive(Clone, Debug, Default)]
-pub struct Payload {
+pub struct Payload<'a> {
     /// The beginning, or all of a small body.
-    pub start: Vec<u8>,
-    /// The rest of a large body, which a stream may write without a copy.
-    pub tail: Option<Bytes>,
+    pub start: Cow<'a, [u8]>,
+    /// The further parts of a large body, which a stream may write without a copy.
+    pub rest: Vec<Bytes>,
     /// `Arguments` and `Streams`.
     pub form: Form,
 }
 
-impl Payload {
+impl Payload<'_> {
     /// Returns the encoded size.
     #[inline]
     pub fn bytes(&self) -> usize {
-        self.start.len() + self.tail.as_ref().map_or(0, Bytes::len)
+        self.start.len() + self.rest.iter().map(Bytes::len).sum::<usize>()
+    }
+
+    /// Returns the same payload for another request, without copying a byte.
+    #[inline]
+    pub fn share(&self) -> Payload<'_> {
+        Payload { start: Cow::Borrowed(&self.start), rest: self.rest.clone(), form: self.form }
+    }
+}
+
+impl<'a> From<&'a [u8]> for Payload<'a> {
+    #[inline]
+    fn from(body: &'a [u8]) -> Self {
+        Self { start: Cow::Borrowed(body), ..Self::default() }
     }
 }
 
@@ -29,18 +42,7 @@ pub trait Payloads: Send + Sync {
     ///
     /// # Errors
     /// The reason why such a server cannot be sent this value.
-    fn payload(&self, compact: Option<Version>) -> Result<&Payload, String>;
-
-    /// Returns the parts that follow the [`payload`](Self::payload), if the argument has large fields that are written without a copy.
-    fn continuation(&self, _compact: Option<Version>) -> &[Payload] {
-        &[]
-    }
-}
-
-impl Payloads for Payload {
-    fn payload(&self, _compact: Option<Version>) -> Result<&Payload, String> {
-        Ok(self)
-    }
+    fn payload(&self, compact: Option<Version>) -> Result<Payload<'_>, String>;
 }
 
 impl fmt::Debug for dyn Payloads + '_ {

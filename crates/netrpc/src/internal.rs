@@ -15,7 +15,7 @@ pub use crate::{
 pub use crate::{
     client::{
         idle_streams::{IdleStreams, StreamLease},
-        request::{CallHeader, RequestBody, RequestParts, Responded, submitting_client},
+        request::{CallHeader, RequestParts, Responded, SentRequest},
     },
     server::{
         connection::ConnectionExt,

@@ -1,5 +1,5 @@
 //! Pool of sessions with servers: one a server, made at its first call and closed when nobody needs it.
-mod calls; // calls in progress on one session, and its idle streams
+mod calls; // a call on a session
 mod connect; // traits: connections and sessions
 mod connect_by_name; // connections by a dialler
 #[cfg(feature = "tls")]

@@ -9,7 +9,7 @@ use tower::filter::FilterLayer;
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// Limit for the client and the server together.
-const ALLOCATIONS_MAX: usize = 18;
+const ALLOCATIONS_MAX: usize = 16;
 const CALLS: usize = 200;
 
 #[proconsul_rpc::service]

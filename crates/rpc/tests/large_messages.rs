@@ -1,10 +1,12 @@
 //! The memory that large messages allocate. This binary has one test, because the allocator counts the whole process.
-use std::{alloc::System, sync::LazyLock, time::Duration};
+use std::{alloc::System, future::pending, sync::LazyLock, time::Duration};
 
 use bytes::Bytes;
+use futures_util::{FutureExt, future::join_all};
 use proconsul_rpc::{Client, Result, Server, Streaming};
 use serde::{Deserialize, Serialize};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, Stats, StatsAlloc};
+use tokio::sync::Semaphore;
 
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
@@ -14,6 +16,9 @@ const CALLS: usize = 8;
 
 static CONTENT: LazyLock<Bytes> = LazyLock::new(|| (0..3 * MIB).map(|at| (at % 251) as u8).collect());
 
+/// Gets a permit for each handler of `put_and_wait`.
+static WAITING: Semaphore = Semaphore::const_new(0);
+
 #[derive(Serialize, Deserialize)]
 struct Part(#[serde(with = "proconsul_rpc::shared_bytes")] Bytes);
 
@@ -21,6 +26,7 @@ struct Part(#[serde(with = "proconsul_rpc::shared_bytes")] Bytes);
 trait Files {
     async fn put(&self, content: Bytes) -> Result<bool>;
     async fn put_text(&self, text: String) -> Result<usize>;
+    async fn put_and_wait(&self, content: Bytes) -> Result<()>;
     async fn get(&self, bytes: usize) -> Result<Bytes>;
     async fn parts(&self, lengths: Vec<usize>) -> Result<Streaming<Part>>;
 }
@@ -32,6 +38,12 @@ impl Files for () {
 
     async fn put_text(&self, text: String) -> Result<usize> {
         Ok(text.len())
+    }
+
+    async fn put_and_wait(&self, content: Bytes) -> Result<()> {
+        drop(content);
+        WAITING.add_permits(1);
+        pending().await
     }
 
     async fn get(&self, bytes: usize) -> Result<Bytes> {
@@ -70,6 +82,15 @@ async fn kept_by_small_items(client: &FilesClient) -> Result<usize> {
     Ok(region.change().bytes_deallocated)
 }
 
+/// Returns the bytes that 100 calls of 30 kB keep allocated while they wait for their replies.
+async fn kept_by_waiting_calls(client: &FilesClient) -> usize {
+    let region = Region::new(ALLOCATOR);
+    tokio::select! {
+        results = join_all((0..100).map(|_| client.put_and_wait(CONTENT.slice(..30_000)))) => panic!("{results:?}"),
+        kept = WAITING.acquire_many(100).map(|_| held(region.change())) => kept,
+    }
+}
+
 #[tokio::test]
 async fn large_messages_reuse_their_buffers_and_an_idle_connection_holds_none() -> Result<()> {
     let server = Server::builder().service(FilesServer::new(())).bind("127.0.0.1:0").await?;
@@ -77,6 +98,9 @@ async fn large_messages_reuse_their_buffers_and_an_idle_connection_holds_none() 
     // This makes the content, the connection and the buffers of the thread.
     client.get(1).await?;
     let whole_test = Region::new(ALLOCATOR);
+
+    let kept = kept_by_waiting_calls(&client).await;
+    assert!(kept < 1_500_000, "calls whose requests have left keep {kept} bytes");
 
     // The receiver's value takes 3 MiB, and a copy of the sender's `String` as much again.
     let bytes = CONTENT.len();

@@ -8,7 +8,7 @@ use proconsul_yamux::{
     internal::{ControlExt as _, ExchangeExt as _},
 };
 
-use super::{Client, large_reply, request::submitting_client};
+use super::{Client, large_reply};
 
 /// The idle streams of a session.
 #[derive(Debug, Default)]
@@ -43,26 +43,32 @@ impl StreamLease<'_> {
     #[inline]
     pub fn client(&mut self, session: &Control, token: Option<&Arc<Secret>>) -> &mut Client<Stream> {
         self.stream.get_or_insert_with(|| {
-            let client = submitting_client(session.unopened_stream(true), Stream::begin);
+            let client = Client::new(session.unopened_stream(true));
             Client { read: large_reply::poll_read, ..client }.with_token(token.cloned())
         })
     }
 
     /// Ends a call that has its response. Its stream is kept if fewer than `idle_max` are, and is otherwise finished.
     #[inline]
-    pub fn release(mut self, idle_max: usize) {
+    pub fn release(&mut self, idle_max: usize) {
         let Some(stream) = self.stream.take() else { return };
         let mut idle = self.idle.0.lock();
         if idle.len() < idle_max {
             idle.push(stream);
         }
     }
+
+    /// Ends a call that will get no response.
+    #[inline]
+    pub fn cancel(&mut self) {
+        if let Some(mut stream) = self.stream.take() {
+            stream.get_mut().cancel();
+        }
+    }
 }
 
 impl Drop for StreamLease<'_> {
     fn drop(&mut self) {
-        if let Some(stream) = &mut self.stream {
-            stream.get_mut().cancel();
-        }
+        self.cancel();
     }
 }

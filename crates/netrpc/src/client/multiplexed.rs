@@ -11,7 +11,11 @@ use tokio::{
     sync::oneshot,
 };
 
-use super::{CallError, idle_streams::IdleStreams};
+use super::{
+    CallError,
+    idle_streams::IdleStreams,
+    request::{CallHeader, RequestParts, Responded},
+};
 use crate::{Request, SESSION_BYTE};
 
 /// Idle streams that are kept open for the next calls, as many as a Consul client agent keeps.
@@ -132,7 +136,9 @@ impl MultiplexedClient {
         idle_max: usize,
     ) -> Result<Bytes, CallError> {
         let mut lease = self.0.idle.lease();
-        let result = lease.client(&self.0.session, None).call_raw(method, body, timeout).await;
+        let (client, header) = (lease.client(&self.0.session, None), CallHeader::new(method));
+        let sent = RequestParts { timeout, ..RequestParts::new(&header, body.into()) }.submit(client, |io| io)?;
+        let result = sent.response(client).await.and_then(Responded::into_reply);
         match &result {
             Ok(_) => lease.release(idle_max),
             // A server may close the stream after an error.

@@ -1,25 +1,29 @@
 //! A request with every key of its header, and its response.
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{borrow::Cow, net::SocketAddr, sync::Arc, time::Duration};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use proconsul_msgpack::GoStr;
 use proconsul_trace::internal::ContextExt as _;
 use proconsul_types::{RequestSeq, Secret};
-use proconsul_yamux::internal::Request;
+use proconsul_yamux::{
+    Stream,
+    internal::{ExchangeExt as _, Request},
+};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
-use super::{CallError, Client};
+use super::{CallError, Client, REPLY_BYTES_MAX};
 use crate::{
     HEADER_BYTES_MAX,
-    extras::{Form, Payload},
-    header::{TokenUse, Written, write_header_with_additions},
+    extras::Payload,
+    header::{ResponseFlags, TokenUse, Written, write_header_with_additions},
     metadata::Metadata,
 };
 
-/// Creates the client of a yamux stream. `submit` hands a whole request to the task of that stream's connection.
-pub fn submitting_client<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, submit: fn(&mut IO, Request)) -> Client<IO> {
-    Client { submit: Some(submit), ..Client::new(io) }
-}
+/// Room for a request's header, which is shorter for every method of Consul.
+const HEADER_ROOM_BYTES: usize = 192;
+
+/// Size up to which a body is copied behind its header. A larger body is written from where it is.
+const COPY_BYTES_MAX: usize = 4 * 1024;
 
 /// A whole response.
 #[derive(Debug)]
@@ -30,6 +34,12 @@ pub struct Responded {
     pub body: Bytes,
     /// The header says that no handler has run.
     pub is_refusal: bool,
+}
+
+impl Responded {
+    pub(super) fn into_reply(self) -> Result<Bytes, CallError> {
+        if self.error.as_bytes().is_empty() { Ok(self.body) } else { Err(CallError::Answered(self.error)) }
+    }
 }
 
 /// The keys of a request's header that its caller chooses. They are the same in each attempt of a call.
@@ -54,44 +64,94 @@ impl<'a> CallHeader<'a> {
 }
 
 /// One attempt's request, apart from its number.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub struct RequestParts<'a> {
     /// The caller's keys.
     pub header: &'a CallHeader<'a>,
     /// The argument, in the form that this attempt's server understands.
-    pub body: RequestBody<'a>,
-    /// The [parts](crate::extras::Payloads::continuation) that follow the tail of a payload.
-    pub continuation: &'a [Payload],
+    pub body: Payload<'a>,
     /// Time that the caller still waits.
     pub timeout: Option<Duration>,
-    /// `Arguments` and `Streams`.
-    pub form: Form,
     /// The server is a user's service, so `Metadata` gets the baggage of the current trace.
     pub passes_baggage: bool,
 }
 
 impl<'a> RequestParts<'a> {
-    /// Returns a request without a timeout, with the form of its payload.
+    /// Returns a request without a timeout.
     #[inline]
-    pub fn new(header: &'a CallHeader<'a>, body: RequestBody<'a>) -> Self {
-        let form = if let RequestBody::Payload(payload) = body { payload.form } else { Form::default() };
-        Self { header, body, continuation: &[], timeout: None, form, passes_baggage: false }
+    pub fn new(header: &'a CallHeader<'a>, body: Payload<'a>) -> Self {
+        Self { header, body, timeout: None, passes_baggage: false }
     }
 
-    /// Sends the request, and waits for its response. An error of the server is a response here.
+    /// Writes the request to a byte stream, and waits for its response. An error of the server is a response here.
     ///
     /// # Errors
     /// As [`Client::call`], except for [`CallError::Answered`].
+    pub async fn send_on<IO>(mut self, client: &mut Client<IO>) -> Result<Responded, CallError>
+    where
+        IO: AsyncRead + AsyncWrite + Unpin,
+    {
+        let copy_bytes_max = if client.io.is_write_vectored() { COPY_BYTES_MAX } else { usize::MAX };
+        let is_small = self.body.start.len() <= COPY_BYTES_MAX;
+        let (head, mut sent) = self.begin(client, copy_bytes_max)?;
+        if is_small && self.body.rest.is_empty() {
+            client.io.write_all(&head).await?;
+        } else {
+            // Boxed, because this future is the memory of a forwarded blocking query.
+            sent.is_whole = Box::pin(client.upload(&head, &self.body)).await?;
+        }
+        drop((head, self));
+        if sent.is_whole {
+            client.io.flush().await?;
+        }
+        sent.response(client).await
+    }
+
+    /// Hands the whole request to the task of a yamux connection, which sends it whether or not the call is polled. `stream` returns the
+    /// client's yamux stream.
+    ///
+    /// # Errors
+    /// [`CallError::Broken`].
     #[inline]
-    pub fn send_on<IO: AsyncRead + AsyncWrite + Unpin>(
-        &self,
+    pub fn submit<IO>(
+        mut self,
         client: &mut Client<IO>,
-    ) -> impl Future<Output = Result<Responded, CallError>> {
-        client.send(self)
+        stream: impl FnOnce(&mut IO) -> &mut Stream,
+    ) -> Result<SentRequest<'a>, CallError> {
+        let (head, sent) = self.begin(client, COPY_BYTES_MAX)?;
+        let Payload { start, mut rest, .. } = self.body;
+        if !start.is_empty() {
+            rest.insert(0, start.into_owned().into());
+        }
+        stream(&mut client.io).begin(Request::new(head, rest));
+        Ok(sent)
+    }
+
+    /// Numbers the request, and returns its header. The start of the body moves behind the header, unless it is too long to be copied.
+    #[inline]
+    fn begin<IO>(
+        &mut self,
+        client: &mut Client<IO>,
+        copy_bytes_max: usize,
+    ) -> Result<(Vec<u8>, SentRequest<'a>), CallError> {
+        if std::mem::replace(&mut client.broken, true) {
+            return Err(CallError::Broken);
+        }
+        client.seq += 1;
+        let token_use = client.support.plan(&mut client.kept_token, self.header.token);
+        let token = self.header.token.or(client.token.as_ref());
+        let token = token.filter(|_| token_use != TokenUse::Same).map(|token| token.reveal().as_bytes());
+        let start = &mut self.body.start;
+        let copied = if start.len() <= copy_bytes_max { std::mem::take(start) } else { Cow::default() };
+        let mut head = Vec::with_capacity(HEADER_ROOM_BYTES + token.map_or(0, <[u8]>::len) + copied.len());
+        self.write_header(&mut head, RequestSeq(client.seq), token, token_use);
+        head.extend_from_slice(&copied);
+        let offered_token = self.header.token.filter(|_| token_use == TokenUse::Keep);
+        Ok((head, SentRequest { offered_token, is_whole: true }))
     }
 
     /// Appends the header, with the trace that the current task works for.
-    pub(super) fn write_header(&self, out: &mut Vec<u8>, seq: RequestSeq, token: Option<&[u8]>, token_use: TokenUse) {
+    fn write_header(&self, out: &mut Vec<u8>, seq: RequestSeq, token: Option<&[u8]>, token_use: TokenUse) {
         let trace = proconsul_trace::Context::current();
         let additions = Written {
             caller: self.header.caller,
@@ -101,7 +161,7 @@ impl<'a> RequestParts<'a> {
             tracestate: trace.as_ref().and_then(|trace| trace.state()),
             wants_hops: trace.as_ref().is_some_and(|trace| trace.hops().is_some()),
             metadata: Some(self.header.metadata),
-            form: self.form,
+            form: self.body.form,
         };
         // The caller's own baggage wins, and inherited baggage must not make the header too long for the server.
         if let Some(baggage) =
@@ -121,56 +181,30 @@ impl<'a> RequestParts<'a> {
     }
 }
 
-/// The body of a request.
+/// The latest request of a client, whose response has not been read.
 #[derive(Clone, Copy, Debug)]
-pub enum RequestBody<'a> {
-    /// One encoded value.
-    Plain(&'a [u8]),
-    /// The same in several parts, with its [`Form`].
-    Payload(&'a Payload),
+#[must_use = "the stream stays unusable until the response is read"]
+pub struct SentRequest<'a> {
+    /// The token that the server may keep for the stream's next request.
+    offered_token: Option<&'a Arc<Secret>>,
+    /// False if the server has responded and closed the stream before the request's end.
+    is_whole: bool,
 }
 
-impl<'a> RequestBody<'a> {
-    /// Returns the body if it is in one piece.
-    pub(super) fn whole(self) -> Option<&'a [u8]> {
-        match self {
-            Self::Plain(body) => Some(body),
-            Self::Payload(payload) => payload.tail.is_none().then_some(&payload.start),
-        }
-    }
-
-    /// Returns `header` and the body as a request that outlives their borrows. Shared parts are not copied.
+impl SentRequest<'_> {
+    /// Waits for the response. An error of the server is a response here.
+    ///
+    /// # Errors
+    /// As [`Client::call`], except for [`CallError::Answered`].
     #[inline]
-    pub(super) fn owned_behind(self, header: Vec<u8>, continuation: &[Payload]) -> Request {
-        let mut request = Request::new(header);
-        match self {
-            Self::Plain([]) => {}
-            Self::Plain(body) => request.push(Bytes::copy_from_slice(body)),
-            Self::Payload(payload) => {
-                for Payload { start, tail, .. } in std::iter::once(payload).chain(continuation) {
-                    request.push(Bytes::copy_from_slice(start));
-                    request.push(tail.clone().unwrap_or_default());
-                }
-            }
+    pub async fn response<IO>(&self, client: &mut Client<IO>) -> Result<Responded, CallError> {
+        let (error, ResponseFlags { is_refusal, is_token_kept }) = client.response_header().await?;
+        if let Some(token) = self.offered_token {
+            client.support.note(is_token_kept);
+            client.kept_token = is_token_kept.then(|| Arc::clone(token));
         }
-        request
-    }
-
-    /// Writes `header`, and then the body from where it is.
-    pub(super) async fn write_behind(
-        self,
-        mut header: &[u8],
-        continuation: &[Payload],
-        io: &mut (impl AsyncWrite + Unpin),
-    ) -> io::Result<()> {
-        let payload = match self {
-            Self::Plain(body) => return io.write_all_buf(&mut Buf::chain(header, body)).await,
-            Self::Payload(payload) => payload,
-        };
-        for Payload { start, tail, .. } in std::iter::once(payload).chain(continuation) {
-            let (own, shared) = (&start[..], tail.as_deref().unwrap_or_default());
-            io.write_all_buf(&mut Buf::chain(std::mem::take(&mut header), own).chain(shared)).await?;
-        }
-        Ok(())
+        let body = client.value(REPLY_BYTES_MAX).await?;
+        client.broken = !self.is_whole;
+        Ok(Responded { error, body, is_refusal })
     }
 }

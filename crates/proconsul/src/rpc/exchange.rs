@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use proconsul_mux::{Route, driver::dial::dial, internal::InWords};
 use proconsul_netrpc::{
     client::{CallError, Client},
-    internal::{CallHeader, Form, Metadata, RequestBody, RequestParts, Responded},
+    internal::{CallHeader, Form, Metadata, Payload, RequestParts, Responded},
 };
 use proconsul_types::Secret;
 use proconsul_yamux::{Config, Connection, ConnectionError, Side};
@@ -140,11 +140,8 @@ impl<'a> Session<'a> {
             metadata: &extras.metadata,
             ..CallHeader::new(self.callee.method)
         };
-        let parts = RequestParts {
-            timeout: limit,
-            form: extras.form,
-            ..RequestParts::new(&header, RequestBody::Plain(request))
-        };
+        let body = Payload { form: extras.form, ..request.into() };
+        let parts = RequestParts { timeout: limit, ..RequestParts::new(&header, body) };
         match parts.send_on(&mut self.client).await {
             Ok(response) => Ok(response),
             Err(error) => Err(no_answer(self.callee, &why(&mut self.connection, error).await).into()),

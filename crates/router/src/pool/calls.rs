@@ -1,43 +1,60 @@
-//! Calls in progress on one session, and its idle streams.
-use std::sync::Arc;
+//! A net/rpc call on a session, from its request to its reply.
+use bytes::Bytes;
+use proconsul_netrpc::internal::{SentRequest, StreamLease};
+use proconsul_yamux::internal::ExchangeExt as _;
 
-use proconsul_netrpc::internal::{IdleStreams, StreamLease};
+use super::{Queued, RpcSession, SessionRequest};
+use crate::{
+    Cause,
+    cause::response::reply_of,
+    liveness::{InFlight, Liveness},
+    request::Content,
+};
 
-use crate::liveness::{InFlight, Liveness};
-
-/// Calls of a session.
-#[derive(Default)]
-pub(super) struct Calls {
-    idle: IdleStreams,
-    pub(super) liveness: Arc<Liveness>,
+/// A call whose request the connection has. Dropping it cancels the call, which tells the server at once.
+pub(crate) struct PendingCall<'c> {
+    session: &'c RpcSession,
+    stream: StreamLease<'c>,
+    in_flight: Option<InFlight<&'c Liveness>>,
+    request: SentRequest<'c>,
+    /// The stream is closed after the reply. Go's decoder can take the end of a mistyped body for the next request, which would be another
+    /// caller's.
+    is_forwarded: bool,
 }
 
-/// A call in progress. Dropping it cancels the call, which tells the server at once.
-pub(super) struct InProgress<'c> {
-    pub(super) stream: StreamLease<'c>,
-    in_flight: InFlight<&'c Liveness>,
+impl RpcSession {
+    /// Hands a request to the connection, on an idle stream if there is one.
+    pub(crate) fn begin<'c>(&'c self, request: SessionRequest<'c>) -> Result<PendingCall<'c>, Cause> {
+        let parts = self.parts(&request)?;
+        let (in_flight, mut stream) = (Some(InFlight::begin(&**self.liveness())), self.idle.lease());
+        let client = stream.client(&self.control, self.token.as_ref());
+        if let Some(queued) = request.queued {
+            queued.set(Queued::NetRpc(client.get_mut().next_request()));
+        }
+        let is_forwarded = matches!(request.content, Content::Forwarded(_));
+        Ok(PendingCall { session: self, request: parts.submit(client, |io| io)?, stream, in_flight, is_forwarded })
+    }
+
+    /// See [`Session::send`](super::Session::send).
+    pub(super) async fn exchange(&self, request: SessionRequest<'_>) -> Result<Bytes, Cause> {
+        self.begin(request)?.reply().await
+    }
 }
 
-impl Calls {
-    /// Counts a call, and takes an idle stream for it if there is one.
-    pub(super) fn begin(&self) -> InProgress<'_> {
-        InProgress { in_flight: InFlight::begin(&self.liveness), stream: self.idle.lease() }
-    }
-
-    pub(super) fn close_idle(&self) {
-        self.idle.clear();
-    }
-}
-
-impl InProgress<'_> {
-    /// Ends the call, and keeps its stream for the next one, if fewer than `max` are kept.
-    pub(super) fn keep(self, max: usize) {
-        self.in_flight.finish();
-        self.stream.release(max);
-    }
-
-    /// Ends the call, and finishes its stream.
-    pub(super) fn finish(self) {
-        self.keep(0);
+impl PendingCall<'_> {
+    pub(crate) async fn reply(&mut self) -> Result<Bytes, Cause> {
+        let session = self.session;
+        let explaining = match self.request.response(self.stream.client(&session.control, None)).await {
+            Ok(response) => {
+                self.in_flight.take().into_iter().for_each(InFlight::finish);
+                let is_reusable = response.error.is_empty() && !self.is_forwarded;
+                self.stream.release(if is_reusable { session.idle_streams_max() } else { 0 });
+                return reply_of(response);
+            }
+            Err(error) => Box::pin(session.explain(error)),
+        };
+        self.stream.cancel();
+        self.in_flight = None;
+        Err(explaining.await)
     }
 }

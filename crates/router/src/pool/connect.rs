@@ -1,10 +1,10 @@
 //! Connections as a pool needs them: sessions for calls, and byte streams for everything else.
-use std::{sync::Arc, time::Duration};
+use std::{any::Any, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use proconsul_mux::{Route, driver::dial::DialError};
-use proconsul_netrpc::internal::{CallHeader, RequestBody, RequestParts};
+use proconsul_netrpc::internal::{CallHeader, RequestParts};
 use proconsul_types::WireText;
 
 use super::QueuedRequest;
@@ -26,7 +26,7 @@ pub trait Connect: Send + Sync + 'static {
 }
 
 /// A session with one server: many calls at a time. It closes when its last handle is dropped.
-pub trait Session: Send + Sync + 'static {
+pub trait Session: Any + Send + Sync {
     /// Sends a request once, and waits for its reply even if the server is suspected. Dropping the future cancels the request.
     fn send<'a>(&'a self, request: SessionRequest<'a>) -> BoxFuture<'a, Result<Bytes, Cause>>;
 
@@ -81,13 +81,12 @@ impl<'a> SessionRequest<'a> {
     /// [`Cause::Refused`]: this server cannot be sent the argument.
     #[inline]
     pub(super) fn parts(&self, compact: Option<proconsul_compact::Version>) -> Result<RequestParts<'a>, Cause> {
-        let (body, continuation) = match self.content {
+        let body = match self.content {
             Content::Typed(payloads) => {
-                let payload = payloads.payload(compact).map_err(|why| Cause::Refused(WireText::other(why)))?;
-                (RequestBody::Payload(payload), payloads.continuation(compact))
+                payloads.payload(compact).map_err(|why| Cause::Refused(WireText::other(why)))?
             }
-            content => (RequestBody::Plain(content.encoded()), &[][..]),
+            content => content.encoded().into(),
         };
-        Ok(RequestParts { continuation, timeout: self.time_left, ..RequestParts::new(self.header, body) })
+        Ok(RequestParts { timeout: self.time_left, ..RequestParts::new(self.header, body) })
     }
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use proconsul_netrpc::internal::submitting_client;
+use proconsul_netrpc::Client;
 use proconsul_yamux::{Stream, internal::ExchangeExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -36,8 +36,9 @@ impl RpcStream {
         request.queued.inspect(|queued| queued.set(Queued::NetRpc(stream.next_request())));
         let parts = session.parts(&request)?;
         let this = Self { stream, compact: session.compact_version(), _in_flight: in_flight, _session: pooled };
-        let mut client = submitting_client(this, |this, request| this.stream.begin(request));
-        let reply = reply_of(parts.send_on(&mut client).await?)?;
+        let mut client = Client::new(this);
+        let sent = parts.submit(&mut client, |this| &mut this.stream)?;
+        let reply = reply_of(sent.response(&mut client).await?)?;
         let (this, read_ahead) = client.into_parts();
         Ok((this, reply, read_ahead))
     }

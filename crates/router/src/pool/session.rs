@@ -13,11 +13,14 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use proconsul_netrpc::{client, internal::RequestParts};
+use proconsul_netrpc::{
+    client,
+    internal::{IdleStreams, RequestParts},
+};
 use proconsul_types::Secret;
 use proconsul_yamux::{
     Config, Connection, ConnectionError, Control, OpenError, PingError, SessionError, Side, Stream, WRITE_TIMEOUT,
-    internal::{ControlExt as _, ExchangeExt as _},
+    internal::ControlExt as _,
 };
 use tokio::{
     sync::{oneshot, watch},
@@ -25,20 +28,22 @@ use tokio::{
 };
 
 use super::{
-    calls::Calls,
     connect::{Session, SessionRequest},
-    queued::Queued,
     wrong_port,
 };
 use crate::{
     Cause, Io,
-    cause::response::reply_of,
     liveness::{Liveness, PING_TIMEOUT, Standing, Timing},
-    request::Content,
 };
 
 /// Number of idle streams that are kept open for the next calls. Consul's servers keep as many, its clients 32.
+///
+/// With a server of `proconsul-rpc`, a session keeps 16 times this number. An idle stream has no goroutine there, and a call on it needs no
+/// acknowledgement and repeats no token, so a burst of that size leaves at once.
 pub const IDLE_STREAMS_MAX: usize = 64;
+
+/// See [`IDLE_STREAMS_MAX`].
+const SERVICE_IDLE_STREAMS_FACTOR: usize = 16;
 
 /// After a stream fails, how long to wait for the connection's own error, which carries any TLS alert.
 const END_MAX: Duration = Duration::from_secs(1);
@@ -66,15 +71,16 @@ impl Default for RpcSessionOptions {
 
 /// Session with one server: a yamux connection whose streams carry net/rpc.
 pub struct RpcSession {
-    control: Control,
-    calls: Calls,
+    pub(super) control: Control,
+    pub(super) idle: IdleStreams,
+    liveness: Arc<Liveness>,
     /// A caller without a router has given the server up.
     pub(super) is_given_up: AtomicBool,
     compact_version: AtomicU8,
     /// The server is a user's service, and not Consul.
     pub(super) passes_baggage: AtomicBool,
     idle_streams_max: usize,
-    token: Option<Arc<Secret>>,
+    pub(super) token: Option<Arc<Secret>>,
     /// See [`checking_port`](Self::checking_port).
     checked_server: Option<Arc<str>>,
     end: watch::Receiver<End>,
@@ -93,9 +99,8 @@ impl RpcSession {
         let (control, _, mut driver) = Connection::new(io, Side::Client, Arc::clone(&options.yamux));
         let (ended, end) = watch::channel(None);
         let (held, abandoned) = oneshot::channel::<()>();
-        let calls = Calls::default();
-        let closes = control.clone();
-        let liveness = Arc::clone(&calls.liveness);
+        let liveness = Arc::<Liveness>::default();
+        let (closes, watched) = (control.clone(), Arc::clone(&liveness));
         let idle_ping = idle_ping(&options.yamux);
         let timing = options.ping_timeout.map(|ping_timeout| Timing { idle_ping, ping_timeout, ..Timing::DEFAULT });
         proconsul_budget::standby::spawn(async move {
@@ -104,14 +109,15 @@ impl RpcSession {
                 biased;
                 end = &mut driver => end,
                 _ = abandoned => tokio::join!(&mut driver, closes.abandon()).0,
-                never = watch_silence(&liveness, &closes, timing, handshake) => match never {},
+                never = watch_silence(&watched, &closes, timing, handshake) => match never {},
             };
             // Every receiver may have been dropped.
             let _ = ended.send(Some(end.map_err(Arc::new)));
         });
         Self {
             control,
-            calls,
+            idle: IdleStreams::default(),
+            liveness,
             is_given_up: AtomicBool::new(false),
             compact_version: AtomicU8::new(0),
             passes_baggage: AtomicBool::new(false),
@@ -127,7 +133,7 @@ impl RpcSession {
     #[must_use]
     pub fn with_token(self, token: Option<Arc<Secret>>) -> Self {
         // Idle streams have the earlier token.
-        self.calls.close_idle();
+        self.idle.clear();
         Self { token, ..self }
     }
 
@@ -153,7 +159,7 @@ impl RpcSession {
     }
 
     pub(crate) fn liveness(&self) -> &Arc<Liveness> {
-        &self.calls.liveness
+        &self.liveness
     }
 
     /// Returns true if the server has sent `GoAway`, and the connection is still open.
@@ -173,6 +179,10 @@ impl RpcSession {
     /// Returns the version of the compact form of values on which the server has agreed, in the pong of its greeting.
     pub(crate) fn compact_version(&self) -> Option<proconsul_compact::Version> {
         proconsul_compact::Version::from_number(self.compact_version.load(Relaxed))
+    }
+
+    pub(super) fn idle_streams_max(&self) -> usize {
+        self.idle_streams_max.saturating_mul(self.compact_version().map_or(1, |_| SERVICE_IDLE_STREAMS_FACTOR))
     }
 
     /// Waits for a pong, which shows that a server reads the connection and speaks yamux.
@@ -201,33 +211,12 @@ impl RpcSession {
         Ok(RequestParts { passes_baggage, ..request.parts(self.compact_version())? })
     }
 
-    /// See [`Session::send`].
-    pub(super) async fn exchange(&self, request: SessionRequest<'_>) -> Result<Bytes, Cause> {
-        let parts = self.parts(&request)?;
-        let mut progress = self.calls.begin();
-        let client = progress.stream.client(&self.control, self.token.as_ref());
-        if let Some(queued) = request.queued {
-            queued.set(Queued::NetRpc(client.get_mut().next_request()));
-        }
-        match parts.send_on(client).await {
-            Ok(response) if response.error.is_empty() => {
-                // Go's decoder can take the end of a mistyped body for the next request, which would be another caller's.
-                let is_forwarded = matches!(request.content, Content::Forwarded(_));
-                progress.keep(if is_forwarded { 0 } else { self.idle_streams_max });
-                Ok(response.body)
-            }
-            Ok(response) => {
-                progress.finish();
-                reply_of(response)
-            }
-            Err(error) => {
-                drop(progress);
-                let cause = Box::pin(self.cause_of(error)).await;
-                match &self.checked_server {
-                    Some(server) if !self.control.has_pong() => Err(wrong_port::explain(server, cause)),
-                    _ => Err(cause),
-                }
-            }
+    /// Returns the cause of a call's failure.
+    pub(super) async fn explain(&self, error: client::CallError) -> Cause {
+        let cause = self.cause_of(error).await;
+        match &self.checked_server {
+            Some(server) if !self.control.has_pong() => wrong_port::explain(server, cause),
+            _ => cause,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Sessions and dials by server, and the share of each datacenter.
 use std::{
+    any::Any,
     collections::BTreeMap,
     sync::{
         Arc,
@@ -39,6 +40,11 @@ impl Pooled {
         if follows_writes {
             self.has_writes.store(true, Relaxed);
         }
+    }
+
+    /// Returns the session if it is this crate's own, whose calls need no boxed future.
+    pub(crate) fn unwrapped_session(&self) -> Option<&RpcSession> {
+        (&*self.session as &dyn Any).downcast_ref()
     }
 
     fn is_open(&self) -> bool {

@@ -108,9 +108,15 @@ impl Attempt<'_> {
             .await;
         }
         let lease = pool.lease(server, self).await?;
-        let content = without_wait.as_deref().map_or(request.content, |body| request.content.with_body(body));
-        let sending = lease.pooled.session.send(SessionRequest { content, ..self.session_request(request) });
-        let reply = sending.await.inspect_err(|cause| pool.failed(server, &lease, cause))?;
+        let attempt = || {
+            let content = without_wait.as_deref().map_or(request.content, |body| request.content.with_body(body));
+            SessionRequest { content, ..self.session_request(request) }
+        };
+        let result = match lease.pooled.unwrapped_session() {
+            Some(session) => session.begin(attempt())?.reply().await,
+            None => lease.pooled.session.send(attempt()).await,
+        };
+        let reply = result.inspect_err(|cause| pool.failed(server, &lease, cause))?;
         self.check_current(&reply).map(|()| reply)
     }
 }

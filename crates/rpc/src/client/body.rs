@@ -2,12 +2,10 @@
 //!
 //! serde only lends a byte string to an encoder or a visitor, so a `Bytes` is copied once on each side, unless its field has
 //! the adapter [`shared_bytes`](crate::shared_bytes).
-use std::{
-    cell::Cell,
-    sync::{Arc, OnceLock},
-};
+use std::cell::Cell;
 
 use parking_lot::Mutex;
+use proconsul_budget::LARGE_REQUEST_BYTES;
 use proconsul_compact::{
     ENVELOPE_BYTES, Gaps, SHARED_BYTES_MIN, Version, as_first_version, counted_bytes, fits_first_version, recycled,
 };
@@ -23,166 +21,152 @@ use crate::{
     method::{Returns, Signature, arguments},
 };
 
-/// Greatest value of [`EXPECTED_BYTES`].
-const EXPECTED_BYTES_MAX: usize = 4 * 1024;
-
 thread_local! {
     /// Capacity for the thread's next argument, which is often as long as the last. Each step of growth would copy it.
     static EXPECTED_BYTES: Cell<usize> = const { Cell::new(MESSAGE_BYTES) };
 }
 
-/// The encoded argument of a call, which its layers and its attempts share.
-pub(super) type Body = Arc<dyn Payloads>;
+type Encoded = Result<Payload<'static>, EncodeError>;
 
-/// An encoded argument. Each shared field is the tail of a part, so only the compact form has more than one part.
-#[derive(Clone)]
-struct SplitPayload {
-    first: Payload,
-    rest: Vec<Payload>,
-}
-
-impl From<Payload> for SplitPayload {
-    fn from(first: Payload) -> Self {
-        Self { first, rest: Vec::new() }
-    }
-}
-
-impl SplitPayload {
-    /// Cuts an encoding at the places of its shared fields.
-    fn with_gaps(mut encoded: Vec<u8>, Gaps { places, contents, .. }: Gaps) -> Self {
-        let (mut rest, mut tail) = (Vec::new(), None);
-        for (place, field) in places.into_iter().zip(contents).rev() {
-            rest.push(Payload { start: encoded.split_off(place), tail: tail.replace(field), form: Form::default() });
-        }
-        rest.reverse();
-        Self { first: Payload { start: encoded, tail, form: Form::default() }, rest }
-    }
-
-    fn with_form(mut self, form: Form) -> Self {
-        self.first.form = form;
-        self
-    }
-}
-
-struct Forms<F> {
-    /// In the latest version of the compact form.
-    latest: SplitPayload,
-    /// In its first version and in the declared form. Each is encoded when an attempt needs it.
-    first: OnceLock<Box<Result<SplitPayload, String>>>,
-    declared: OnceLock<Box<Result<SplitPayload, String>>>,
-    /// Encodes these two, given the start of `latest`.
-    encode: Mutex<F>,
+/// The argument of a generated client's call.
+///
+/// The first attempt takes the encoding, whose memory is free once the connection has written it. Any further attempt encodes the value
+/// again, and so does an attempt at a server without the latest compact form.
+pub(super) struct OwnedArgument<A> {
+    signature: &'static Signature,
+    /// The lock makes it `Sync`.
+    value: Mutex<(A, Option<Payload<'static>>)>,
     max: usize,
 }
 
-impl<F: FnMut(Option<Version>, &[u8]) -> Encoded> Forms<F> {
-    #[inline]
-    fn parts(&self, compact: Option<Version>) -> Result<&SplitPayload, &String> {
-        let form = match compact {
-            Some(Version::V2) => return Ok(&self.latest),
-            Some(Version::V1) => &self.first,
-            None => &self.declared,
+impl<A: Message> OwnedArgument<A> {
+    pub(super) fn new(signature: &'static Signature, value: A, max: usize) -> Result<Self, CallError> {
+        let latest = checked(encode(signature, Some(Version::LATEST), &value, max), max).map_err(not_run)?;
+        Ok(Self { signature, value: Mutex::new((value, Some(latest))), max })
+    }
+}
+
+impl<A: Message> Payloads for OwnedArgument<A> {
+    fn payload(&self, compact: Option<Version>) -> Result<Payload<'_>, String> {
+        let (value, latest) = &mut *self.value.lock();
+        if let Some(latest) = latest.take().filter(|_| compact == Some(Version::LATEST)) {
+            return Ok(latest);
+        }
+        trace_form(compact);
+        checked(encode(self.signature, compact, value, self.max), self.max)
+    }
+}
+
+/// An argument that was only borrowed, and so is encoded in every form at once.
+pub(super) struct EncodedForms {
+    latest: Payload<'static>,
+    /// `None`: the first version of the compact form differs from `latest` only in its envelope, as it does for most arguments.
+    first: Option<Encoded>,
+    declared: Encoded,
+    max: usize,
+}
+
+impl EncodedForms {
+    /// Encodes the query of a watch.
+    pub(super) fn of_query(codec: Codec, form: Form, query: &impl Message, max: usize) -> Result<Self, CallError> {
+        let [latest, first, declared] = [Some(Version::LATEST), Some(Version::V1), None].map(|compact| {
+            let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
+            let gaps = encode_message(&mut encoded, codec.agreed(compact), query, max)?;
+            Ok(Payload { form, ..payload_with_gaps(encoded, gaps) })
+        });
+        Ok(Self { latest: checked(latest, max).map_err(not_run)?, first: Some(first), declared, max })
+    }
+
+    /// Encodes the argument of a call by name.
+    pub(super) fn by_name(argument: &dyn Encode, max: usize) -> Result<Self, CallError> {
+        let unmarked = argument.check_no_null_some();
+        let declared =
+            unmarked.clone().and_then(|()| crate::method::encode(argument).map(payload_of).map_err(with_remedy));
+        let encode = |version| {
+            let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
+            argument.encode_compact(&mut encoded, version).and_then(|is_written| match &declared {
+                Ok(declared) if !is_written || encoded.len() > max.max(declared.bytes()) => Ok(declared.clone()),
+                Err(error) if !is_written => Err(error.clone()),
+                _ => Ok(payload_of(encoded)),
+            })
         };
-        let encode = || Box::new(checked(self.encode.lock()(compact, first_part(&self.latest.first)), self.max));
-        (**form.get_or_init(encode)).as_ref()
+        let latest = checked(encode(Version::LATEST), max).map_err(not_run)?;
+        let first = (!fits_first_version(first_part(&latest))).then(|| unmarked.and_then(|()| encode(Version::V1)));
+        Ok(Self { latest, first, declared, max })
     }
 }
 
-impl<F: FnMut(Option<Version>, &[u8]) -> Encoded + Send> Payloads for Forms<F> {
-    fn payload(&self, compact: Option<Version>) -> Result<&Payload, String> {
-        if compact.is_none() {
-            tracing::trace!("the server has not agreed on the compact form, so the argument is MessagePack");
-        }
-        self.parts(compact).map(|parts| &parts.first).map_err(String::clone)
-    }
-
-    fn continuation(&self, compact: Option<Version>) -> &[Payload] {
-        self.parts(compact).map_or(&[], |parts| &parts.rest)
+impl Payloads for EncodedForms {
+    fn payload(&self, compact: Option<Version>) -> Result<Payload<'_>, String> {
+        trace_form(compact);
+        let older = match (compact, &self.first) {
+            (Some(Version::V2), _) => return Ok(self.latest.share()),
+            (Some(Version::V1), None) => return Ok(payload_of(as_first_version(first_part(&self.latest)))),
+            (Some(Version::V1), Some(first)) => first,
+            (None, _) => &self.declared,
+        };
+        checked(older.as_ref().map(Payload::share).map_err(Clone::clone), self.max)
     }
 }
 
-type Encoded = Result<SplitPayload, EncodeError>;
+fn trace_form(compact: Option<Version>) {
+    if compact.is_none() {
+        tracing::trace!("the server has not agreed on the compact form, so the argument is MessagePack");
+    }
+}
 
-fn forms(
-    latest: Encoded,
-    encode: impl FnMut(Option<Version>, &[u8]) -> Encoded + Send + 'static,
-    max: usize,
-) -> Result<Body, CallError> {
-    let latest = checked(latest, max).map_err(|why| CallError::NotRun(why.into()))?;
-    Ok(Arc::new(Forms { latest, first: OnceLock::new(), declared: OnceLock::new(), encode: Mutex::new(encode), max }))
+fn not_run(why: String) -> CallError {
+    CallError::NotRun(why.into())
 }
 
 #[inline]
-fn checked(encoded: Encoded, max: usize) -> Result<SplitPayload, String> {
-    let parts = encoded.map_err(|error| format!("the argument cannot be encoded: {error}"))?;
-    let bytes = parts.first.bytes() + parts.rest.iter().map(Payload::bytes).sum::<usize>();
-    match counted_bytes(first_part(&parts.first), bytes) {
-        bytes if bytes <= max => Ok(parts),
+fn checked(encoded: Result<Payload<'_>, EncodeError>, max: usize) -> Result<Payload<'_>, String> {
+    let payload = encoded.map_err(|error| format!("the argument cannot be encoded: {error}"))?;
+    match counted_bytes(first_part(&payload), payload.bytes()) {
+        bytes if bytes <= max => Ok(payload),
         bytes => Err(format!(
             "the argument has {bytes} bytes, and the limit is {max}: send it in parts, or raise netrpc_message_bytes_max on both sides"
         )),
     }
 }
 
-/// Returns the body of a generated client's call. It keeps the argument, in case an attempt goes to a server without the compact form.
-pub(super) fn of_method(signature: &'static Signature, argument: impl Message, max: usize) -> Result<Body, CallError> {
-    let latest = encode(signature, Some(Version::LATEST), &argument, max);
-    forms(latest, move |compact, _| encode(signature, compact, &argument, max), max)
-}
-
-/// Returns the body of a watch's query, which is only borrowed.
-pub(super) fn of_query(codec: Codec, form: Form, query: &impl Message, max: usize) -> Result<Body, CallError> {
-    let [latest, first, declared] = [Some(Version::LATEST), Some(Version::V1), None]
-        .map(|compact| encode_message(codec.agreed(compact), query, max).map(|parts| parts.with_form(form)));
-    forms(latest, move |compact, _| if compact.is_some() { first.clone() } else { declared.clone() }, max)
-}
-
-/// Returns the body of a call by name, whose argument is only borrowed.
-pub(super) fn of_borrowed(argument: &dyn Encode, max: usize) -> Result<Body, CallError> {
-    let unmarked = argument.check_no_null_some();
-    let declared = unmarked.clone().and_then(|()| crate::method::encode(argument).map(payload_of).map_err(with_remedy));
-    let encode = |version| {
-        let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
-        argument.encode_compact(&mut encoded, version).and_then(|is_written| match &declared {
-            Ok(declared) if !is_written || encoded.len() > max.max(declared.bytes()) => Ok(declared.clone()),
-            Err(error) if !is_written => Err(error.clone()),
-            _ => Ok(payload_of(encoded)),
-        })
-    };
-    let latest = encode(Version::LATEST);
-    // Most arguments differ between the versions only in their envelopes, and need no third encoding.
-    let first = latest
-        .as_ref()
-        .is_ok_and(|it| !fits_first_version(first_part(it)))
-        .then(|| unmarked.and_then(|()| encode(Version::V1)));
-    let older = move |compact: Option<Version>, latest: &[u8]| match compact {
-        Some(_) => first.clone().unwrap_or_else(|| Ok(payload_of(as_first_version(latest)))),
-        None => declared.clone(),
-    };
-    forms(latest.map(SplitPayload::from), move |compact, latest| older(compact, latest).map(SplitPayload::from), max)
-}
-
 fn encode(signature: &Signature, compact: Option<Version>, argument: &impl Message, max: usize) -> Encoded {
-    let parts = encode_message(signature.codec.agreed(compact), argument, max)?;
+    let mut encoded = Vec::with_capacity(EXPECTED_BYTES.get());
+    let gaps = encode_message(&mut encoded, signature.codec.agreed(compact), argument, max)?;
+    // A large argument takes a spare buffer.
+    let expected = if encoded.len() < LARGE_REQUEST_BYTES { encoded.capacity().min(2 * encoded.len()) } else { 0 };
+    EXPECTED_BYTES.set(expected.max(MESSAGE_BYTES));
+    let payload = payload_with_gaps(encoded, gaps);
     // A message with gaps cannot be opened, but its value begins behind the envelope all the same.
-    let value = parts.first.start.get(ENVELOPE_BYTES..).filter(|_| parts.first.tail.is_some());
-    let form = form_of(signature, value.unwrap_or_else(|| first_part(&parts.first)));
-    Ok(parts.with_form(form))
+    let value = payload.start.get(ENVELOPE_BYTES..).filter(|_| !payload.rest.is_empty());
+    let form = form_of(signature, value.unwrap_or_else(|| first_part(&payload)));
+    Ok(Payload { form, ..payload })
 }
 
-fn encode_message(codec: Codec, message: &impl Message, max: usize) -> Encoded {
-    let mut encoded = Vec::with_capacity(EXPECTED_BYTES.get());
+fn encode_message(out: &mut Vec<u8>, codec: Codec, message: &impl Message, max: usize) -> Result<Gaps, EncodeError> {
     codec.check_argument(message)?;
     let mut gaps = Gaps::default();
-    codec.encode_message_with_gaps(&mut encoded, Some(&mut gaps), message, max)?;
-    EXPECTED_BYTES.set(encoded.len().clamp(MESSAGE_BYTES, EXPECTED_BYTES_MAX).next_power_of_two());
-    Ok(if gaps.places.is_empty() { payload_of(encoded).into() } else { SplitPayload::with_gaps(encoded, gaps) })
+    codec.encode_message_with_gaps(out, Some(&mut gaps), message, max).map(|()| gaps)
+}
+
+/// Cuts an encoding at the places of its shared fields, which become parts by themselves.
+#[inline]
+fn payload_with_gaps(mut encoded: Vec<u8>, Gaps { places, contents, .. }: Gaps) -> Payload<'static> {
+    if places.is_empty() {
+        return payload_of(encoded);
+    }
+    let mut rest = Vec::with_capacity(2 * places.len());
+    for (place, field) in places.into_iter().zip(contents).rev() {
+        rest.extend([encoded.split_off(place).into(), field]);
+    }
+    rest.reverse();
+    Payload { start: encoded.into(), rest, form: Form::default() }
 }
 
 /// Returns the first part, which has at least the head of the value.
 #[inline]
-fn first_part(payload: &Payload) -> &[u8] {
-    payload.tail.as_ref().filter(|_| payload.start.is_empty()).map_or(&payload.start, |part| part)
+fn first_part<'p>(payload: &'p Payload<'_>) -> &'p [u8] {
+    payload.rest.first().filter(|_| payload.start.is_empty()).map_or(&payload.start, |part| part)
 }
 
 /// Returns the form of a generated client's call. It has the number of arguments, unless `body` shows that there is one.
@@ -195,10 +179,10 @@ pub(super) fn form_of(signature: &Signature, body: &[u8]) -> Form {
 
 /// Returns the payload of an encoded argument. The connection writes a large one from where it is.
 #[inline]
-fn payload_of(encoded: Vec<u8>) -> Payload {
+fn payload_of(encoded: Vec<u8>) -> Payload<'static> {
     if encoded.len() < SHARED_BYTES_MIN {
-        Payload { start: encoded, ..Payload::default() }
+        Payload { start: encoded.into(), ..Payload::default() }
     } else {
-        Payload { tail: Some(recycled(encoded)), ..Payload::default() }
+        Payload { rest: vec![recycled(encoded)], ..Payload::default() }
     }
 }

@@ -14,7 +14,7 @@ use tokio::{task::yield_now, time::sleep};
 
 use super::{
     Client,
-    body::{form_of, of_query},
+    body::{EncodedForms, form_of},
     netrpc::{Head, QueryKind},
 };
 use crate::{
@@ -129,7 +129,8 @@ impl<A: Message> Follower<A> {
 
     async fn ask<V: Message, E: FromFailure>(&mut self) -> Result<Current<V>, E> {
         let kind = if self.query.seen() == Version::default() { QueryKind::First } else { QueryKind::Waiting };
-        let body = of_query(self.head.codec, self.form, &self.query, self.client.0.servers.message_bytes_max);
+        let body =
+            EncodedForms::of_query(self.head.codec, self.form, &self.query, self.client.0.servers.message_bytes_max);
         let head = Head { query: Some(kind), seen_index: self.query.index, ..self.head };
         self.client.call_with(head, body, |head, reply, max| head.decode(reply, max)).await
     }

@@ -1,9 +1,12 @@
 //! A net/rpc call, from its encoded argument to the router.
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use proconsul_compact::lending;
-use proconsul_netrpc::{Encode, internal::CallHeader};
+use proconsul_netrpc::{
+    Encode,
+    internal::{CallHeader, Payloads},
+};
 use proconsul_router::{
     SendOptions,
     internal::{Content, OpenedStream, RouterExt, RpcRequest, Target, TimeLimits, error_body, open_stream},
@@ -12,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::{
     CallOptions, Client, Outgoing, Servers,
-    body::{self, Body},
+    body::{EncodedForms, OwnedArgument},
     call_error,
     time_limits::CallLimits,
 };
@@ -81,8 +84,8 @@ pub fn call<'c, A: Message, R: Message, E: FromFailure>(
     signature: &'static Signature,
     argument: A,
 ) -> impl Future<Output = Result<R, E>> + Send + use<'c, A, R, E> {
-    let body = body::of_method(signature, argument, client.0.servers.message_bytes_max);
-    client.call_with(Head::of(signature), body, Head::decode)
+    let argument = OwnedArgument::new(signature, argument, client.0.servers.message_bytes_max);
+    client.call_with(Head::of(signature), argument, Head::decode)
 }
 
 impl Client {
@@ -92,45 +95,63 @@ impl Client {
         head: Head,
         argument: &dyn Encode,
     ) -> impl Future<Output = Result<R, CallError>> + use<'c, R> {
-        self.call_with(head, body::of_borrowed(argument, self.0.servers.message_bytes_max), |head, reply, max| {
+        self.call_with(head, EncodedForms::by_name(argument, self.0.servers.message_bytes_max), |head, reply, max| {
             head.codec.decode_within(reply, Limit::Reply(max)).map_err(|error| head.undecodable(&error))
         })
     }
 
     /// Makes a call with one reply.
-    pub(super) async fn call_with<R, E: FromFailure>(
+    pub(super) fn call_with<R, E: FromFailure>(
         &self,
         head: Head,
-        body: Result<Body, CallError>,
+        argument: Result<impl Payloads + 'static, CallError>,
         decode: fn(&Head, &[u8], usize) -> Result<R, Failure>,
-    ) -> Result<R, E> {
-        let reply = match self.send(head, body?).await {
-            Ok(Returned::Reply(reply)) => lending(&reply, || decode(&head, &reply, self.0.servers.message_bytes_max)),
-            Ok(Returned::Stream(_)) => Err(Failure::unknown(FOREIGN_RESPONSE)),
-            Err(failure) => Err(failure),
-        };
-        reply.map_err(|failure| E::from_failure(head.codec, failure))
+    ) -> impl Future<Output = Result<R, E>> {
+        self.send(head, argument, move |head, returned| {
+            let reply = match returned {
+                Ok(Returned::Reply(reply)) => {
+                    lending(&reply, || decode(head, &reply, self.0.servers.message_bytes_max))
+                }
+                Ok(Returned::Stream(_)) => Err(Failure::unknown(FOREIGN_RESPONSE)),
+                Err(failure) => Err(failure),
+            };
+            reply.map_err(|failure| E::from_failure(head.codec, failure))
+        })
     }
 
-    /// Sends a call through the layers, if there are any, to the router.
+    /// Sends a call through the layers, if there are any, to the router. `finish` converts the result, after the argument is dropped.
     ///
     /// The router's future is large. It is awaited where it is made, because a combinator around it would copy it.
-    pub(super) async fn send(&self, mut head: Head, body: Body) -> Result<Returned, Failure> {
-        let servers = &self.0.servers;
-        let mut limits = CallLimits::default();
-        // A watch has its own rules for time and for retries.
-        if head.query.is_none() {
-            limits = self.limits();
-            if let Some(config) = servers.methods.of(head.method) {
-                head.is_repeatable |= config.is_repeatable;
-                config.limit(&mut limits, servers);
+    #[expect(clippy::manual_async_fn, reason = "an `async fn` would keep its arguments twice")]
+    pub(super) fn send<T>(
+        &self,
+        mut head: Head,
+        argument: Result<impl Payloads + 'static, CallError>,
+        finish: impl FnOnce(&Head, Result<Returned, Failure>) -> T,
+    ) -> impl Future<Output = T> {
+        async move {
+            let servers = &self.0.servers;
+            let mut limits = CallLimits::default();
+            // A watch has its own rules for time and for retries.
+            if head.query.is_none() {
+                limits = self.limits();
+                if let Some(config) = servers.methods.of(head.method) {
+                    head.is_repeatable |= config.is_repeatable;
+                    config.limit(&mut limits, servers);
+                }
             }
-        }
-        match &self.0.layers {
-            None => servers.call(&head, body, self.options(), &mut limits).await,
-            Some(layers) => {
-                Box::pin(Outgoing::call(layers, servers, head, body, self.options_for_layers(limits))).await
-            }
+            let returned = if let Some(layers) = &self.0.layers {
+                let shared = argument.map(|argument| Arc::new(argument) as _);
+                Box::pin(Outgoing::call(layers, servers, head, shared, self.options_for_layers(limits))).await
+            } else {
+                let returned = match argument {
+                    Ok(ref argument) => servers.call(&head, argument, self.options(), &mut limits).await,
+                    Err(error) => return finish(&head, Err(error.into())),
+                };
+                drop(argument);
+                returned
+            };
+            finish(&head, returned)
         }
     }
 }
@@ -142,7 +163,7 @@ impl Servers {
     pub(super) async fn call(
         &self,
         head: &Head,
-        body: Body,
+        argument: &dyn Payloads,
         options: &CallOptions,
         limits: &mut CallLimits,
     ) -> Result<Returned, Failure> {
@@ -164,7 +185,7 @@ impl Servers {
         let call = proconsul_router::Outgoing { repeatable, waits, timeout, ..Default::default() };
         let request = RpcRequest {
             header: CallHeader { token: token.as_ref(), metadata: &options.metadata, ..CallHeader::new(method) },
-            content: Content::Typed(&*body),
+            content: Content::Typed(argument),
             seen_index: head.seen_index,
             ..RpcRequest::new(Target::Datacenter(&self.datacenter), call, sending)
         };

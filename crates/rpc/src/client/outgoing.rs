@@ -12,12 +12,12 @@ use std::{
 use bytes::Bytes;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
+use proconsul_netrpc::internal::Payloads;
 use proconsul_router::internal::{OpenedStream, RouterExt};
 use tokio::time::timeout_at;
 
 use super::{
     CallOptions, Servers,
-    body::Body,
     netrpc::{Head, QueryKind, Returned},
     time_limits::CallLimits,
 };
@@ -29,6 +29,9 @@ use crate::{
 
 /// The router gets this much time after a deadline, to report whether the call was sent.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(5);
+
+/// The argument of a net/rpc call, which its passes through the layers share.
+type Body = Arc<dyn Payloads>;
 
 /// The request type of a [client's layers](crate::ClientBuilder::layer): one gRPC or net/rpc call.
 ///
@@ -156,9 +159,10 @@ impl Outgoing {
         layers: &Next<Self>,
         servers: &Servers,
         head: Head,
-        body: Body,
+        body: Result<Body, CallError>,
         options: CallOptions,
     ) -> Result<Returned, Failure> {
+        let body = body?;
         let not_run = NotRunPasses::default();
         let held_back = Arc::default();
         let limit = servers.timeout.of(&options.limits).filter(|_| head.query.is_none());
@@ -174,7 +178,7 @@ impl Outgoing {
         match (result, held_back) {
             (Ok(_), Some(HeldBack::Stream(opened))) => Ok(Returned::Stream(opened)),
             (Ok(_), Some(HeldBack::Query(options))) => {
-                Box::pin(servers.call(&head, body, &options, &mut CallLimits::default())).await
+                Box::pin(servers.call(&head, &*body, &options, &mut CallLimits::default())).await
             }
             (Ok(Response(Reply::NetRpc(reply))), _) => Ok(Returned::Reply(reply)),
             (Ok(_), _) => Err(Failure::unknown(FOREIGN_RESPONSE)),
@@ -232,7 +236,7 @@ async fn send_netrpc(
     let (result, left) = if head.query == Some(QueryKind::Waiting) {
         (Ok(Bytes::new()), Some(HeldBack::Query(options)))
     } else {
-        match servers.call(&head, body, &options, &mut { options.limits }).await {
+        match servers.call(&head, &*body, &options, &mut { options.limits }).await {
             Ok(Returned::Reply(reply)) => (Ok(reply), None),
             Ok(Returned::Stream(opened)) => (Ok(Bytes::new()), Some(HeldBack::Stream(opened))),
             Err(Failure { error: CallError::Failed(text), value: Some(value) }) => {

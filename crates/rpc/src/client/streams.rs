@@ -22,7 +22,8 @@ use tokio::{
 };
 
 use super::{
-    Client, body,
+    Client,
+    body::OwnedArgument,
     netrpc::{Head, Returned},
 };
 use crate::{
@@ -141,8 +142,8 @@ impl Replies {
     ) -> Result<Self, Failure> {
         let head = Head::of(signature);
         let max = client.0.servers.message_bytes_max;
-        let body = body::of_method(signature, argument, max)?;
-        let OpenedStream { io, read_ahead, deadline, call, .. } = match client.send(head, body).await? {
+        let sending = client.send(head, OwnedArgument::new(signature, argument, max), |_, returned| returned);
+        let OpenedStream { io, read_ahead, deadline, call, .. } = match sending.await? {
             Returned::Stream(opened) if opened.reply == OPENED => *opened,
             _ => return Err(Failure::unknown(format!("the server's version of {} has no stream", head.method))),
         };

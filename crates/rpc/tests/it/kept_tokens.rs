@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use proconsul_netrpc::{
     client::Client as BareClient,
-    internal::{CallHeader, RequestBody, RequestParts, write_response_header},
+    internal::{CallHeader, RequestParts, write_response_header},
 };
 use proconsul_rpc::{CallOptions, Context, Method, Server, ServerBuilder};
 use proconsul_types::{RequestSeq, Secret};
@@ -34,6 +34,17 @@ async fn a_token_is_sent_once_until_it_changes() {
             assert_eq!(tapped.client.call::<String>("A.Token", &0).await.unwrap(), token);
         }
         assert_eq!(tapped.of_client.lock().iter().map(|write| write.count(&token)).sum::<usize>(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_burst_takes_the_streams_of_the_first_and_repeats_no_token() {
+    let tapped = Tapped::new(server()).await;
+    tapped.client.set_token("secret").unwrap();
+    for copies in [500, 0] {
+        let tokens = join_all((0..500).map(|_| tapped.client.call::<String>("A.Token", &10))).await;
+        assert!(tokens.into_iter().all(|token| token.unwrap() == "secret"));
+        assert_eq!(tapped.of_client.lock().drain(..).map(|write| write.count("secret")).sum::<usize>(), copies);
     }
 }
 
@@ -68,13 +79,12 @@ async fn a_server_that_does_not_confirm_gets_the_token_in_every_request() {
     let mut client = BareClient::new(near);
     let token = Arc::new(Secret::new("secret"));
     let header = CallHeader { token: Some(&token), ..CallHeader::new("A.Token") };
-    let parts = RequestParts::new(&header, RequestBody::Plain(&[0]));
     for seq in 1..4 {
         let mut response = Vec::new();
         write_response_header(&mut response, b"", RequestSeq(seq), b"A.Token");
         response.push(0);
         far.write_all(&response).await.unwrap();
-        parts.send_on(&mut client).await.unwrap();
+        RequestParts::new(&header, [0][..].into()).send_on(&mut client).await.unwrap();
         let mut request = Vec::with_capacity(4096);
         far.read_buf(&mut request).await.unwrap();
         let has = ["secret", "KeepToken", "SameToken"].map(|text| String::from_utf8_lossy(&request).contains(text));

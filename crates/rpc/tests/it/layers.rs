@@ -1,5 +1,12 @@
 //! tower's layers and the user's own, on both sides and for both RPC systems.
-use std::{future::Ready, sync::Arc, time::Duration};
+use std::{
+    future::Ready,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use proconsul_rpc::{
@@ -150,6 +157,21 @@ async fn a_retry_that_reaches_no_server_does_not_hide_the_attempt_before_it() {
     };
     let lab = LaboratoryClient::new(&client);
     assert_unknown(tokio::join!(lab.sleep(MINUTE), lose).0, "connection refused");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_sends_the_whole_argument_again() {
+    let passes = Arc::new(AtomicUsize::new(0));
+    let deny_every_other = FilterLayer::new(move |call: Incoming| match passes.fetch_add(1, Relaxed) % 2 {
+        0 => Err(Denied::new("try again")),
+        _ => Ok(call),
+    });
+    let server = Node::new("alpha").builder().layer(deny_every_other).in_memory().await.unwrap();
+    let client = Client::builder().in_memory(&server).layer(RetryLayer::new(OnceMore(true))).build().await.unwrap();
+    for bytes in [1, 5_000, 100_000] {
+        let shape = Shape::Labelled([(1, Some("x".repeat(bytes)))].into());
+        assert_eq!(LaboratoryClient::new(&client).pair(shape.clone(), 7).await.unwrap(), (7, shape));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,24 +15,20 @@ const BUFFER_PER_PIECE_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub struct Request {
     head: Vec<u8>,
-    /// The rest of each further part, with the part's original length.
-    parts: VecDeque<(Bytes, usize)>,
+    /// What is left of the further parts.
+    parts: VecDeque<Bytes>,
+    /// Bytes of the first of them that are framed.
+    framed: usize,
     bytes: usize,
 }
 
 impl Request {
-    /// Creates a request that begins with `head`, which is short enough to be copied.
+    /// Creates a request of `head`, which is short enough to be copied, and of further parts. A large part is not copied, if the
+    /// connection has vectored writes.
     #[inline]
-    pub fn new(head: Vec<u8>) -> Self {
-        Self { bytes: head.len(), head, parts: VecDeque::new() }
-    }
-
-    /// Appends a part. A large part is not copied, if the connection has vectored writes.
-    pub fn push(&mut self, part: Bytes) {
-        if let length @ 1.. = part.len() {
-            self.bytes += length;
-            self.parts.push_back((part, length));
-        }
+    pub fn new(head: Vec<u8>, parts: Vec<Bytes>) -> Self {
+        let bytes = head.len() + parts.iter().map(Bytes::len).sum::<usize>();
+        Self { head, parts: parts.into(), framed: 0, bytes }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -54,11 +50,13 @@ impl Request {
         output.extend(self.head.drain(..of_head).as_slice());
         count -= of_head;
         while count > 0
-            && let Some((part, buffer_bytes)) = self.parts.front_mut()
+            && let Some(part) = self.parts.front_mut()
         {
+            let buffer_bytes = self.framed + part.len();
             let piece = part.split_to(count.min(part.len()));
             count -= piece.len();
-            let is_worth_sharing = piece.len() >= SHARED_BYTES_MIN.max(*buffer_bytes / BUFFER_PER_PIECE_MAX);
+            self.framed += piece.len();
+            let is_worth_sharing = piece.len() >= SHARED_BYTES_MIN.max(buffer_bytes / BUFFER_PER_PIECE_MAX);
             match &mut shared {
                 Some(shared) if is_worth_sharing => {
                     shared.push(Bytes::copy_from_slice(output));
@@ -69,6 +67,7 @@ impl Request {
             }
             if part.is_empty() {
                 self.parts.pop_front();
+                self.framed = 0;
             }
         }
         if self.is_empty() {

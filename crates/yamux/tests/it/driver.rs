@@ -60,9 +60,8 @@ fn by_hand(capacity: usize) -> (DuplexStream, (Control, Incoming, Task)) {
 
 /// Begins an exchange on a new stream, whose request is `head` and then `body`.
 fn begin(control: &Control, head: &[u8], body: bytes::Bytes) -> proconsul_yamux::Stream {
-    let (mut stream, mut request) = (control.unopened_stream(true), Request::new(head.to_vec()));
-    request.push(body);
-    stream.begin(request);
+    let mut stream = control.unopened_stream(true);
+    stream.begin(Request::new(head.to_vec(), vec![body]));
     stream
 }
 

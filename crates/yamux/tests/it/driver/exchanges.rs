@@ -134,7 +134,7 @@ async fn a_request_can_be_withdrawn_until_the_connection_has_taken_its_first_byt
         let exchanges = [0, 1, 2, 3].map(|byte| {
             let mut stream = control.unopened_stream(true);
             let handle = stream.next_request();
-            stream.begin(Request::new(vec![byte]));
+            stream.begin(Request::new(vec![byte], Vec::new()));
             (stream, handle)
         });
         sleep(Duration::from_millis(1)).await;
@@ -151,9 +151,9 @@ async fn the_handle_of_an_earlier_request_does_not_withdraw_a_later_one() {
     let (control, mut server) = client();
     let mut stream = control.unopened_stream(true);
     let earlier = stream.next_request();
-    stream.begin(Request::new(vec![1]));
+    stream.begin(Request::new(vec![1], Vec::new()));
     server.read_exact(&mut [0; 25]).await.unwrap();
-    stream.begin(Request::new(vec![2]));
+    stream.begin(Request::new(vec![2], Vec::new()));
     assert!(!earlier.withdraw());
     assert_eq!(next(&mut server).await, header(Kind::Data, Flags::NONE, 1, 1));
 }
@@ -166,7 +166,7 @@ async fn a_request_on_an_idle_stream_overtakes_those_that_wait_for_an_acknowledg
     send(&mut server, Kind::WindowUpdate, Flags::ACK, 1, 0).await;
     let _unacknowledged = sent(&control, &mut server).await;
     let mut waiting = begin(&control, b"x", Bytes::new());
-    idle.begin(Request::new(vec![2]));
+    idle.begin(Request::new(vec![2], Vec::new()));
     assert_eq!(next(&mut server).await, header(Kind::Data, Flags::NONE, 1, 1));
     send(&mut server, Kind::GoAway, Flags::NONE, 0, 0).await;
     assert_eq!(error_of(&mut waiting).await, ErrorKind::NotConnected);

@@ -66,8 +66,7 @@ async fn a_large_request_leaves_room_for_a_small_one_and_ends_with_its_stream() 
     let [large_id, small_id] = [&large, &small].map(|stream| stream.id().expect("open").0);
     send(&mut peer, Kind::WindowUpdate, Flags::ACK, large_id, 8 * MIB as u32).await;
     let bytes = Bytes::from(vec![1; 8 * MIB]);
-    let mut request = Request::new(Vec::new());
-    request.push(bytes.clone());
+    let request = Request::new(Vec::new(), vec![bytes.clone()]);
     large.begin(request);
 
     // The peer stops reading within a frame that the driver has added.

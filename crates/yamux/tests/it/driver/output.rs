@@ -122,10 +122,7 @@ async fn shared_and_copied_bytes_arrive_in_order_over_pipes_of_any_width() {
             let [mut stream] = open(&client).await;
             let body = all.slice(all.len() - length..);
             for cut in [0, length / 5, length] {
-                let mut request = Request::new(b"head".to_vec());
-                request.push(body.slice(..cut));
-                request.push(body.slice(cut..));
-                stream.begin(request);
+                stream.begin(Request::new(b"head".to_vec(), vec![body.slice(..cut), body.slice(cut..)]));
                 let mut back = vec![0; 4 + length];
                 stream.read_exact(&mut back).await.expect("the echo");
                 assert!(back == [b"head", &body[..]].concat(), "{length} bytes by {capacity}");

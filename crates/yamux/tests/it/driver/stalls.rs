@@ -187,7 +187,7 @@ async fn paused_client(timeout: u32, has_input: bool) -> (DuplexStream, JoinHand
         assert!((&mut driver).now_or_never().is_none());
     }
     assert!(client.open().now_or_never().is_none(), "no stream is opened either");
-    stream.begin(Request::new(b"request".to_vec()));
+    stream.begin(Request::new(b"request".to_vec(), Vec::new()));
     let call = tokio::spawn(async move { stream.read_u8().await });
     tokio::spawn(driver);
     sleep(SECOND).await;
