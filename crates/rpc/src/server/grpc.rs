@@ -119,6 +119,7 @@ impl Grpc {
         common: &super::netrpc::Settings,
         stop: watch::Receiver<Stop>,
     ) -> Result<Self, BuildError> {
+        crate::heap::keep_working_memory();
         health::start_serving(&services.health.clone(), &services.names()).await;
         let http_layers = GrpcRoutes::around_services(std::mem::take(&mut services.http_layers));
         let shared = Shared { services: &services, layers, http_layers, common, stop, tasks: Default::default() };
