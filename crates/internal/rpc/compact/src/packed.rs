@@ -10,7 +10,7 @@ use crate::reader::Head;
 /// What the elements of a packed list are. The low byte has the class of the numbers in its high four bits, and their width in bytes in
 /// the low four. The high byte has the number of columns, or 0 if each element is one number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Kind(u16);
+pub(crate) struct Kind(pub(crate) u16);
 
 impl Kind {
     const SIGNED: u16 = 0x10;

@@ -35,7 +35,7 @@ impl<'de> Decoder<'de> {
         counting: Counting,
         visitor: V,
     ) -> Result<V::Value> {
-        PackedElements::<false>::visit(self, list, counting, visitor)
+        PackedElements::<ANY_KIND>::visit(self, list, counting, visitor)
     }
 
     /// The same for a struct, whose fields are the elements.
@@ -77,12 +77,15 @@ impl<'de> Decoder<'de> {
         if kind != Kind::U8 {
             return self.packed(Packed { kind, bytes }, counting, visitor);
         }
-        PackedElements::<true>::visit(self, Packed::of_bytes(bytes), counting, visitor)
+        PackedElements::<{ Kind::U8.0 }>::visit(self, Packed::of_bytes(bytes), counting, visitor)
     }
 }
 
-/// With `IS_U8`, the compiler knows the kind.
-struct PackedElements<'a, 'de, const IS_U8: bool> {
+/// Stands for a kind that only the list tells.
+const ANY_KIND: u16 = 0;
+
+/// With a `KIND`, the compiler knows the width of the elements.
+struct PackedElements<'a, 'de, const KIND: u16> {
     decoder: &'a mut Decoder<'de>,
     list: Packed<'de>,
     counting: Counting,
@@ -92,14 +95,14 @@ struct PackedElements<'a, 'de, const IS_U8: bool> {
     read_at_end: &'a mut usize,
 }
 
-impl<const IS_U8: bool> Drop for PackedElements<'_, '_, IS_U8> {
+impl<const KIND: u16> Drop for PackedElements<'_, '_, KIND> {
     #[inline]
     fn drop(&mut self) {
         *self.read_at_end = self.read;
     }
 }
 
-impl<'de, const IS_U8: bool> PackedElements<'_, 'de, IS_U8> {
+impl<'de, const KIND: u16> PackedElements<'_, 'de, KIND> {
     #[inline]
     fn visit<V: Visitor<'de>>(
         decoder: &mut Decoder<'de>,
@@ -109,7 +112,7 @@ impl<'de, const IS_U8: bool> PackedElements<'_, 'de, IS_U8> {
     ) -> Result<V::Value> {
         let mut read = 0;
         let result =
-            visitor.visit_seq(PackedElements::<IS_U8> { decoder, list, counting, read, read_at_end: &mut read });
+            visitor.visit_seq(PackedElements::<KIND> { decoder, list, counting, read, read_at_end: &mut read });
         if read < list.bytes.len() && result.is_ok() {
             all_read(Packed { bytes: &list.bytes[read..], ..list }.len())?;
         }
@@ -136,11 +139,11 @@ impl<'de, const IS_U8: bool> PackedElements<'_, 'de, IS_U8> {
     fn rest(&self) -> Option<Packed<'de>> {
         let Packed { kind, bytes } = self.list;
         (self.read < bytes.len())
-            .then(|| Packed { kind: if IS_U8 { Kind::U8 } else { kind }, bytes: &bytes[self.read..] })
+            .then(|| Packed { kind: if KIND == ANY_KIND { kind } else { Kind(KIND) }, bytes: &bytes[self.read..] })
     }
 }
 
-impl<'de, const IS_U8: bool> SeqAccess<'de> for PackedElements<'_, 'de, IS_U8> {
+impl<'de, const KIND: u16> SeqAccess<'de> for PackedElements<'_, 'de, KIND> {
     type Error = DecodeError;
 
     #[inline]
@@ -174,6 +177,19 @@ impl<'de> Element<'_, 'de> {
         self.list.first_row().ok_or_else(|| first(kind, bytes).unexpected(expected))
     }
 
+    /// Visits a row, which probably has `length` numbers of this kind.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn exact_row<V: Visitor<'de>, const KIND: u16>(self, length: usize, visitor: V) -> Result<V::Value> {
+        let (Packed { kind, bytes }, number) = (self.list, Kind(KIND));
+        let is_exact = u8::try_from(length).ok().and_then(|columns| number.in_rows(columns)) == Some(kind);
+        match bytes.get(..length * number.width()).filter(|_| is_exact) {
+            Some(bytes) => {
+                PackedElements::<KIND>::visit(self.decoder, Packed { kind: number, bytes }, Counting::Free, visitor)
+            }
+            None => other_row(self.decoder, kind, bytes, length, visitor),
+        }
+    }
+
     /// Returns the element's bytes if it is of this kind.
     #[inline]
     fn bytes<const WIDTH: usize>(&self, kind: Kind) -> Option<[u8; WIDTH]> {
@@ -194,6 +210,22 @@ impl<'de> Element<'_, 'de> {
         }
         other_integer(kind, bytes)
     }
+}
+
+/// Visits the first element of a list as a tuple of this length.
+#[inline(never)]
+fn other_row<'de, V: Visitor<'de>>(
+    decoder: &mut Decoder<'de>,
+    kind: Kind,
+    bytes: &'de [u8],
+    length: usize,
+    visitor: V,
+) -> Result<V::Value> {
+    let row = Element { decoder, list: Packed { kind, bytes } }.row("a list")?;
+    if kind.columns() > length {
+        return Err(no_tuple(kind.columns(), length));
+    }
+    PackedElements::<ANY_KIND>::visit(decoder, row, Counting::Free, visitor)
 }
 
 #[cold]
@@ -286,15 +318,14 @@ impl<'de> Deserializer<'de> for Element<'_, 'de> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
-        let row = self.row("a list")?;
-        if self.list.kind.columns() > length {
-            return Err(no_tuple(self.list.kind.columns(), length));
+        // The size of the type suggests its numbers. If that guess holds, all widths are constants, and the row is so little code that it
+        // is inlined into the loop of its list. Returning it through memory would stall the processor.
+        match size_of::<V::Value>().checked_div(length) {
+            Some(1) => self.exact_row::<V, { Kind::U8.0 }>(length, visitor),
+            Some(4) => self.exact_row::<V, { Kind::F32.0 }>(length, visitor),
+            Some(8) => self.exact_row::<V, { Kind::F64.0 }>(length, visitor),
+            _ => other_row(self.decoder, self.list.kind, self.list.bytes, length, visitor),
         }
-        // An array of bytes has a loop of its own.
-        if size_of::<V::Value>() == length {
-            return self.decoder.typed_packed(row.kind, row.bytes, Counting::Free, visitor);
-        }
-        PackedElements::<false>::visit(self.decoder, row, Counting::Free, visitor)
     }
 
     #[inline]

@@ -138,7 +138,8 @@ fn every_reader_gets_the_result_or_the_error_of_the_plain_list() {
 #[test]
 fn every_reader_gets_the_result_or_the_error_of_the_plain_rows() {
     let typed = readers! {
-        Vec<[u8; 2]>, Vec<[i64; 2]>, Vec<[f32; 2]>, Vec<(f64, u16)>, Vec<[u64; 3]>, Vec<[u8; 1]>, Vec<Vec<i32>>, Vec<Vec<Vec<u8>>>,
+        Vec<[u8; 2]>, Vec<[i64; 2]>, Vec<[f32; 2]>, Vec<[f64; 2]>, Vec<[f32; 3]>, Vec<[i32; 2]>, Vec<(f64, u16)>,
+        Vec<[u64; 3]>, Vec<[u8; 1]>, Vec<Vec<i32>>, Vec<Vec<Vec<u8>>>,
         Vec<Option<(Id, Id)>>, Vec<Limits>, Vec<Bytes>, Vec<Value>, Vec<Either>, Vec<u8>, Vec<u64>, Vec<f32>, Vec<f64>, Vec<String>,
         Vec<()>, Vec<Result<u8, u8>>, [[u16; 2]; LENGTH], BTreeSet<(i64, i64)>, Bytes, Limits, Value
     };
