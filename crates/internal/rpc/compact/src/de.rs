@@ -197,7 +197,7 @@ impl<'de> Decoder<'de> {
     }
 
     /// Runs `visit` one level deeper.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn within<T>(&mut self, visit: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if self.depth == usize::from(DEPTH_MAX) {
             return Err(Cause::TooDeep.into());
@@ -249,10 +249,32 @@ impl<'de> Decoder<'de> {
         }
     }
 
+    /// Reads a struct from anything but a record with exactly its fields, among the first 256 shapes.
+    #[inline(never)]
+    fn other_struct<V: Visitor<'de>>(&mut self, fields: &'static [&'static str], visitor: V) -> Result<V::Value> {
+        match self.reader.head()? {
+            Head::Record(number) if self.reader.shapes.has_names(number, fields) => self.record(fields, visitor),
+            Head::List(count) => {
+                self.budget.charge_elements(count).and_then(|()| self.list::<V, false>(count, visitor))
+            }
+            Head::Packed(list) => self.packed_struct(list, visitor),
+            Head::Bytes(bytes) => self.packed(Packed::of_bytes(bytes), Counting::AsByteString, visitor),
+            head => self.typed_map(head, false, visitor),
+        }
+    }
+
+    #[cold]
+    fn note_failure_by_position(&mut self) {
+        self.seen().fails_by_position = true;
+    }
+
     /// Visits a record that has exactly these fields.
-    #[inline]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn record<V: Visitor<'de>>(&mut self, fields: &'static [&'static str], visitor: V) -> Result<V::Value> {
         let identity = || (fields.as_ptr().addr(), type_name::<V>());
+        if is_derived::<V>() && !self.hints.names_fields {
+            return self.list::<V, false>(fields.len(), visitor).inspect_err(|_| self.note_failure_by_position());
+        }
         if self.hints.by_position.iter().any(|known| *known == identity()) {
             return self.list::<V, false>(fields.len(), visitor);
         }
@@ -267,6 +289,15 @@ impl<'de> Decoder<'de> {
             result
         })
     }
+}
+
+/// Returns true for the visitor that serde derives for a struct without type parameters. The compiler turns this into a constant.
+///
+/// Such a visitor takes the values alone, in the order of its fields. If that list has an alias, a record with all its names is too long
+/// and fails. A handwritten visitor may give a list another order, as for GeoJSON's longitude and latitude.
+#[inline]
+fn is_derived<V>() -> bool {
+    type_name::<V>().ends_with("::__Visitor<'_>")
 }
 
 /// Fails if a visitor has left elements or entries unread, which would be lost without an error.
@@ -498,21 +529,13 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        let head = if let [m::RECORD8, number, rest @ ..] = self.reader.rest {
+        if let [m::RECORD8, number, rest @ ..] = self.reader.rest
+            && self.reader.shapes.has_names(usize::from(*number), fields)
+        {
             self.reader.rest = rest;
-            Head::Record(usize::from(*number))
-        } else {
-            self.reader.head()?
-        };
-        match head {
-            Head::Record(number) if self.reader.shapes.has_names(number, fields) => self.record(fields, visitor),
-            Head::List(count) => {
-                self.budget.charge_elements(count).and_then(|()| self.list::<V, false>(count, visitor))
-            }
-            Head::Packed(list) => self.packed_struct(list, visitor),
-            Head::Bytes(bytes) => self.packed(Packed::of_bytes(bytes), Counting::AsByteString, visitor),
-            _ => self.typed_map(head, false, visitor),
+            return self.record(fields, visitor);
         }
+        self.other_struct(fields, visitor)
     }
 
     /// Reads a variant's name, or a record or a map of that name and its content.

@@ -91,7 +91,7 @@ impl<'de> Table<'de> {
         Some(Shape { names: self.encoded.get(row.names.clone())?, count: row.count })
     }
 
-    /// Returns true if a shape has exactly these names. serde lists aliases among them, so they say nothing about positions in a struct.
+    /// Returns true if a shape has exactly these names. serde lists aliases among them, so a name need not be at its field's position.
     #[inline]
     pub(crate) fn has_names(&mut self, number: usize, fields: &'static [&'static str]) -> bool {
         let Some(row) = self.rows.list.get_mut(number) else { return false };

@@ -66,6 +66,8 @@ pub(super) struct Hints {
     pub(super) prefers_unsigned: bool,
     /// These visitors take no map. They were written for formats such as bincode.
     pub(super) by_position: Vec<StructVisitor>,
+    /// Derived structs get the names of their fields even where positions would do, so that an error has its true cause.
+    pub(super) names_fields: bool,
     /// The ascending offsets of the [marks](super::marks) that are read as nil. `None` stands for all.
     pub(super) ignored_marks: Option<Vec<usize>>,
     /// The types of the visitors that cannot take `Some` of nil.
@@ -81,6 +83,7 @@ pub(super) static NO_HINTS: Hints = Hints {
     rounds_numbers: false,
     prefers_unsigned: false,
     by_position: Vec::new(),
+    names_fields: false,
     ignored_marks: None,
     without_marks: Vec::new(),
 };
@@ -111,6 +114,8 @@ pub(super) struct Seen {
     pub(super) has_unknown_number: bool,
     /// A visitor has refused a record with exactly its fields, without looking at any of them.
     pub(super) refuses_map: Option<StructVisitor>,
+    /// A derived struct has failed on the values of its fields.
+    pub(super) fails_by_position: bool,
     /// The offsets of the marks.
     pub(super) marks: Vec<usize>,
     /// Those among them that a visitor has met without asking for an `Option`.
@@ -322,6 +327,8 @@ impl<T: DeserializeOwned> Passes<'_, T> {
             } else if !seen.keys.is_empty() {
                 hints.offers.keys = Some(Vec::new());
                 with_numeric_keys = result.as_ref().err().map(ToString::to_string);
+            } else if seen.fails_by_position {
+                hints.names_fields = true;
             } else {
                 break;
             }

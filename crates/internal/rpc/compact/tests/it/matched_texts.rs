@@ -71,10 +71,10 @@ fn a_type_within_a_generic_function_follows_its_parameters() {
     assert!(name.ends_with(">::name_of_local::Local"), "{name}");
 }
 
-/// Fails with the name of the visitor of a struct's first key.
-struct KeyVisitorName;
+/// Fails with the name of its visitor.
+struct VisitorName;
 
-impl<'de> Deserializer<'de> for KeyVisitorName {
+impl<'de> Deserializer<'de> for VisitorName {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
@@ -87,12 +87,23 @@ impl<'de> Deserializer<'de> for KeyVisitorName {
     }
 }
 
-impl IntoDeserializer<'_, Error> for KeyVisitorName {
+impl IntoDeserializer<'_, Error> for VisitorName {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
         self
     }
+}
+
+/// `is_derived` in `de.rs`.
+#[test]
+fn the_derived_visitor_of_a_struct_has_its_name() {
+    #[derive(Deserialize)]
+    struct Derived {
+        _field: u8,
+    }
+    let name = error_of::<Derived>(VisitorName);
+    assert!(name.ends_with("::__Visitor<'_>"), "{name}");
 }
 
 /// `serde_key` of `proconsul-msgpack`. The schema's `note` skips the helper types of derived code by their underscores.
@@ -102,7 +113,7 @@ fn the_derived_visitor_of_keys_has_its_name() {
     struct Derived {
         _field: u8,
     }
-    let map = serde::de::value::MapDeserializer::<_, Error>::new(std::iter::once((KeyVisitorName, 0_u8)));
+    let map = serde::de::value::MapDeserializer::<_, Error>::new(std::iter::once((VisitorName, 0_u8)));
     let name = Derived::deserialize(map).err().unwrap().to_string();
     assert!(name.ends_with("::__FieldVisitor"), "{name}");
 }
