@@ -25,6 +25,7 @@ use crate::{
     error::Cause,
     marker as m,
     outline::{Omitted, Outline},
+    patterns::Patterns,
     reader::{Head, marks},
     ser::{Doubts, HashedParts, Reencode, Tuples},
     survey::{hash_parts, null_some_count},
@@ -57,7 +58,7 @@ pub fn encode_verified<T: Serialize + DeserializeOwned>(
     value: &(impl Serialize + ?Sized),
 ) -> Result<Outcome, EncodeError> {
     let start = out.len();
-    let (outcome, doubts) = crate::ser::encode(out, version, gaps, value)?;
+    let (outcome, doubts) = crate::ser::encode(out, version, gaps, Patterns::of_message::<T>(), value)?;
     if (doubts.parts.is_some() || doubts.has_null_some) && outcome == Outcome::Written {
         resolve::<T>(out, start, version, doubts, value).inspect_err(|_| out.truncate(start))?;
     }
@@ -129,7 +130,7 @@ fn by_sender<R>(trial: impl FnOnce() -> R) -> Option<R> {
 /// Returns true if a `T` that is read from the message, or from its outline, has each of these parts with the same binary representation.
 fn survives_as_text<T: Serialize + DeserializeOwned>(
     message: &[u8],
-    HashedParts { places, hashes: mut sent }: HashedParts,
+    HashedParts { places, hashes: mut sent, patterns }: HashedParts,
 ) -> bool {
     let Some(message) = Opened::of(message).ok().filter(|_| places.len() == sent.len()) else { return false };
     let mut read = |value: &[u8]| {
@@ -146,7 +147,11 @@ fn survives_as_text<T: Serialize + DeserializeOwned>(
         )
     };
     let by_outline = |omitted| read(&Outline::of(&message, &places, omitted)?.value);
-    Omitted::ALL.into_iter().find_map(by_outline).or_else(|| read(message.value)).unwrap_or(false)
+    let survives = Omitted::ALL.into_iter().find_map(by_outline).or_else(|| read(message.value)).unwrap_or(false);
+    if survives {
+        patterns.have_survived();
+    }
+    survives
 }
 
 fn is_subsequence(part: &[u64], whole: &[u64]) -> bool {

@@ -17,12 +17,13 @@ mod compare; // compares a decoded value with its message
 mod de; // decodes a message
 mod error; // why a message cannot be decoded
 mod exact; // chooses the representations with which a message round-trips
-mod hashers; // for the binary representations of a sender's parts
 mod marker; // the first byte of each kind of value
 mod message; // the envelope, and the parts of a message that is not decoded
 mod outline; // a message without the large values that need no trial
 mod packed; // lists of one kind of number
+mod patterns; // parts that share a trial
 mod probe; // whether a value is a number or nil
+mod quick_hash; // for the binary representations of a sender's parts
 mod reader; // reads the heads of values
 mod ser; // encodes a message
 mod sharing; // large byte strings that are not copied

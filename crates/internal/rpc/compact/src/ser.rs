@@ -18,7 +18,7 @@ use self::{
     two_forms::TwoForms,
 };
 use crate::{
-    ENVELOPE_BYTES, Gaps, Version, error::BoxedError, marker as m, message::write_envelope, shared,
+    ENVELOPE_BYTES, Gaps, Version, error::BoxedError, marker as m, message::write_envelope, patterns::Patterns, shared,
     survey::null_some_count,
 };
 
@@ -64,10 +64,11 @@ pub(crate) fn encode<T: Serialize + ?Sized>(
     out: &mut Vec<u8>,
     version: Version,
     gaps: Option<&mut Gaps>,
+    patterns: Patterns,
     value: &T,
 ) -> Result<(Outcome, Doubts), EncodeError> {
     let mut encoder = Encoder::begin(out, version, gaps);
-    encoder.two_forms.hashes = Some(Vec::new());
+    (encoder.two_forms.hashes, encoder.two_forms.patterns) = (Some(Vec::new()), patterns);
     let result = encoder.value(value);
     let outcome = encoder.finish(result)?;
     Ok((outcome, Doubts { parts: encoder.two_forms.take_hashed(encoder.start), has_null_some: encoder.has_null_some }))
@@ -119,10 +120,10 @@ struct Encoder<'o> {
     shapes: Shapes,
     /// With 16 bits, the compiler would load more than it has stored, which stalls the processor in each container.
     depth: usize,
-    /// The type whose `Serialize` was called last.
-    current: &'static str,
+    /// Names the type whose `Serialize` was called last. It is set for each value, and a function is half as large as its result.
+    current: fn() -> &'static str,
     /// The type that has asked last for the kind of format. Its name is searched only once.
-    last_asking: Cell<&'static str>,
+    last_asking: Cell<fn() -> &'static str>,
     needs_dialect: Cell<bool>,
     two_forms: TwoForms,
     /// A `Some` has had nil as its content.
@@ -137,15 +138,15 @@ impl<'o> Encoder<'o> {
     fn begin(out: &'o mut Vec<u8>, version: Version, gaps: Option<&'o mut Gaps>) -> Self {
         let start = out.len();
         out.extend_from_slice(&[0; ENVELOPE_BYTES]);
-        let (last_asking, needs_dialect, two_forms) = Default::default();
+        let (needs_dialect, two_forms) = Default::default();
         Self {
             out: std::mem::take(out),
             target: out,
             start,
             shapes: Shapes::default(),
             depth: 0,
-            current: "",
-            last_asking,
+            current: type_name::<()>,
+            last_asking: Cell::new(type_name::<()>),
             needs_dialect,
             two_forms,
             has_null_some: false,
@@ -194,7 +195,7 @@ impl<'o> Encoder<'o> {
     /// Writes a value, and writes it again if it has two representations.
     #[inline]
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
-        self.current = type_name::<T>();
+        self.current = type_name::<T>;
         let is_nested = self.two_forms.is_asked.get();
         let result = value.serialize(&mut *self);
         if is_nested || !self.two_forms.is_asked.get() { result } else { self.end_part(value, result) }
@@ -232,18 +233,41 @@ impl<'o> Encoder<'o> {
         if self.depth > DEPTH_MAX.into() { Err(too_deep()) } else { Ok(()) }
     }
 
-    /// Begins a variant with content, which is a record with one field.
+    /// Returns the shape of only this name, if it needs no search.
+    #[inline]
+    fn known_first(&self, name: &'static str) -> Option<Node> {
+        self.shapes.known_first(name).filter(|_| !self.two_forms.is_binary)
+    }
+
+    /// Adds a field to a record's shape. Within a binary representation, it writes the name instead.
     #[inline(never)]
-    fn enter_variant(&mut self, variant: &'static str) -> Result {
+    fn other_field(&mut self, shape: Node, name: &'static str) -> Result<Node> {
         if self.two_forms.is_binary {
-            put::head(&mut self.out, Counted::Map, 1)?;
-            put::text(&mut self.out, variant)?;
+            put::text(&mut self.out, name).map(|()| Node::ROOT)
         } else {
-            let node = self.shapes.first(variant);
-            let number = self.shapes.number(node)?;
-            put::head(&mut self.out, Counted::Record, number)?;
+            self.shapes.then(shape, name)
+        }
+    }
+
+    /// Begins a variant with content, which is a record with one field.
+    #[inline]
+    fn enter_variant(&mut self, variant: &'static str) -> Result {
+        self.two_forms.field = variant.as_ptr().addr();
+        match self.known_first(variant).and_then(|shape| self.shapes.short_number(shape)) {
+            Some(number) => put::marked(&mut self.out, m::RECORD8, [number]),
+            None => self.other_variant(variant)?,
         }
         self.enter()
+    }
+
+    #[inline(never)]
+    fn other_variant(&mut self, variant: &'static str) -> Result {
+        if self.two_forms.is_binary {
+            put::head(&mut self.out, Counted::Map, 1)?;
+            return put::text(&mut self.out, variant);
+        }
+        let shape = self.shapes.then(Node::ROOT, variant)?;
+        put::head(&mut self.out, Counted::Record, self.shapes.number(shape)?)
     }
 
     /// Marks the nil at `start` as the content of a `Some`.
@@ -288,13 +312,14 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     type SerializeStruct = Fields<'a, 'o>;
     type SerializeStructVariant = Fields<'a, 'o>;
 
+    #[inline]
     fn is_human_readable(&self) -> bool {
         let TwoForms { is_asked, asked_at, is_binary, .. } = &self.two_forms;
         if *is_binary {
             return false;
         }
-        let is_new = !std::ptr::eq(self.last_asking.replace(self.current), self.current);
-        if self.needs_dialect.get() || is_new && is_of_dialect(self.current) {
+        let is_new = !std::ptr::fn_addr_eq(self.last_asking.replace(self.current), self.current);
+        if self.needs_dialect.get() || is_new && is_of_dialect((self.current)()) {
             self.needs_dialect.set(true);
         } else if !is_asked.replace(true) {
             asked_at.set((self.out.len(), self.depth));

@@ -8,11 +8,7 @@ use std::{
 use proconsul_msgpack::EncodeError;
 use serde::{Serialize, Serializer, ser};
 
-use crate::{
-    hashers::{Pattern, QuickHash},
-    probe::is_null,
-    ser::is_of_dialect,
-};
+use crate::{probe::is_null, quick_hash::QuickHash, ser::is_of_dialect};
 
 type Result<T = ()> = std::result::Result<T, EncodeError>;
 
@@ -65,13 +61,15 @@ pub(crate) fn null_some_count<T: Serialize + ?Sized>(value: &T, is_human_readabl
 /// Appends a hash for each part of the value that has two representations. It covers the binary one.
 #[inline]
 pub(crate) fn hash_parts<T: Serialize + ?Sized>(value: &T, hashes: &mut Vec<u64>) -> Result {
-    Survey::<QuickHash> { parts: Some(hashes), ..Survey::new(false) }.value(value)
+    Survey::<QuickHash> { only_parts: true, parts: Some(hashes), ..Survey::new(false) }.value(value)
 }
 
-/// Appends the [`Pattern`] of a part with this text.
+/// Returns what this hasher makes of the binary representation of a part. `None`: that is not one piece.
 #[inline]
-pub(crate) fn hash_pattern<T: Serialize + ?Sized>(part: &T, text: &[u8], patterns: &mut Vec<u64>) -> Result {
-    Survey { hasher: Pattern::new(type_name::<T>(), text), parts: Some(patterns), ..Survey::new(false) }.value(part)
+pub(crate) fn hash_with<H: Hasher + Default, T: Serialize + ?Sized>(hasher: H, part: &T) -> Option<u64> {
+    let mut survey = Survey { hasher, only_parts: true, ..Survey::new(false) };
+    part.serialize(&mut survey).ok()?;
+    (survey.has_two_forms.get() && !survey.has_ended_part).then(|| survey.hasher.finish())
 }
 
 /// With this hasher, the compiler removes the walk over all parts without byte strings.
@@ -108,7 +106,10 @@ enum Kind {
 
 struct Survey<'p, H> {
     hasher: H,
-    /// With this list, each part with two representations is hashed by itself.
+    /// Each part with two representations is hashed by itself, and nothing else is.
+    only_parts: bool,
+    has_ended_part: bool,
+    /// Gets those hashes.
     parts: Option<&'p mut Vec<u64>>,
     byte_strings: ByteStrings,
     null_some_count: usize,
@@ -123,6 +124,8 @@ impl<'p, H: Hasher + Default> Survey<'p, H> {
         let (byte_strings, has_two_forms) = Default::default();
         Self {
             hasher: H::default(),
+            only_parts: false,
+            has_ended_part: false,
             parts: None,
             byte_strings,
             null_some_count: 0,
@@ -135,7 +138,7 @@ impl<'p, H: Hasher + Default> Survey<'p, H> {
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
         self.current = type_name::<T>();
-        let may_be_part = self.parts.is_some() && !self.has_two_forms.get();
+        let may_be_part = self.only_parts && !self.has_two_forms.get();
         value.serialize(&mut *self)?;
         if may_be_part && self.has_two_forms.get() {
             self.end_part();
@@ -146,6 +149,7 @@ impl<'p, H: Hasher + Default> Survey<'p, H> {
     #[inline(never)]
     fn end_part(&mut self) {
         self.has_two_forms.set(false);
+        self.has_ended_part = true;
         let hash = std::mem::take(&mut self.hasher).finish();
         self.parts.iter_mut().for_each(|parts| parts.push(hash));
     }
@@ -153,7 +157,7 @@ impl<'p, H: Hasher + Default> Survey<'p, H> {
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn note(&mut self, kind: Kind, content: impl Hash) -> Result {
         // What lies between the parts does not count.
-        if self.parts.is_none() || self.has_two_forms.get() {
+        if !self.only_parts || self.has_two_forms.get() {
             (kind, content).hash(&mut self.hasher);
         }
         Ok(())
@@ -198,7 +202,7 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
 
     fn is_human_readable(&self) -> bool {
         // A message with a type of the dialect has no compact form, so its parts are never hashed.
-        let has_two_forms = self.parts.is_some() || !is_of_dialect(self.current);
+        let has_two_forms = self.only_parts || !is_of_dialect(self.current);
         self.has_two_forms.set(self.has_two_forms.get() || has_two_forms);
         self.is_human_readable && has_two_forms
     }
@@ -224,7 +228,7 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
 
     fn serialize_bytes(self, bytes: &[u8]) -> Result {
         // A Go string is text to its readers, although it is written as bytes.
-        if self.parts.is_none() && !is_of_dialect(self.current) {
+        if !self.only_parts && !is_of_dialect(self.current) {
             self.byte_strings.all += 1;
             self.byte_strings.has_text = self.byte_strings.has_text || str::from_utf8(bytes).is_ok();
         }

@@ -223,9 +223,8 @@ impl ser::SerializeMap for Items<'_, '_> {
 pub(super) struct Fields<'a, 'o> {
     encoder: &'a mut Encoder<'o>,
     start: usize,
-    /// The names so far.
+    /// The names so far. Within a binary representation, where a struct is a map, it stays the root.
     node: Node,
-    /// The number of fields within a binary representation, where a struct is a map.
     entries: usize,
     levels: usize,
 }
@@ -251,12 +250,14 @@ macro_rules! records {
 
             #[cfg_attr(not(debug_assertions), inline(always))]
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result {
-                if self.encoder.two_forms.is_binary {
-                    self.entries += 1;
-                    put::text(&mut self.encoder.out, name)?;
-                } else {
-                    self.node = self.encoder.shapes.then(self.node, name);
-                }
+                // Once this is inlined, the compiler knows the position of most fields.
+                let known = match self.entries {
+                    0 => self.encoder.known_first(name),
+                    _ => self.encoder.shapes.known_next(self.node, name),
+                };
+                self.node = known.map_or_else(|| self.encoder.other_field(self.node, name), Ok)?;
+                self.entries += 1;
+                self.encoder.two_forms.field = name.as_ptr().addr();
                 self.encoder.value(value)
             }
 

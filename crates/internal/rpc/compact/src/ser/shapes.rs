@@ -3,7 +3,9 @@
 //! serde passes the names one by one, and a struct may skip any of them. So the lists form a tree, in which each field is one step from a
 //! node to its child. The names are `'static`, and are compared by their addresses: a field usually costs one comparison. A thread keeps
 //! its tree, so that a message of known types allocates nothing here.
-use std::{cell::Cell, ptr};
+use std::{cell::Cell, iter::successors, ptr};
+
+use proconsul_msgpack::EncodeError;
 
 use super::{
     Result,
@@ -22,31 +24,56 @@ thread_local! {
 
 /// A list of names, as a position in the tree.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Node(usize);
+pub(super) struct Node(u32);
 
 impl Node {
     /// The empty list. It is nobody's child, so it also stands for "none" in the links.
     pub(super) const ROOT: Self = Self(0);
+
+    #[inline]
+    fn index(self) -> usize {
+        self.0 as usize
+    }
+}
+
+/// A child that is found by one comparison.
+#[derive(Clone, Copy)]
+struct Step {
+    name: &'static str,
+    child: Node,
+}
+
+impl Step {
+    /// Returns a step that no name takes, because none has its address.
+    fn none() -> Self {
+        static UNUSED: [u8; 1] = *b"-";
+        Self { name: str::from_utf8(&UNUSED).unwrap_or_default(), child: Node::ROOT }
+    }
+
+    #[inline]
+    fn by(&self, name: &'static str) -> Option<Node> {
+        ptr::eq(self.name, name).then_some(self.child)
+    }
 }
 
 struct Links {
     /// The last name of the list.
     name: &'static str,
     parent: Node,
-    /// The child that was used last.
+    /// The child that was used last. The root has [`Shapes::shortcuts`] instead.
+    latest: Step,
+    /// The first of all children.
     child: Node,
-    /// The name of that child, which saves a second lookup for each field.
-    child_name: Option<&'static str>,
     sibling: Node,
     /// Its number in the current message.
-    number: Option<usize>,
+    number: Option<u32>,
     /// Its row of a table; empty until a record has ended here.
     row: Vec<u8>,
 }
 
 impl Links {
     fn new(name: &'static str, parent: Node, sibling: Node) -> Self {
-        Self { name, parent, child: Node::ROOT, child_name: None, sibling, number: None, row: Vec::new() }
+        Self { name, parent, latest: Step::none(), child: Node::ROOT, sibling, number: None, row: Vec::new() }
     }
 }
 
@@ -57,7 +84,7 @@ pub(super) struct Shapes {
     /// The shapes of the current message, by their numbers.
     used: Vec<Node>,
     /// Children of the root, by a hash of the name's address. Every variant and every first field is one, and they take turns.
-    shortcuts: Vec<Node>,
+    shortcuts: Vec<Step>,
 }
 
 impl Shapes {
@@ -66,7 +93,7 @@ impl Shapes {
         let new = || Self {
             nodes: vec![Links::new("", Node::ROOT, Node::ROOT)],
             used: Vec::new(),
-            shortcuts: vec![Node::ROOT; SHORTCUTS],
+            shortcuts: vec![Step::none(); SHORTCUTS],
         };
         KEPT.try_with(Cell::take).ok().flatten().unwrap_or_else(new)
     }
@@ -80,96 +107,88 @@ impl Shapes {
     }
 
     fn give_back(mut self, out: &mut Vec<u8>) {
-        for Node(node) in self.used.drain(..) {
-            out.extend_from_slice(&self.nodes[node].row);
-            self.nodes[node].number = None;
+        for node in self.used.drain(..) {
+            out.extend_from_slice(&self.nodes[node.index()].row);
+            self.nodes[node.index()].number = None;
         }
         if self.nodes.len() <= KEPT_NODES_MAX {
             let _thread_ends = KEPT.try_with(|kept| kept.set(Some(self)));
         }
     }
 
+    /// Returns the list of only this name, if it has a shortcut.
+    #[inline]
+    pub(super) fn known_first(&self, name: &'static str) -> Option<Node> {
+        self.shortcuts.get(slot_of(name))?.by(name)
+    }
+
+    /// Returns the list of `parent`'s names and then `name`, if that name has also followed `parent` the last time.
+    #[inline]
+    pub(super) fn known_next(&self, parent: Node, name: &'static str) -> Option<Node> {
+        self.nodes.get(parent.index())?.latest.by(name)
+    }
+
     /// Returns the list of `parent`'s names and then `name`.
-    #[inline]
-    pub(super) fn then(&mut self, parent: Node, name: &'static str) -> Node {
-        match self.nodes.get(parent.0) {
-            Some(links) if links.child_name.is_some_and(|known| ptr::eq(known, name)) => links.child,
-            _ => self.other_child(parent, name),
-        }
-    }
-
-    #[inline(never)]
-    fn other_child(&mut self, parent: Node, name: &'static str) -> Node {
-        if parent == Node::ROOT { self.first(name) } else { self.find(parent, name) }
-    }
-
-    /// Returns the list of only this name.
-    #[inline]
-    pub(super) fn first(&mut self, name: &'static str) -> Node {
-        // The names of one program lie side by side, so their low bits differ.
-        let slot = name.as_ptr().addr() % SHORTCUTS;
-        match self.shortcuts.get(slot) {
-            Some(&node) if node != Node::ROOT && ptr::eq(self.nodes[node.0].name, name) => node,
-            _ => self.find_first(name, slot),
-        }
-    }
-
-    #[inline(never)]
-    fn find_first(&mut self, name: &'static str, slot: usize) -> Node {
+    pub(super) fn then(&mut self, parent: Node, name: &'static str) -> Result<Node> {
         if self.nodes.is_empty() {
             *self = Self::borrow();
-            return self.first(name);
         }
-        self.shortcuts[slot] = self.find(Node::ROOT, name);
-        self.shortcuts[slot]
+        if let Some(known) = self.known_first(name).filter(|_| parent == Node::ROOT) {
+            return Ok(known);
+        }
+        let child = self.find(parent, name)?;
+        let step = if parent == Node::ROOT {
+            &mut self.shortcuts[slot_of(name)]
+        } else {
+            &mut self.nodes[parent.index()].latest
+        };
+        *step = Step { name, child };
+        Ok(child)
     }
 
-    /// Finds or adds a child, and makes it the first one.
-    #[inline(never)]
-    fn find(&mut self, parent: Node, name: &'static str) -> Node {
-        let first = self.nodes[parent.0].child;
-        if first != Node::ROOT && ptr::eq(self.nodes[first.0].name, name) {
-            return first;
+    /// Finds or adds a child.
+    fn find(&mut self, parent: Node, name: &'static str) -> Result<Node> {
+        let first = self.nodes[parent.index()].child;
+        let siblings = successors(Some(first), |node| Some(self.nodes[node.index()].sibling));
+        let mut children = siblings.take_while(|node| *node != Node::ROOT);
+        if let Some(found) = children.find(|node| ptr::eq(self.nodes[node.index()].name, name)) {
+            return Ok(found);
         }
-        let (mut before, mut found) = (first, self.nodes[first.0].sibling);
-        while found != Node::ROOT && !ptr::eq(self.nodes[found.0].name, name) {
-            (before, found) = (found, self.nodes[found.0].sibling);
-        }
-        if found == Node::ROOT {
-            found = Node(self.nodes.len());
-            self.nodes.push(Links::new(name, parent, first));
-        } else {
-            self.nodes[before.0].sibling = std::mem::replace(&mut self.nodes[found.0].sibling, first);
-        }
-        self.nodes[parent.0].child = found;
-        self.nodes[parent.0].child_name = Some(name);
-        found
+        let added = Node(self.nodes.len().try_into().map_err(|_| EncodeError::TooLong(self.nodes.len()))?);
+        self.nodes.push(Links::new(name, parent, first));
+        self.nodes[parent.index()].child = added;
+        Ok(added)
     }
 
     /// Returns the number of a shape that the current message has used already, if that number fits one byte.
     #[inline]
     pub(super) fn short_number(&self, node: Node) -> Option<u8> {
-        self.nodes.get(node.0)?.number?.try_into().ok()
+        self.nodes.get(node.index())?.number?.try_into().ok()
     }
 
     /// Returns the number of a shape in the current message.
-    #[inline]
     pub(super) fn number(&mut self, node: Node) -> Result<usize> {
-        self.nodes[node.0].number.map_or_else(|| self.add(node), Ok)
-    }
-
-    #[inline(never)]
-    fn add(&mut self, node: Node) -> Result<usize> {
-        if self.nodes[node.0].row.is_empty() {
-            let path = std::iter::successors(Some(node), |node| Some(self.nodes[node.0].parent));
+        if let Some(number) = self.nodes[node.index()].number {
+            return Ok(number as usize);
+        }
+        if self.nodes[node.index()].row.is_empty() {
+            let path = successors(Some(node), |node| Some(self.nodes[node.index()].parent));
             let names: Vec<_> =
-                path.take_while(|node| *node != Node::ROOT).map(|node| self.nodes[node.0].name).collect();
+                path.take_while(|node| *node != Node::ROOT).map(|node| self.nodes[node.index()].name).collect();
             let mut row = Vec::new();
             put::head(&mut row, Counted::List, names.len())?;
             names.iter().rev().try_for_each(|name| put::text(&mut row, name))?;
-            self.nodes[node.0].row = row;
+            self.nodes[node.index()].row = row;
         }
+        // There are no more shapes than nodes.
+        self.nodes[node.index()].number = Some(self.used.len() as u32);
         self.used.push(node);
-        Ok(*self.nodes[node.0].number.insert(self.used.len() - 1))
+        Ok(self.used.len() - 1)
     }
+}
+
+/// The names of one program lie side by side, so their low bits differ.
+#[inline]
+fn slot_of(name: &'static str) -> usize {
+    name.as_ptr().addr() % SHORTCUTS
 }

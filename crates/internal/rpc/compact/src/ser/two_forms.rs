@@ -12,15 +12,12 @@ use super::{Encoder, Result};
 use crate::{
     ENVELOPE_BYTES,
     appendix::{self, Alternative, Status},
-    hashers::Pattern,
     marker as m,
+    patterns::Patterns,
     probe::is_byte_string,
     reader::Head,
-    survey::{hash_parts, hash_pattern},
+    survey::hash_parts,
 };
-
-/// Most patterns of a message that save trials.
-const PATTERNS_MAX: usize = 16;
 
 /// The parts of a message that are written only as text, although that may have less than their binary representations.
 pub(crate) struct HashedParts {
@@ -28,6 +25,7 @@ pub(crate) struct HashedParts {
     pub(crate) places: Vec<Range<usize>>,
     /// See [`hash_parts`]. A part that lacks one of its representations has none.
     pub(crate) hashes: Vec<u64>,
+    pub(crate) patterns: Patterns,
 }
 
 #[derive(Default)]
@@ -40,8 +38,9 @@ pub(super) struct TwoForms {
     pub(super) is_binary: bool,
     /// With this list, a part gets a place and a hash, and no alternative.
     pub(super) hashes: Option<Vec<u64>>,
-    /// The [patterns](Pattern) of the parts that have a hash.
-    patterns: Vec<u64>,
+    pub(super) patterns: Patterns,
+    /// The address of the latest name of a field or a variant.
+    pub(super) field: usize,
     /// The end of the first run's output, or its error.
     readable: Option<Result<usize>>,
     /// For each alternative, its place in the output and in `binary`, and whether it lacks a readable form.
@@ -61,6 +60,7 @@ impl TwoForms {
         Some(HashedParts {
             places: self.places.iter().map(|(it, ..)| it.start - value..it.end - value).collect(),
             hashes,
+            patterns: std::mem::take(&mut self.patterns),
         })
     }
 
@@ -113,7 +113,7 @@ impl Encoder<'_> {
         if let Some(hashes) = &mut forms.hashes {
             forms.is_asked.set(false);
             self.depth = depth;
-            if result.is_ok() && repeats_pattern(value, text, &mut forms.patterns) {
+            if result.is_ok() && forms.patterns.repeats(value, text, forms.field, depth) {
                 return Ok(());
             }
             forms.places.push((start..out.len(), 0..0, false));
@@ -165,36 +165,26 @@ impl Encoder<'_> {
     }
 }
 
-/// Returns true if an earlier part has had the pattern of this one, so that its trial decides for both.
-#[inline]
-fn repeats_pattern<T: Serialize + ?Sized>(part: &T, mut readable: &[u8], patterns: &mut Vec<u64>) -> bool {
-    let (Ok(Head::Str(text)), earlier) = (Head::read(&mut readable), patterns.len()) else { return false };
-    let pattern = match (hash_pattern(part, text, patterns), &patterns[earlier..]) {
-        (Ok(()), &[pattern]) if pattern != Pattern::NONE => Some(pattern),
-        _ => None,
-    };
-    patterns.truncate(earlier);
-    let is_repeated = pattern.is_some_and(|pattern| patterns.contains(&pattern));
-    patterns.extend(pattern.filter(|_| !is_repeated && earlier < PATTERNS_MAX));
-    is_repeated
-}
-
 /// Returns true if the readable representation is the binary one in hex digits and hyphens, as for a UUID or a hash. Neither can have
 /// more information then, which saves the trial of the most common messages.
 #[inline]
 fn spells_in_hex(mut readable: &[u8], bytes: &[u8]) -> bool {
     /// This bit turns a letter into lower case, and every decimal digit has it.
-    const LOWER_CASE: u16 = 0x2020;
+    const LOWER_CASE: u32 = 0x2020_2020;
     let Ok(Head::Str(mut text)) = Head::read(&mut readable) else { return false };
-    for &byte in bytes {
-        let spells = |high, low| u16::from_le_bytes([high, low]) | LOWER_CASE == HEX_DIGITS[usize::from(byte)];
-        text = match *text {
-            [high, low, ref rest @ ..] if spells(high, low) => rest,
-            [b'-', high, low, ref rest @ ..] if spells(high, low) => rest,
-            _ => return false,
-        };
+    let digits = |byte: u8| u32::from(HEX_DIGITS[usize::from(byte)]);
+    let (pairs, odd) = bytes.as_chunks();
+    for &[first, second] in pairs {
+        let Some((group, rest)) = text.strip_prefix(b"-").unwrap_or(text).split_first_chunk() else { return false };
+        if u32::from_le_bytes(*group) | LOWER_CASE != digits(first) | digits(second) << 16 {
+            return false;
+        }
+        text = rest;
     }
-    text.is_empty()
+    match (odd, text) {
+        (&[last], &[high, low]) => u32::from_le_bytes([high, low, 0, 0]) | LOWER_CASE >> 16 == digits(last),
+        _ => odd.is_empty() && text.is_empty(),
+    }
 }
 
 /// The two hex digits of each byte, in lower case and little-endian.

@@ -3,7 +3,7 @@ use std::{
     cell::Cell,
     collections::{BTreeMap, HashMap, HashSet},
     fmt::{self, Debug},
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
@@ -349,4 +349,32 @@ fn of_the_parts_whose_texts_spell_their_numbers_alike_one_is_tried() {
     let hosts = Vec::from_iter((0..100).map(|host| (Counter, IpAddr::from([10, 0, host / 7, host]))));
     verified(&hosts);
     assert_eq!(PASSES.take()[1], 1);
+    verified(&hosts);
+    assert_eq!(PASSES.take()[1], 0, "the thread remembers the trial");
+}
+
+#[test]
+fn a_remembered_trial_does_not_decide_for_another_field_or_another_message() {
+    /// Reads the text without its port, and the binary representation whole.
+    fn without_port<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> {
+        let port_mask = if from.is_human_readable() { 0 } else { u16::MAX };
+        SocketAddr::deserialize(from).map(|address| SocketAddr::new(address.ip(), address.port() & port_mask))
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Target {
+        Exact(SocketAddr),
+        Host(#[serde(deserialize_with = "without_port")] SocketAddr),
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Host(#[serde(deserialize_with = "without_port")] SocketAddr);
+    #[track_caller]
+    fn assert_exact<T: Message>(sent: T) {
+        assert_eq!(decode_verified::<T>(&verified(&sent), BUDGET).unwrap(), sent);
+    }
+    let address = SocketAddr::from(([10, 0, 0, 1], 80));
+    assert_exact(address);
+    assert_exact(Host(address));
+    assert_exact(vec![Target::Exact(address)]);
+    assert_exact(vec![Target::Host(address)]);
+    assert_exact(vec![Target::Exact(address), Target::Host(([10, 0, 0, 2], 80).into())]);
 }
