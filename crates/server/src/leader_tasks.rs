@@ -8,7 +8,7 @@ use proconsul_services::{Context, Services};
 use tokio::{sync::mpsc::Receiver, task::JoinSet};
 use tracing::Instrument;
 
-use crate::{cluster::Cluster, gossip::Leader, supervisor::Supervisor, tombstones};
+use crate::{cluster::Cluster, gossip::Leader, supervisor::Supervisor, tombstones, virtual_ips};
 
 /// Parts of a server that its leader tasks work with.
 pub(crate) struct LeaderTasks {
@@ -31,6 +31,7 @@ impl LeaderTasks {
             ("autopilot", cluster.map(|cluster| Arc::clone(&cluster.membership).lead().boxed())),
             ("peerings", Some(self.peering.clone().run().boxed())),
             ("virtual IPs", cluster.map(|cluster| Arc::clone(cluster).enable_virtual_ips().boxed())),
+            ("stale virtual IPs", cluster.map(|_| virtual_ips::refresh_proxies(Arc::clone(&self.services)).boxed())),
             ("store check", cluster.map(|cluster| Arc::clone(cluster).compare_stores().boxed())),
             ("log age", cluster.map(|cluster| Arc::clone(cluster).report_log_age().boxed())),
             ("members", self.members.clone().zip(events).map(|(members, events)| members.run(events).boxed())),

@@ -35,6 +35,7 @@ mod stream_resets; // recently reset streams
 mod supervisor; // supervision of long-lived tasks
 mod token_usage; // the use of tokens, merged over the servers and saved
 mod tombstones; // reaping of tombstones
+mod virtual_ips; // proxies whose destination has lost its virtual IP
 
 pub use advertise::Advertise;
 pub use cluster::{Bootstrap, ClusterConfig, MixedRole};

@@ -145,3 +145,24 @@ async fn an_agent_gets_a_certificate_that_opens_rpc_but_not_raft() {
     until("trust in the mesh's root", is_served).await;
     assert!(!answers_raft(server, &via).await);
 }
+
+#[tokio::test]
+async fn a_proxy_that_outlasts_its_service_does_not_share_its_virtual_ip_with_the_next_service() {
+    let cluster = Cluster::start(1, |_| {}).await;
+    let server = cluster.server(cluster.leader().await);
+    let register = async |service| {
+        call(server, "Catalog.Register", json!({"Node": "n", "Address": "192.0.2.1", "Service": service}))
+            .await
+            .unwrap()
+    };
+    let proxy = |name| json!({"Kind": "connect-proxy", "Service": format!("{name}-proxy"), "Port": 1, "Proxy": {"DestinationServiceName": name}});
+    let shown = async |name| {
+        let found = call(server, "Catalog.ServiceNodes", json!({"ServiceName": name, "Connect": true})).await.unwrap();
+        found["ServiceNodes"][0]["ServiceTaggedAddresses"]["consul-virtual"]["Address"].as_str().unwrap().to_owned()
+    };
+    register(json!({"Service": "web"})).await;
+    register(proxy("web")).await;
+    call(server, "Catalog.Deregister", json!({"Node": "n", "ServiceID": "web"})).await.unwrap();
+    register(proxy("db")).await;
+    until("two addresses", async || shown("web").await != shown("db").await).await;
+}

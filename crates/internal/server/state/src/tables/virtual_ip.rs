@@ -7,6 +7,7 @@
 mod flags; // the system metadata that turns virtual IPs on
 mod gateway_claims; // services whose virtual IP a terminating gateway keeps
 mod release; // rules for freeing an address
+mod stale; // proxies that show a freed address
 
 pub(super) use release::Release;
 

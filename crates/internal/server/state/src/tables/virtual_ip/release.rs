@@ -1,7 +1,7 @@
 //! Rules for freeing a virtual IP.
 //!
 //! Each server computes addresses from the log by itself, so in a cluster all must free them at the same entry: Consul's rules
-//! hold there. They may reassign an address that a proxy still shows, and never free some others. A store that no cluster's
+//! hold there. They may free an address that [a proxy still shows](super::stale), and never free some others. A store that no cluster's
 //! leader has marked frees an address exactly when nothing uses it.
 
 use proconsul_msgpack::GoStr;

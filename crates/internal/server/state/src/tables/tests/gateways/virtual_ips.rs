@@ -143,3 +143,63 @@ fn a_cluster_keeps_an_instance_whose_check_spells_its_id_differently() {
     world.done(&deregister("n", "web", ""));
     after(history()).done(&deregister("n", "web", ""));
 }
+
+/// Applies what the leader appends for stale proxies, and returns the number of those entries.
+fn refresh(world: &mut World) -> usize {
+    let stale = world.tables.proxies_with_stale_virtual_ip();
+    let entries: Vec<_> = stale.iter().filter_map(|proxy| world.tables.virtual_ip_refresh(proxy)).collect();
+    for entry in &entries {
+        world.apply(&Entry::decode(&entry.encode().unwrap()).unwrap());
+    }
+    entries.len()
+}
+
+/// Last byte of the virtual IP that each proxy of a name shows.
+fn shown(world: &World, peer: &str, name: &str) -> Vec<u8> {
+    let proxies = world.tables.services.reached(Peer::named(&text(peer)), name.as_bytes());
+    let tagged =
+        proxies.map(|proxy| proxy.service().tagged_addresses.unwrap()[&text("consul-virtual")].address.to_string());
+    tagged.map(|address| address.parse::<std::net::Ipv4Addr>().unwrap().octets()[3]).collect()
+}
+
+#[test]
+fn a_proxy_that_outlasts_its_service_gets_an_address_of_its_own() {
+    for peer in ["", "p"] {
+        let on = |host: &str, entry| match entry {
+            Entry::Register(it) => register(RegisterRequest { peer_name: text(peer), node: text(host), ..*it }),
+            Entry::Deregister(mut it) => {
+                it.peer_name = text(peer);
+                Entry::Deregister(it)
+            }
+            other => other,
+        };
+        let outlast = [proxy_for("web"), instance("web"), deregister("n", "web", "")].map(|entry| on("n", entry));
+        let cases = [
+            (vec![], vec![1], 1),
+            (vec![on("n", proxy_for("db"))], vec![2], 1),
+            (vec![on("n", proxy_for("db")), on("m", proxy_for("web"))], vec![2, 2], 1),
+            (vec![on("m", proxy_for("web"))], vec![1, 1], 0),
+            (vec![on("n", deregister("n", "web-proxy", ""))], vec![], 0),
+        ];
+        for (then, addresses, entries) in cases {
+            let world = after(flags().into_iter().chain(outlast.clone()).chain(then));
+            for mut world in [restarted(&world), world] {
+                assert_eq!([refresh(&mut world), refresh(&mut world)], [entries, 0], "{addresses:?}");
+                assert_eq!(shown(&world, peer, "web"), addresses);
+                let assigned = world.tables.virtual_ip(Peer::named(&text(peer)), b"web");
+                assert_eq!(assigned.map(|address| address.octets()[3]), addresses.first().copied());
+            }
+        }
+    }
+}
+
+#[test]
+fn a_refresh_does_not_bring_a_deregistered_proxy_back() {
+    let mut world = after(flags().into_iter().chain([proxy_for("web"), instance("web"), deregister("n", "web", "")]));
+    let [proxy] = &world.tables.proxies_with_stale_virtual_ip()[..] else { panic!("one proxy is stale") };
+    let proposed = world.tables.virtual_ip_refresh(proxy).unwrap();
+    world.done(&deregister("n", "web-proxy", ""));
+    assert!(world.tables.virtual_ip_refresh(proxy).is_none());
+    world.apply(&proposed);
+    assert_eq!((shown(&world, "", "web"), addresses(&world.tables, ["web"])), (vec![], [0]));
+}
