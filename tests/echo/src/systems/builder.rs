@@ -1,5 +1,5 @@
 //! `proconsul-rpc` with a service trait. The echo opts into the turn of its connection, and the shop has the defaults.
-use std::{future::pending, iter::repeat_n, net::SocketAddr};
+use std::{future::pending, iter::repeat_n, net::SocketAddr, sync::Arc};
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
@@ -108,8 +108,11 @@ pub async fn connect(address: SocketAddr, token: Option<&str>) -> Result<procons
     Ok(certificates().into_iter().fold(builder, ClientBuilder::tls).build().await?)
 }
 
+/// A burst clones this for each call, so it is one handle, as tarpc's client is.
 #[derive(Clone)]
-pub struct Client {
+pub struct Client(Arc<Services>);
+
+struct Services {
     bytes: EchoClient,
     typed: TypedClient,
     values: ValuesClient,
@@ -121,52 +124,52 @@ impl load::EchoClient for Client {
 
     async fn connect(load: Load) -> Result<Self> {
         let client = connect(load.address, matches!(load.message, Message::Shop(_)).then_some(&**TOKEN)).await?;
-        Ok(Self {
+        Ok(Self(Arc::new(Services {
             bytes: EchoClient::new(&client),
             typed: TypedClient::new(&client),
             values: ValuesClient::new(&client),
             shop: ShopClient::new(&client),
-        })
+        })))
     }
 
     async fn echo(&mut self, payload: Bytes) -> Result<Bytes> {
-        Ok(self.bytes.echo(payload).await?)
+        Ok(self.0.bytes.echo(payload).await?)
     }
 
     async fn echo_record(&mut self, record: Record) -> Result<Record> {
-        Ok(self.typed.record(record).await?)
+        Ok(self.0.typed.record(record).await?)
     }
 
     async fn echo_value(&mut self, value: Value) -> Result<Value> {
-        Ok(self.values.mirror(value).await?)
+        Ok(self.0.values.mirror(value).await?)
     }
 
     async fn stream_records(&mut self, call: Call, record: Record) -> Result<usize> {
         match call {
-            Call::ServerStream => Ok(sum(self.values.records(record).await?, |_| 1).await?),
-            Call::ClientStream => Ok(self.values.count(Streaming::of(repeat_n(record, ITEMS))).await?),
+            Call::ServerStream => Ok(sum(self.0.values.records(record).await?, |_| 1).await?),
+            Call::ClientStream => Ok(self.0.values.count(Streaming::of(repeat_n(record, ITEMS))).await?),
             _ => bail!("this trait has no bidirectional stream"),
         }
     }
 
     async fn place(&mut self, basket: Basket) -> Result<Basket> {
-        shop::place(&self.shop, basket).await
+        shop::place(&self.0.shop, basket).await
     }
 
     async fn repeat(&mut self, payload: Bytes) -> Result<usize> {
-        Ok(sum(self.typed.repeat(payload).await?, Bytes::len).await?)
+        Ok(sum(self.0.typed.repeat(payload).await?, Bytes::len).await?)
     }
 
     async fn fetch(&mut self, request: Bytes) -> Result<Bytes> {
-        Ok(self.typed.fetch(request).await?)
+        Ok(self.0.typed.fetch(request).await?)
     }
 
     async fn download(&mut self, request: Bytes) -> Result<usize> {
-        Ok(sum(self.typed.download(request).await?, Bytes::len).await?)
+        Ok(sum(self.0.typed.download(request).await?, Bytes::len).await?)
     }
 
     async fn upload(&mut self, bytes: usize) -> Result<Bytes> {
-        Ok(self.typed.upload(Streaming::of(transfer::chunks(bytes))).await?)
+        Ok(self.0.typed.upload(Streaming::of(transfer::chunks(bytes))).await?)
     }
 }
 
