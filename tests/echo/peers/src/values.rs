@@ -1,10 +1,11 @@
 //! Kinds of values that Rust services send, with the types that their authors would write: no field has an adapter.
 use std::{
     collections::{BTreeMap, HashMap},
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv6Addr, SocketAddr},
     time::{Duration, SystemTime},
 };
 
+use chrono::{DateTime, Utc};
 use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -51,10 +52,13 @@ kinds! {
     Login "a small record with an `IpAddr` and a UUID" Login = |it| Login { session: id(it), user: word(it), from: address(it) };
     Numbers "5,000 random `u64`" Vec<u64> = |it| many(it, 5000, |it| it.u64(..));
     Scores "a map of 1,000 `u64` to `f64`" HashMap<u64, f64> = |it| many(it, 1000, |it| (it.u64(..), it.f64()));
-    Payments "100 records with UUIDs and a time" Vec<Payment> = |it| many(it, 100, payment);
+    Payments "100 records with UUIDs and a `SystemTime`" Vec<Payment<SystemTime>> = |it| many(it, 100, payment);
+    Receipts "100 records with UUIDs and chrono's `DateTime`" Vec<Payment<DateTime<Utc>>> = |it| many(it, 100, payment);
     Tree "a tree of 364 nodes" Node = |it| node(it, 5);
     Strings "1,000 strings" Vec<String> = |it| many(it, 1000, word);
     Points "2,000 points as `[f32; 3]`" Vec<[f32; 3]> = |it| many(it, 2000, |it| [(); 3].map(|()| it.f32()));
+    Vertices "2,000 structs of three `f32`" Vec<Vertex> = |it| many(it, 2000, |it| Vertex { x: it.f32(), y: it.f32(), z: it.f32() });
+    Hosts "200 IPv6 addresses" Vec<IpAddr> = |it| many(it, 200, |it| Ipv6Addr::from_bits(0x2001_0db8 << 96 | it.u128(..1 << 64)).into());
     Labels "a map of 1,000 strings" BTreeMap<String, String> = |it| many(it, 1000, |it| (word(it), word(it)));
 }
 
@@ -89,12 +93,19 @@ pub struct Login {
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub struct Payment {
+pub struct Payment<Time> {
     id: Uuid,
     account: Uuid,
-    at: SystemTime,
+    at: Time,
     cents: u64,
     note: String,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct Vertex {
+    x: f32,
+    y: f32,
+    z: f32,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -141,8 +152,8 @@ fn event(random: &mut Rng) -> Event {
     }
 }
 
-fn payment(random: &mut Rng) -> Payment {
-    let at = SystemTime::UNIX_EPOCH + Duration::from_nanos(random.u64(1 << 60..1 << 61));
+fn payment<Time: From<SystemTime>>(random: &mut Rng) -> Payment<Time> {
+    let at = (SystemTime::UNIX_EPOCH + Duration::from_nanos(random.u64(1 << 60..1 << 61))).into();
     Payment { id: id(random), account: id(random), at, cents: random.u64(..100_000), note: word(random) }
 }
 
