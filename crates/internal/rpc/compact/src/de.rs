@@ -249,7 +249,7 @@ impl<'de> Decoder<'de> {
         }
     }
 
-    /// Reads a struct from anything but a record with exactly its fields, among the first 256 shapes.
+    /// Reads a struct from any value. The usual one is a record with exactly its fields, among the first 256 shapes, which has a shortcut.
     #[inline(never)]
     fn other_struct<V: Visitor<'de>>(&mut self, fields: &'static [&'static str], visitor: V) -> Result<V::Value> {
         match self.reader.head()? {
@@ -263,18 +263,10 @@ impl<'de> Decoder<'de> {
         }
     }
 
-    #[cold]
-    fn note_failure_by_position(&mut self) {
-        self.seen().fails_by_position = true;
-    }
-
     /// Visits a record that has exactly these fields.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn record<V: Visitor<'de>>(&mut self, fields: &'static [&'static str], visitor: V) -> Result<V::Value> {
         let identity = || (fields.as_ptr().addr(), type_name::<V>());
-        if is_derived::<V>() && !self.hints.names_fields {
-            return self.list::<V, false>(fields.len(), visitor).inspect_err(|_| self.note_failure_by_position());
-        }
         if self.hints.by_position.iter().any(|known| *known == identity()) {
             return self.list::<V, false>(fields.len(), visitor);
         }
@@ -531,9 +523,14 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     ) -> Result<V::Value> {
         if let [m::RECORD8, number, rest @ ..] = self.reader.rest
             && self.reader.shapes.has_names(usize::from(*number), fields)
+            && !self.hints.names_fields
         {
             self.reader.rest = rest;
-            return self.record(fields, visitor);
+            return if is_derived::<V>() {
+                self.list::<V, false>(fields.len(), visitor)
+            } else {
+                self.record(fields, visitor)
+            };
         }
         self.other_struct(fields, visitor)
     }

@@ -114,8 +114,6 @@ pub(super) struct Seen {
     pub(super) has_unknown_number: bool,
     /// A visitor has refused a record with exactly its fields, without looking at any of them.
     pub(super) refuses_map: Option<StructVisitor>,
-    /// A derived struct has failed on the values of its fields.
-    pub(super) fails_by_position: bool,
     /// The offsets of the marks.
     pub(super) marks: Vec<usize>,
     /// Those among them that a visitor has met without asking for an `Option`.
@@ -327,7 +325,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
             } else if !seen.keys.is_empty() {
                 hints.offers.keys = Some(Vec::new());
                 with_numeric_keys = result.as_ref().err().map(ToString::to_string);
-            } else if seen.fails_by_position {
+            } else if !hints.names_fields && !self.input.table.is_empty() {
                 hints.names_fields = true;
             } else {
                 break;
