@@ -59,7 +59,7 @@ pub(crate) enum Cause {
     NotUtf8,
     #[error("{0} bytes follow the value")]
     Trailing(usize),
-    #[error("a list or a map has {0} more elements than its type takes")]
+    #[error("a list or a map has more elements than its type takes: {0} too many")]
     Unread(usize),
     #[error("it is nested deeper than {DEPTH_MAX} levels")]
     TooDeep,
