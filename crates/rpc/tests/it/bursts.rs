@@ -286,6 +286,15 @@ async fn seeded_bursts_lose_no_call_and_keep_the_servers_memory_within_its_formu
                         Some(result) => result,
                         None => sleep(time * 100).then(|()| call).await,
                     },
+                    // The caller polls once, and not again before its handler has started. Larger calls can fill the server, and the
+                    // retry after a refusal needs a poll.
+                    2 if largest <= 32 * KIB => {
+                        assert!((&mut call).now_or_never().is_none());
+                        while !ledger.lock().begun.contains(&number) {
+                            sleep(Duration::from_secs(10)).await;
+                        }
+                        call.await
+                    }
                     _ => call.await,
                 }
             })
