@@ -11,7 +11,7 @@ use crate::{
     request::Content,
 };
 
-/// A call whose request the connection has. Dropping it cancels the call, which tells the server at once.
+/// A call whose request has been submitted to the connection. Dropping it cancels the call, which tells the server at once.
 pub(crate) struct PendingCall<'c> {
     session: &'c RpcSession,
     stream: StreamLease<'c>,

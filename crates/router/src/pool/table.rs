@@ -42,7 +42,8 @@ impl Pooled {
         }
     }
 
-    /// Returns the session if it is this crate's own, whose calls need no boxed future.
+    /// Returns the session if it is an [`RpcSession`], whose calls need no boxed future. Unlike `as_rpc_session`, this does not look through
+    /// a wrapper, because a wrapper's `send` must not be bypassed.
     pub(crate) fn unwrapped_session(&self) -> Option<&RpcSession> {
         (&*self.session as &dyn Any).downcast_ref()
     }

@@ -249,7 +249,8 @@ impl<'de> Decoder<'de> {
         }
     }
 
-    /// Reads a struct from any value. The usual one is a record with exactly its fields, among the first 256 shapes, which has a shortcut.
+    /// Reads a struct from any value. This is the slow path of `deserialize_struct`, whose fast path handles a record that has exactly the
+    /// struct's fields and a shape number of one byte.
     #[inline(never)]
     fn other_struct<V: Visitor<'de>>(&mut self, fields: &'static [&'static str], visitor: V) -> Result<V::Value> {
         match self.reader.head()? {

@@ -120,7 +120,8 @@ struct Encoder<'o> {
     shapes: Shapes,
     /// With 16 bits, the compiler would load more than it has stored, which stalls the processor in each container.
     depth: usize,
-    /// Names the type whose `Serialize` was called last. It is set for each value, and a function is half as large as its result.
+    /// Returns the name of the type whose `Serialize` was called last. It is stored for every value, and a function pointer takes one word
+    /// where a `&str` takes two.
     current: fn() -> &'static str,
     /// The type that has asked last for the kind of format. Its name is searched only once.
     last_asking: Cell<fn() -> &'static str>,
