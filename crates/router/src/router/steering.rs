@@ -258,7 +258,7 @@ impl RoutedCall<'_> {
     }
 
     /// Returns the fitness of the best other server, even if the call has no hold time.
-    fn best_other_than(&self, servers: &[ServerId]) -> Fitness {
+    pub(super) fn best_other_than(&self, servers: &[ServerId]) -> Fitness {
         self.with_choice(servers, |choice| self.best(choice))
     }
 

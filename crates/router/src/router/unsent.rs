@@ -49,6 +49,7 @@ impl Attempt<'_> {
         {
             liveness.until(|standing| (standing != Standing::Responsive).then_some(())).await;
             if queued.is_unsent()
+                && self.plan().leaves_while_unsent()
                 && exchange.can_send_again()
                 && self.has_ready_alternative()
                 && let Err(cause) = self.leave_silent_connection()
@@ -67,7 +68,7 @@ impl Attempt<'_> {
     fn has_ready_alternative(&self) -> bool {
         let is_connected = |protocol| self.call.router.directory.lock().has_other_ready(&self.pick, protocol);
         self.call.connection_kind().is_some_and(is_connected)
-            && self.call.alternative_to(&[self.pick.id]) == Fitness::Fresh
+            && self.call.best_other_than(&[self.pick.id]) == Fitness::Fresh
     }
 
     /// Takes the request back if none of it has left, and returns true if so.

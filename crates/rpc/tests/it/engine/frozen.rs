@@ -41,9 +41,18 @@ fn jobs_run(world: &World) -> Vec<usize> {
 
 #[tokio::test(start_paused = true)]
 async fn unsent_writes_move_to_a_healthy_server_and_run_once() {
+    assert_unsent_writes_move(|builder| builder).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn unsent_writes_also_move_without_a_hold_time() {
+    assert_unsent_writes_move(|builder| builder.hold(Duration::ZERO)).await;
+}
+
+async fn assert_unsent_writes_move(configure: fn(ClientBuilder) -> ClientBuilder) {
     for (system, bytes, sent_max) in BURSTS {
         let world = World::new(2).await;
-        let (client, frozen) = client_of_frozen_server(&world, world.builder(), system).await;
+        let (client, frozen) = client_of_frozen_server(&world, configure(world.builder()), system).await;
         let thaw = async || {
             let moved = world.runs().len();
             assert!(moved >= WRITES - sent_max, "{system:?}, {bytes} bytes: {moved} writes have moved");
