@@ -17,7 +17,10 @@ use super::{
     memory::{MessageKind, Unfinished},
     turn::{After, AnswerSink, Turn},
 };
-use crate::{Answer, BODY_BYTES_MAX, Fault, HEADER_BYTES_MAX, Intake, declared_buffer::reserve_declared};
+use crate::{
+    Answer, BODY_BYTES_MAX, Fault, HEADER_BYTES_MAX, Intake,
+    declared_buffer::{grow_declared, reserve_declared},
+};
 
 /// A net/rpc stream. An idle one holds no buffer.
 #[derive(Debug, Default)]
@@ -137,9 +140,14 @@ impl Stream {
         if arrived >= LARGE_REQUEST_BYTES && arrived > self.held.capacity() {
             let step = growth_step(arrived);
             match declared_length(if self.held.is_empty() { chunk } else { &self.held }) {
-                // A still larger request takes no spare buffer, because the copy would stall the thread.
+                // A request that found no spare buffer finishes its own, which then joins the pool. If it took one later, the pool would
+                // stay one short, and every such request would first fill a buffer that it discards.
                 Some(declared) if arrived <= declared.min(BODY_BYTES_MAX) => {
-                    self.loan = reserve_declared(&mut self.held, declared, step)
+                    if self.held.capacity() < growth_step(LARGE_REQUEST_BYTES) {
+                        self.loan = reserve_declared(&mut self.held, declared, step);
+                    } else {
+                        grow_declared(&mut self.held, declared, step);
+                    }
                 }
                 _ => self.held.reserve_exact(step - self.held.len()),
             }
@@ -303,12 +311,15 @@ mod tests {
 
     use super::*;
 
+    fn compact_text(length: usize) -> Vec<u8> {
+        let mut message = Vec::new();
+        proconsul_compact::encode_into(&mut message, proconsul_compact::Version::LATEST, &"x".repeat(length)).unwrap();
+        message
+    }
+
     /// Returns the capacity of a stream that has received the first bytes of a compact message.
     fn capacity_after(arrived: usize, declared: usize) -> usize {
-        let mut message = Vec::new();
-        proconsul_compact::encode_into(&mut message, proconsul_compact::Version::LATEST, &"x".repeat(declared))
-            .unwrap();
-        let mut stream = Stream::default();
+        let (message, mut stream) = (compact_text(declared), Stream::default());
         message[..arrived].chunks(16 * 1024).for_each(|chunk| stream.hold(chunk));
         assert_eq!(stream.held, message[..arrived]);
         stream.held.capacity()
@@ -319,5 +330,14 @@ mod tests {
         assert!(capacity_after(64 * 1024, 15 << 20) <= INITIAL_WINDOW_BYTES as usize);
         assert!(capacity_after(STEPWISE_BYTES_MAX, 15 << 20) <= STEPWISE_BYTES_MAX + TAIL_BYTES);
         assert!((3 << 20..4 << 20).contains(&capacity_after(2 << 20, 3 << 20)));
+    }
+
+    #[test]
+    fn a_request_that_found_no_spare_buffer_takes_none_later() {
+        let (message, mut stream) = (compact_text(5 << 20), Stream::default());
+        stream.hold(&message[..LARGE_REQUEST_BYTES]);
+        drop(Recycled::new(Vec::with_capacity(proconsul_budget::spare::size_class(message.len()))));
+        stream.hold(&message[LARGE_REQUEST_BYTES..STEPWISE_BYTES_MAX]);
+        assert_eq!(stream.held.capacity(), STEPWISE_BYTES_MAX + TAIL_BYTES);
     }
 }
