@@ -17,6 +17,7 @@ mod window; // extra window for large requests
 use std::{
     collections::VecDeque,
     future::Future,
+    io::ErrorKind::BrokenPipe,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -197,7 +198,13 @@ where
         this.session.swap_output(&mut buffers.output);
         buffers.give_back();
         this.gather.offer_turn();
-        polled
+        match polled {
+            // A peer may close as soon as it has seen the `GoAway`, and a write can find that out before a read does.
+            Poll::Ready(Err(End::Io(error))) if error.kind() == BrokenPipe && this.go_away != GoAway::NotSent => {
+                Poll::Ready(Ok(()))
+            }
+            polled => polled,
+        }
     }
 }
 

@@ -190,6 +190,20 @@ async fn draining_answers_calls_that_were_sent_before_the_peer_knew() {
 }
 
 #[tokio::test]
+async fn a_drain_ends_cleanly_when_the_peer_closes_before_the_last_frame() {
+    let (server, _) = server(Limits::default());
+    let (mut here, there) = duplex(64 * 1024);
+    let (connection, serving) = serve(&server, there);
+    connection.stop(Stop::Drain);
+    let mut go_away_and_ping = [0; 24];
+    here.read_exact(&mut go_away_and_ping).await.expect("two frames");
+    // The server responds to this ping before it reads the end of the input.
+    here.write_all(&[0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9]).await.expect("a ping");
+    drop(here);
+    serving.await.expect("no panic").expect("a clean end");
+}
+
+#[tokio::test]
 async fn a_peer_that_never_reads_costs_a_bounded_amount_and_then_its_session() {
     let limits = Limits { write_timeout: Duration::from_millis(300), ..Limits::default() };
     let (server, _) = server(limits);
