@@ -4,6 +4,7 @@
 //! reads and serves new requests, serves the queued streams, and arms one timer for the earliest deadline. The module
 //! `pressure` explains when a stream is queued, rejected or reset.
 pub(crate) mod abort; // tells the peer of an abrupt end
+mod closing; // the end of a drain, and the close that follows
 mod deferred; // large responses and streams of items, which take turns at the socket
 mod describe; // description of a session
 mod duplex; // streams that calls have taken over
@@ -17,10 +18,9 @@ mod window; // extra window for large requests
 use std::{
     collections::VecDeque,
     future::Future,
-    io::ErrorKind::BrokenPipe,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll},
     time::{Duration, Instant},
 };
 
@@ -198,13 +198,7 @@ where
         this.session.swap_output(&mut buffers.output);
         buffers.give_back();
         this.gather.offer_turn();
-        match polled {
-            // A peer may close as soon as it has seen the `GoAway`, and a write can find that out before a read does.
-            Poll::Ready(Err(End::Io(error))) if error.kind() == BrokenPipe && this.go_away != GoAway::NotSent => {
-                Poll::Ready(Ok(()))
-            }
-            polled => polled,
-        }
+        polled.map(|result| result.or_else(|end| this.accept_early_close(end)))
     }
 }
 
@@ -293,17 +287,6 @@ where
         }
         self.unsent.check(self.stall_limit(), now)?;
         self.wait(now, cx)
-    }
-
-    /// Returns true once nothing more is read.
-    fn is_closing(&self) -> bool {
-        self.closing || self.go_away == GoAway::Drained
-    }
-
-    /// Closes a session that the peer has not closed: the server stops, or a stream ended before its first byte.
-    fn close_lingering(&mut self, input: &mut [u8], now: Instant, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
-        ready!(self.lingering_close.poll(&mut self.io, input, &mut self.timer, now, cx))?;
-        Poll::Ready(if self.closing { Err(End::Malformed) } else { Ok(()) })
     }
 
     #[inline]
@@ -524,22 +507,6 @@ where
         if self.large_pending.len() > most {
             self.large_pending.retain(|key| session.get(*key).is_some_and(|entry| entry.large_pending));
         }
-    }
-
-    /// Returns true if every request that has arrived has its response.
-    fn is_drained(&self) -> bool {
-        self.turn.calls.len() == 0
-            && self.blocked_on_peer.is_empty()
-            && self.large_pending.is_empty()
-            && self.session.backlog_bytes_total() == 0
-            && !self.has_partial_requests()
-            && self.session.iter().all(|(_, entry)| entry.begun)
-    }
-
-    /// Returns true if some request is incomplete.
-    fn has_partial_requests(&self) -> bool {
-        let begun = |key: &StreamKey| self.session.get(*key).is_some_and(|entry| entry.stream.since().is_some());
-        self.slow.iter().any(|(_, key)| begun(key))
     }
 
     /// Returns true while so much output waits for the peer that no further call is served.
