@@ -8,6 +8,7 @@
 //! `download` and `upload`. Orders run concurrently. Each ends with the line `ID SECONDS`, followed by the error if it has failed.
 use std::{
     collections::HashMap,
+    net::SocketAddr,
     time::{Duration, Instant},
 };
 
@@ -26,7 +27,7 @@ use proconsul_tonic_tests::{
         echo_server::{Echo, EchoServer},
     },
 };
-use tokio::{net::TcpListener, task::spawn_blocking};
+use tokio::{net::TcpSocket, task::spawn_blocking};
 use tonic::{
     Request, Response, Status,
     body::Body,
@@ -37,6 +38,9 @@ use tower::{ServiceExt, util::BoxCloneSyncService};
 type Channel = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Status>;
 type Texts = BoxStream<'static, Result<Text, Status>>;
 
+/// The backlog of `ServerBuilder::bind`, for every system. Beyond tokio's 128, Linux sends SYN cookies, and a lost packet can then
+/// reset a new connection.
+const BACKLOG: u32 = 1024;
 const CHUNK_BYTES: usize = 64 << 10;
 const REPLY_BYTES_MAX: usize = 16 << 20;
 const SERVER_NAME: &str = "echo.example";
@@ -65,7 +69,9 @@ async fn serve(system: &str, ip: &str, ca_file: Option<&str>) -> Result<(), BoxE
         std::fs::write(file, pki.ca)?;
         identity = Some(pki.server);
     }
-    let listener = TcpListener::bind((ip, 0)).await?;
+    let socket = TcpSocket::new_v4()?;
+    socket.bind(SocketAddr::new(ip.parse()?, 0))?;
+    let listener = socket.listen(BACKLOG)?;
     println!("{}", listener.local_addr()?);
     if system == "tonic" {
         let mut server = transport::Server::builder();

@@ -319,6 +319,9 @@ impl ServerBuilder {
 
     /// Like [`bind`](Self::bind), but with your own TCP listener, Unix listener or [stream of connections](Listener::incoming).
     ///
+    /// The listener keeps its backlog. tokio's `TcpListener::bind` sets 128, and [`bind`](Self::bind) 1,024. If more clients than that
+    /// connect at once over a link that loses packets, some handshakes fail.
+    ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
     /// let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
