@@ -92,6 +92,7 @@ impl Connection {
             shared: shared.clone(),
             writing: Batch::default(),
             is_blocked: false,
+            needs_flush: false,
             stall: Stall::default(),
             sleep: None,
             ending: None,
@@ -112,6 +113,8 @@ pub struct Driver<IO> {
     writing: Batch,
     /// The connection has left a part of the last batch. That part waits in the shared state, where requests can be withdrawn from it.
     is_blocked: bool,
+    /// The connection has taken bytes that it may still hold, as a TLS session does until a flush completes.
+    needs_flush: bool,
     stall: Stall,
     sleep: Option<(Instant, Pin<Box<Sleep>>)>,
     ending: Option<Ending>,
@@ -180,7 +183,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
                 self.gather.on_input();
             }
             let reads_on = read.is_ready() && total <= BYTES_PER_POLL && reads < READS_PER_POLL;
-            let has_output = status.waiting > 0 || status.has_writers || status.can_frame || self.is_blocked;
+            let has_output =
+                status.waiting > 0 || status.has_writers || status.can_frame || self.is_blocked || self.needs_flush;
             if has_output && !(reads_on && order == Order::ReadFirst) {
                 let frames_requests = status.can_frame;
                 status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
@@ -279,10 +283,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             self.shared.lock().take_output(&mut self.writing);
             total += self.writing.write(&mut self.io, cx)?;
         }
-        if total > 0
-            && let Poll::Ready(Err(error)) = Pin::new(&mut self.io).poll_flush(cx)
-        {
-            return Err(error);
+        if total > 0 || self.needs_flush {
+            self.needs_flush = Pin::new(&mut self.io).poll_flush(cx)?.is_pending();
         }
         let mut inner = self.shared.lock();
         inner.writing = self.writing.len();

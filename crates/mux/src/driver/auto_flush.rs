@@ -2,7 +2,7 @@
 use std::{
     io,
     pin::Pin,
-    task::{Context, Poll, ready},
+    task::{Context, Poll, Waker, ready},
 };
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -14,12 +14,14 @@ pub(crate) struct AutoFlush<IO> {
     io: IO,
     /// The stream may hold bytes that the socket has not taken.
     unflushed: bool,
+    /// The task that waits to write. A reader in another task takes its place in the stream when it continues the flush.
+    writer: Option<Waker>,
 }
 
 impl<IO> AutoFlush<IO> {
     /// Wraps `io`.
     pub(crate) fn new(io: IO) -> Self {
-        Self { io, unflushed: false }
+        Self { io, unflushed: false, writer: None }
     }
 }
 
@@ -32,13 +34,23 @@ impl<IO: AsyncWrite + Unpin> AutoFlush<IO> {
         }
         Poll::Ready(Ok(()))
     }
+
+    /// As [`poll_drain`](Self::poll_drain), for a writer that cannot go on before the flush completes.
+    fn poll_drain_for_writer(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let drained = self.poll_drain(cx);
+        self.writer = drained.is_pending().then(|| cx.waker().clone());
+        drained
+    }
 }
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for AutoFlush<IO> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         // A waiting reader is also woken when the socket takes more bytes, so that flushing goes on.
-        if let Poll::Ready(Err(error)) = self.poll_drain(cx) {
-            return Poll::Ready(Err(error));
+        if let Poll::Ready(drained) = self.poll_drain(cx) {
+            if let Some(writer) = self.writer.take() {
+                writer.wake();
+            }
+            drained?;
         }
         Pin::new(&mut self.io).poll_read(cx, buf)
     }
@@ -46,7 +58,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for AutoFlush<IO> {
 
 impl<IO: AsyncWrite + Unpin> AsyncWrite for AutoFlush<IO> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.poll_drain(cx))?;
+        ready!(self.poll_drain_for_writer(cx))?;
         let written = ready!(Pin::new(&mut self.io).poll_write(cx, buf))?;
         self.unflushed = true;
         match self.poll_drain(cx) {
@@ -56,7 +68,7 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for AutoFlush<IO> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll_drain(cx)
+        self.poll_drain_for_writer(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -127,15 +127,14 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> TlsStream<IO, S> {
         }
     }
 
-    /// Writes the unsent records; ready when none is left.
+    /// Writes the unsent records; ready when none is left, and the stream below has flushed them. That stream may be a user's tunnel.
     pub(super) fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let unsent = &mut self.session.unsent;
-        if unsent.is_empty() {
-            return Poll::Ready(Ok(()));
+        if !unsent.is_empty() {
+            let written = write_available(&mut self.io, unsent, cx)?;
+            consume(unsent, written);
         }
-        let written = write_available(&mut self.io, unsent, cx)?;
-        consume(unsent, written);
-        if unsent.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
+        if unsent.is_empty() { Pin::new(&mut self.io).poll_flush(cx) } else { Poll::Pending }
     }
 
     /// Writes the records that `encrypt` makes in a buffer. It returns the length of their plaintext, and their own length.

@@ -34,6 +34,8 @@ pub(super) struct Unsent {
     bytes: Vec<u8>,
     start: usize,
     stall: Stall,
+    /// The connection has taken bytes that it may still hold, as a TLS session does until a flush completes.
+    needs_flush: bool,
 }
 
 /// A frame whose payload is still in the buffer of its response.
@@ -47,6 +49,10 @@ struct SharedFrame {
 impl Unsent {
     pub(super) fn len(&self) -> usize {
         self.shared.as_ref().map_or(0, |shared| shared.parts.remaining()) + self.bytes.len() - self.start
+    }
+
+    pub(super) fn needs_flush(&self) -> bool {
+        self.needs_flush
     }
 
     pub(super) fn has_shared(&self) -> bool {
@@ -71,7 +77,8 @@ impl Unsent {
         }
     }
 
-    /// Writes the rest of earlier turns, then `output`. Bytes that the peer does not take are kept. `output` is empty afterwards.
+    /// Writes the rest of earlier turns, then `output`, and flushes the connection. Bytes that the peer does not take are kept. `output`
+    /// is empty afterwards.
     pub(super) fn write<IO: AsyncWrite + Unpin>(
         &mut self,
         io: &mut IO,
@@ -114,6 +121,10 @@ impl Unsent {
         }
         output.clear();
         self.stall.after_write(before - self.len(), self.len(), now);
+        self.needs_flush |= self.len() < before;
+        if self.needs_flush && self.len() == 0 {
+            self.needs_flush = unbudgeted(cx, |cx| Pin::new(&mut *io).poll_flush(cx))?.is_pending();
+        }
         Ok(())
     }
 

@@ -292,7 +292,7 @@ where
     #[inline]
     fn flush(&mut self, now: Instant, cx: &mut Context<'_>) -> Result<(), End> {
         let before = self.unsent.len() + self.session.output_len();
-        if before > 0 {
+        if before > 0 || self.unsent.needs_flush() {
             self.unsent.write(&mut self.io, self.session.output_mut(), now, cx)?;
             self.session.after_write(before - self.unsent.len(), self.unsent.len(), || now);
         }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that fails panics")]
 mod backlog; // a long log that is committed in one step
 mod bad_input; // bytes that no server would send
+mod buffering; // connections that hold bytes until a flush
 mod catching_up; // followers that need snapshots
 mod durability; // deposed leaders, old snapshots, entries that cannot be applied
 mod economy; // messages, syncs and waits that a server does without

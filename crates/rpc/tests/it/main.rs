@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking")]
 
 mod baggage; // a process without a tracer
+mod buffering; // byte streams that hold bytes until a flush
 mod builders; // mistakes that the builders reject
 mod bursts; // many calls at once on one connection
 mod calls; // net/rpc calls, and what their errors say

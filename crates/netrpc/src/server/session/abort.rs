@@ -1,5 +1,5 @@
 //! Tells the peer of a session's abrupt end, on a connection whose closing the peer may not see.
-use std::{future::poll_fn, io, pin::Pin, task::Poll};
+use std::{future::poll_fn, io, task::Poll};
 
 use proconsul_yamux::Code;
 use tokio::io::AsyncWrite;
@@ -21,6 +21,6 @@ pub fn abort_session<IO: AsyncWrite + Unpin, S, F>(
     let mut output = std::mem::take(session.output_mut());
     poll_fn(move |cx| {
         unsent.write(&mut io, &mut output, now(), cx)?;
-        if unsent.len() > 0 { Poll::Pending } else { Pin::new(&mut io).poll_flush(cx) }
+        if unsent.len() > 0 || unsent.needs_flush() { Poll::Pending } else { Poll::Ready(Ok(())) }
     })
 }
