@@ -1,5 +1,6 @@
 //! Streams of requests and of replies, as users see them.
 pub(crate) mod frames; // the items of a stream on the wire
+mod queue; // the items between a sender and its stream
 mod sender; // the sending half of a stream
 pub(crate) mod turns; // lets a connection write before the producer computes
 
@@ -73,18 +74,22 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
     where
         P: AsyncFnOnce(&ItemSender<T, E>) -> Result<(), E> + for<'s> Producer<'s, T, E> + Send + 'static,
     {
-        let (sender, mut items, _) = ItemSender::new(Pace::AfterYield);
+        let (sender, items) = ItemSender::new(Pace::AfterYield);
         let mut producing = Box::pin(maybe_done(async move { producer.start(&sender).await }));
         Self::new(stream::poll_fn(move |cx| {
-            let _ends_the_items = producing.as_mut().poll(cx);
-            Poll::Ready(match ready!(items.poll_recv(cx)) {
+            if items.is_empty() {
+                // When the producer completes, it drops its sender, which ends the items.
+                let _ = producing.as_mut().poll(cx);
+            }
+            Poll::Ready(match ready!(items.poll_next(cx)) {
                 Some(item) => Some(Ok(item)),
                 None => producing.as_mut().take_output().and_then(Result::err).map(Err),
             })
         }))
     }
 
-    /// Creates a stream and its sender, which may move into a task or a thread. The channel buffers one item.
+    /// Creates a stream and its sender, which may move into a task or a thread. The channel buffers one item, or one for each of
+    /// several concurrent sends.
     ///
     /// The sender ends the stream with [`finish`](ItemSender::finish) or [`fail`](ItemSender::fail). If it is dropped without either, as
     /// when its task returns early, is aborted or panics, the stream ends with the error [`SenderDropped`].
@@ -106,11 +111,11 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
     where
         E: From<SenderDropped>,
     {
-        let (sender, mut items, mut end) = ItemSender::new(Pace::AfterBuffering);
+        let (sender, items) = ItemSender::new(Pace::AfterBuffering);
         let stream = Self::new(stream::poll_fn(move |cx| {
-            Poll::Ready(match ready!(items.poll_recv(cx)) {
+            Poll::Ready(match ready!(items.poll_next(cx)) {
                 Some(item) => Some(Ok(item)),
-                None => end.try_recv().unwrap_or_else(|_| Err(SenderDropped.into())).err().map(Err),
+                None => items.take_end().unwrap_or_else(|| Err(SenderDropped.into())).err().map(Err),
             })
         }));
         (sender, stream)

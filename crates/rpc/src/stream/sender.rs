@@ -1,19 +1,13 @@
 //! The sending half of a stream.
-use std::fmt;
+use std::{fmt, sync::Arc};
 
-use tokio::sync::{mpsc, oneshot};
-
+use super::queue::{ItemQueue, ItemReader};
 use crate::BoxError;
-
-/// Items that a sender may be ahead of its stream.
-const BUFFERED_ITEMS_MAX: usize = 1;
 
 /// The sending half of a stream, from [`Streaming::produce`](super::Streaming::produce) or [`Streaming::channel`](super::Streaming::channel).
 #[must_use = "a sender that is dropped without `finish` or `fail` ends its stream with an error"]
 pub struct ItemSender<T, E = BoxError> {
-    /// The stream reads it after the last item, when `items` has been dropped.
-    end: oneshot::Sender<Result<(), E>>,
-    items: mpsc::Sender<T>,
+    queue: Arc<ItemQueue<T, E>>,
     pace: Pace,
 }
 
@@ -26,24 +20,31 @@ pub(super) enum Pace {
 }
 
 impl<T, E> ItemSender<T, E> {
-    /// Returns a sender, with the receivers of its items and of its end.
-    pub(super) fn new(pace: Pace) -> (Self, mpsc::Receiver<T>, oneshot::Receiver<Result<(), E>>) {
-        let ((items, received), (end, ended)) = (mpsc::channel(BUFFERED_ITEMS_MAX), oneshot::channel());
-        (Self { end, items, pace }, received, ended)
+    pub(super) fn new(pace: Pace) -> (Self, ItemReader<T, E>) {
+        let (queue, reader) = ItemQueue::with_reader();
+        (Self { queue, pace }, reader)
     }
 
     /// Sends an item, and waits while the stream's reader is behind. The peer has not necessarily received the item when this returns. If
     /// the stream [is closed](Self::is_closed), the item is discarded.
+    ///
+    /// Several sends may run concurrently, for example rows and a heartbeat in `select!`. A send that is no longer polled blocks no other.
+    ///
+    /// If you drop the future of a [channel](super::Streaming::channel)'s send before it completes, its item is not sent. In
+    /// [`produce`](super::Streaming::produce), the item may be sent all the same.
     pub async fn send(&self, item: T) {
-        let _closed = self.items.send(item).await;
+        // A loop that sends to a closed stream never waits, and must still let other tasks run.
+        tokio::task::consume_budget().await;
+        self.queue.until_emptied().await;
+        self.queue.push(item);
         if self.pace == Pace::AfterYield {
-            let _taken = self.items.reserve().await;
+            self.queue.until_emptied().await;
         }
     }
 
     /// Ends the stream as complete, after the items that were sent.
     pub fn finish(self) {
-        let _closed = self.end.send(Ok(()));
+        self.queue.set_end(Ok(()));
     }
 
     /// Ends the stream with an error, after the items that were sent.
@@ -53,7 +54,7 @@ impl<T, E> ItemSender<T, E> {
     /// sender.fail("the database has gone");
     /// ```
     pub fn fail(self, error: impl Into<E>) {
-        let _closed = self.end.send(Err(error.into()));
+        self.queue.set_end(Err(error.into()));
     }
 
     /// Returns true if the stream was dropped. A task or a thread that holds the sender is not cancelled with the call, so it should check
@@ -69,12 +70,18 @@ impl<T, E> ItemSender<T, E> {
     /// # }
     /// ```
     pub fn is_closed(&self) -> bool {
-        self.items.is_closed()
+        self.queue.is_closed()
     }
 
     /// Waits until the stream [is closed](Self::is_closed).
     pub async fn closed(&self) {
-        self.items.closed().await;
+        self.queue.closed().await;
+    }
+}
+
+impl<T, E> Drop for ItemSender<T, E> {
+    fn drop(&mut self) {
+        self.queue.drop_sender();
     }
 }
 

@@ -33,6 +33,7 @@ mod plain_replies; // methods that return no `Result`
 mod schema; // schemas, and breaking changes
 mod schema_changes; // pairs of versions of one field
 mod schema_limits; // what a comparison cannot prove
+mod senders; // concurrent and cancelled sends of a stream
 mod shared_bytes; // large fields that are not copied
 mod standard; // standard MessagePack, and Python
 #[cfg(target_os = "linux")]
