@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use proconsul_router::{Destination, Outgoing, Persistence, SendError, internal::waits_for_news};
-use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method, is_repeatable};
+use proconsul_structs::{HasQueryMeta, HasQueryOptions, Method, RpcInfo, Token, is_repeatable};
 use proconsul_types::MethodRow;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};
@@ -112,7 +112,9 @@ impl Client {
     {
         let here = |cause| self.failed(M::ROW, cause);
         let body = proconsul_msgpack::to_vec(request).map_err(|error| here(Cause::Encode(Arc::new(error))))?;
-        let reply = self.call_raw(M::ROW, &body, options).await?;
+        let body =
+            if request.token().is_some_and(Token::is_set) { Cow::from(&body) } else { self.with_own_token(&body) };
+        let reply = self.send(M::ROW, &body, options).await?;
         proconsul_msgpack::from_bytes(&reply).map_err(|error| here(Cause::Decode(Arc::new(error))))
     }
 
@@ -136,6 +138,8 @@ impl Client {
 
     /// Calls a method with a body that is encoded already, and returns the reply as it came: one msgpack value each.
     ///
+    /// If the body's `Token` is empty, it gets the client's token. To relay a caller's request, decode it, and use [`call`](Self::call).
+    ///
     /// # Errors
     /// As [`call`](Self::call).
     pub async fn call_raw(
@@ -144,11 +148,19 @@ impl Client {
         body: &[u8],
         options: CallOptions,
     ) -> Result<Bytes, CallError> {
+        self.send(row, &self.with_own_token(body), options).await
+    }
+
+    /// Adds the client's token to an encoded request whose token is empty.
+    fn with_own_token<'b>(&self, body: &'b [u8]) -> Cow<'b, [u8]> {
+        self.0.options.token.as_ref().map_or(Cow::Borrowed(body), |token| token.add_to(body))
+    }
+
+    async fn send(&self, row: &'static MethodRow, body: &[u8], options: CallOptions) -> Result<Bytes, CallError> {
         let limit = match options.timeout {
             None => lifetime(row, body, &self.0.options),
             Some(limit) => Some(limit).filter(|limit| !limit.is_zero()),
         };
-        let body = &*self.0.options.token.as_ref().map_or(Cow::Borrowed(body), |token| token.add_to(body));
         let unsent = |cause| CallError { attempts: 0, has_reached_handler: false, ..self.failed(row, cause) };
         let began = Instant::now();
         let gate = self.0.gates.of(body);

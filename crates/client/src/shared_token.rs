@@ -7,8 +7,9 @@ use proconsul_structs::Token;
 
 /// Token that may change while a program runs. Clones are the same token.
 ///
-/// A client that has one in its [`Options`](crate::Options) sends it with every request that carries no token, including the requests of
-/// watches, sessions and locks, and the gRPC calls and views of a cluster. An open stream keeps the token that it began with.
+/// A client that has one in its [`Options`](crate::Options) sends it with every request whose token [was never set](Token::is_set),
+/// including the requests of watches, sessions and locks, and the gRPC calls and views of a cluster. An open stream keeps
+/// the token that it began with.
 #[derive(Clone, Debug, Default)]
 pub struct SharedToken(Arc<RwLock<Token>>);
 
@@ -46,10 +47,10 @@ impl SharedToken {
 /// Secret id of the anonymous token. Servers use it for a request whose token is empty.
 const ANONYMOUS: &str = "anonymous";
 
-/// Returns what a request carries for a token. An empty field is filled with the client's token, so an empty token that the caller has
-/// given must name the anonymous token.
+/// Returns what a request carries for a token if its type may be lost on the way, as in a subscription or through `call_raw`. An empty
+/// field is filled with the client's token there, so an empty token that is set must name the anonymous token.
 pub(crate) fn for_request(token: &Token) -> Token {
-    if proconsul_structs::__private::is_given_empty(token) { Token::new(ANONYMOUS) } else { token.clone() }
+    if token.is_set() && token.is_anonymous() { Token::new(ANONYMOUS) } else { token.clone() }
 }
 
 /// Position of the value of `Token` in a request, if that is an empty text, which is one byte. A request without the field takes no

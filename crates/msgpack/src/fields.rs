@@ -199,6 +199,10 @@ pub trait ReadFields<'de>: Fields + Default {
     /// # Errors
     /// An error of the field's type or of `from`.
     fn read_field<R: ReadNext<'de>>(&mut self, number: usize, from: &mut R) -> Result<bool, R::Error>;
+
+    /// Gives the fields with `#[wire(default = "path")]` their values, before the input is read.
+    #[inline]
+    fn set_defaults(&mut self) {}
 }
 
 /// A public structure whose crate compiles its msgpack codec.

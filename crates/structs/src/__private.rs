@@ -5,8 +5,8 @@ pub mod entry_fields; // fields that Consul has added to config entries
 
 use proconsul_msgpack::GoStr;
 
+pub use crate::json::zero::zero_encoding;
 use crate::registry::{self, TypeRow};
-pub use crate::{json::zero::zero_encoding, token::is_given_empty};
 
 /// The rows of each file of the registry, sorted by name.
 pub const PARTS: [&[TypeRow]; 5] = registry::PARTS;

@@ -7,7 +7,11 @@ use bytes::Bytes;
 use proconsul_msgpack::{Shape, Shaped};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::protobuf::{self, proto_messages};
+use crate::{
+    RpcInfo, Token,
+    protobuf::{self, proto_messages},
+    rpc::NO_TEXT,
+};
 
 proto_messages! {
     /// Answer of `AutoConfig.InitialConfiguration`: the agent's configuration, its certificate and its roots.
@@ -51,6 +55,17 @@ impl TryFrom<Bytes> for AutoConfigRequest {
     fn try_from(message: Bytes) -> Result<Self, BadMessage> {
         let datacenter = Self::parse(&message).map_err(BadMessage)?;
         Ok(Self { datacenter, message })
+    }
+}
+
+/// The request is never forwarded to another datacenter, and has a JWT in place of an ACL token.
+impl RpcInfo for AutoConfigRequest {
+    fn datacenter(&self) -> &proconsul_msgpack::GoStr {
+        &NO_TEXT
+    }
+
+    fn token(&self) -> Option<&Token> {
+        None
     }
 }
 

@@ -28,14 +28,17 @@ pub mod txn; // operations together
 use proconsul_msgpack::Shape;
 use proconsul_types::{MethodRow, internal::same_text};
 
-use crate::internal::{KeyringOp, KeyringRequest};
+use crate::{
+    RpcInfo,
+    internal::{KeyringOp, KeyringRequest},
+};
 
 pub use table::{METHOD_COUNT, METHODS};
 
 /// A net/rpc method with the types it carries.
 pub trait Method {
     /// Request that a client sends.
-    type Request;
+    type Request: RpcInfo;
     /// Reply that it gets when all went well.
     type Reply;
     /// The method's position in [`METHODS`].

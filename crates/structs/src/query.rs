@@ -8,6 +8,7 @@ use crate::{GoDuration, Map, Token, rpc::rpc_info};
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct QueryOptions {
     /// Token of the caller.
+    #[wire(default = "Token::missing")]
     pub token: Token,
     /// Index above which there is an answer: the server waits for it. Zero: it answers at once.
     pub min_query_index: u64,
@@ -68,6 +69,7 @@ impl QueryBackend {
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct WriteRequest {
     /// Token of the caller.
+    #[wire(default = "Token::missing")]
     pub token: Token,
 }
 

@@ -1,6 +1,7 @@
 //! The key/value store against our own server.
 use proconsul_client::{
-    Client, KV_VALUE_BYTES_MAX, KvError, Options, Session, SessionOptions, SharedToken, Transport, structs::Token,
+    Client, KV_VALUE_BYTES_MAX, KvError, Options, Session, SessionOptions, SharedToken, Transport,
+    structs::{Method, Token, kvs::KeyRequest, methods::kvs, query::QueryOptions},
 };
 
 use crate::support::{ROOT, start, start_with_acls};
@@ -67,6 +68,21 @@ async fn an_empty_token_is_anonymous_and_not_the_clients_own() {
     for error in [outsider.get("k").await.unwrap_err(), outsider.delete("k").await.unwrap_err()] {
         assert!(error.to_string().contains("Permission denied"), "{error}");
     }
+
+    let unset = KeyRequest { key: "k".into(), ..KeyRequest::default() };
+    let query_options = QueryOptions { token: Token::new(""), ..QueryOptions::default() };
+    let literal = KeyRequest { query_options, ..unset.clone() };
+    let encoded = proconsul_msgpack::to_vec(&unset).unwrap();
+    assert_eq!((&literal, proconsul_msgpack::to_vec(&literal).unwrap()), (&unset, encoded.clone()));
+    let without_field = proconsul_msgpack::to_vec(&std::collections::BTreeMap::from([("Key", "k")])).unwrap();
+    let [relayed, relayed_without_field] =
+        [&encoded, &without_field].map(|it| proconsul_msgpack::from_slice(it).unwrap());
+    for request in [literal, relayed, relayed_without_field] {
+        let error = gateway.call::<kvs::Get>(&request).await.unwrap_err();
+        assert!(format!("{error:?}").contains("Permission denied"), "{error:?}");
+    }
+    gateway.call::<kvs::Get>(&unset).await.unwrap();
+    gateway.call_raw(<kvs::Get as Method>::ROW, &encoded, Default::default()).await.unwrap();
 
     let session = Session::create(&gateway, server.node_name(), SessionOptions::default()).await.unwrap();
     assert!(session.lock("lock", "").await.unwrap().release().await.unwrap());

@@ -18,6 +18,8 @@ pub(crate) struct FieldInfo<'a> {
     pub(crate) nil_when_empty: bool,
     /// True for the string that the structure's unknown fields are attached to.
     pub(crate) is_carrier: bool,
+    /// The function that returns the value of the field if the input lacks it.
+    pub(crate) default: Option<Path>,
 }
 
 /// Form of a field on the wire.
@@ -71,6 +73,7 @@ impl<'a> FieldInfo<'a> {
             omit_empty: false,
             nil_when_empty: false,
             is_carrier: false,
+            default: None,
         };
         for attr in field.attrs.iter().filter(|attr| attr.path().is_ident("wire")) {
             for item in attr.parse_args_with(Punctuated::<Item, Token![,]>::parse_terminated)? {
@@ -85,6 +88,7 @@ impl<'a> FieldInfo<'a> {
             Item::Key(key) if key.value().is_empty() => return Err(Error::new(key.span(), "a key is never empty")),
             Item::Key(key) => self.key = key.value(),
             Item::With(name, path) if name == "with" => self.role = Role::With(path),
+            Item::With(name, path) if name == "default" => self.default = Some(path),
             Item::Flag(name) if name == "embed" => self.role = Role::Embed,
             Item::Flag(name) if name == "skip" => self.role = Role::Skip,
             Item::Flag(name) if name == "rest" => self.role = Role::Rest,
@@ -92,8 +96,7 @@ impl<'a> FieldInfo<'a> {
             Item::Flag(name) if name == "omit_empty" => self.omit_empty = true,
             Item::Flag(name) if name == "nil_when_empty" => self.nil_when_empty = true,
             Item::Flag(name) | Item::With(name, _) => {
-                let known =
-                    "a key in quotes, embed, skip, rest, carrier, omit_empty, nil_when_empty or with = \"path\"";
+                let known = "a key in quotes, embed, skip, rest, carrier, omit_empty, nil_when_empty, default = \"path\" or with = \"path\"";
                 return Err(Error::new(name.span(), format!("expected {known}")));
             }
         }

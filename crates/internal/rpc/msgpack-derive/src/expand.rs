@@ -179,6 +179,8 @@ impl Structure<'_> {
         let carrier::Code { items: carrier, write: write_carrier, read } =
             carrier::code(name, &self.fields, quote!(__p::#read_struct(#text, deserializer, place)));
         let precompiled = self.precompiled();
+        let set_defaults = self.set_defaults();
+        let call_set_defaults = set_defaults.is_some().then(|| quote!(__p::ReadFields::set_defaults(place);));
         quote! {
             #keeps_rest
             #carrier
@@ -212,6 +214,7 @@ impl Structure<'_> {
                 ) -> ::core::result::Result<bool, __R::Error> {
                     #read_field
                 }
+                #set_defaults
             }
             #[automatically_derived]
             impl #ser __serde::Serialize for #name #types #wheres {
@@ -239,6 +242,7 @@ impl Structure<'_> {
                 ) -> ::core::result::Result<Self, __D::Error> {
                     let mut out = <Self as ::core::default::Default>::default();
                     let place = &mut out;
+                    #call_set_defaults
                     #read?;
                     ::core::result::Result::Ok(out)
                 }
@@ -247,10 +251,21 @@ impl Structure<'_> {
                     deserializer: __D, place: &mut Self,
                 ) -> ::core::result::Result<(), __D::Error> {
                     *place = <Self as ::core::default::Default>::default();
+                    #call_set_defaults
                     #read
                 }
             }
         }
+    }
+
+    /// Returns the method `set_defaults`, if a field has the attribute `default`, or is embedded and so may have such fields.
+    fn set_defaults(&self) -> Option<TokenStream> {
+        let set = |FieldInfo { name, role, default, .. }: &FieldInfo<'_>| match role {
+            Role::Embed => Some(quote!(__p::ReadFields::set_defaults(&mut self.#name);)),
+            _ => default.as_ref().map(|default| quote!(self.#name = #default();)),
+        };
+        let steps: Vec<_> = self.wired().filter_map(set).collect();
+        (!steps.is_empty()).then(|| quote!(#[inline] fn set_defaults(&mut self) { #(#steps)* }))
     }
 
     /// Returns the implementation of `Precompiled`, for a structure that other crates can use and that is not generic.

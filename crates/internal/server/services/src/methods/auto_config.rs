@@ -6,17 +6,14 @@ use std::sync::Arc;
 
 use authorizer::Authorizer;
 pub use authorizer::{AutoConfigSettings, InvalidSettings};
-use proconsul_msgpack::GoStr;
 use proconsul_netrpc::{Fault, Registry};
 use proconsul_proto::{pbautoconf, pbconfig};
 use proconsul_structs::{
-    Method, RpcInfo, Token,
     auto_config::{AutoConfigRequest, AutoConfigResponse},
     methods::auto_config::InitialConfiguration,
 };
-use proconsul_types::{MethodRow, WireText, internal::GoQuoted};
+use proconsul_types::{WireText, internal::GoQuoted};
 use prost::Message;
-use serde::{Deserialize, Serialize};
 
 use crate::{
     Context, Failure, Services,
@@ -53,47 +50,21 @@ pub fn serve(registry: &mut Registry, services: &Arc<Services>, network: impl Ne
 pub fn add(methods: &mut Methods, network: impl Network) -> Result<(), InvalidSettings> {
     let authorizer = Authorizer::new(&methods.services().features.auto_config)?;
     let service = Arc::new(AutoConfig { authorizer, network: Box::new(network) });
-    let handler = future(move |services, _, Request(request)| Arc::clone(&service).configure(services, request));
-    let route = |services: &Services, request: &mut Request| {
-        check_datacenter(&services.context, &request.0).map(|()| Route::AsSent)
+    let handler = future(move |services, _, request| Arc::clone(&service).configure(services, request));
+    let route = |services: &Services, request: &mut AutoConfigRequest| {
+        check_datacenter(&services.context, request).map(|()| Route::AsSent)
     };
-    methods.add::<Configure>(handler.without_token().routed(route));
+    methods.add::<InitialConfiguration>(handler.without_token().routed(route));
     Ok(())
 }
 
 /// Registers the refusal of a server without `auto_config.authorization`.
 pub(crate) fn register(methods: &mut Methods) {
-    let refusal = immediate(|caller, Request(request)| {
+    let refusal = immediate(|caller, request| {
         check_datacenter(caller.context, &request)?;
         Err(WireText::AUTO_CONFIG_DISABLED.into())
     });
-    methods.add::<Configure>(refusal.without_token().routed(|_, _| Ok(Route::Here)));
-}
-
-/// [`InitialConfiguration`], with a request that can be routed.
-enum Configure {}
-
-impl Method for Configure {
-    type Request = Request;
-    type Reply = AutoConfigResponse;
-    const INDEX: u16 = InitialConfiguration::INDEX;
-    const ROW: &'static MethodRow = InitialConfiguration::ROW;
-}
-
-/// A request that is never forwarded to another datacenter, and has a JWT in place of an ACL token.
-#[derive(Serialize, Deserialize)]
-#[serde(transparent)]
-struct Request(AutoConfigRequest);
-
-impl RpcInfo for Request {
-    fn datacenter(&self) -> &GoStr {
-        static THIS_DATACENTER: GoStr = GoStr::EMPTY;
-        &THIS_DATACENTER
-    }
-
-    fn token(&self) -> Option<&Token> {
-        None
-    }
+    methods.add::<InitialConfiguration>(refusal.without_token().routed(|_, _| Ok(Route::Here)));
 }
 
 struct AutoConfig {
