@@ -81,6 +81,7 @@ impl<'de> Decoder<'de> {
                 unknown: 0,
                 serde_key_end: usize::MAX,
                 is_in_wire_struct: false,
+                failed_at: 0,
             },
         }
     }
@@ -171,6 +172,8 @@ pub(crate) struct Deserializer<'de> {
     serde_key_end: usize,
     /// True if the innermost open structure derives `Wire`.
     is_in_wire_struct: bool,
+    /// See [`Decoder::failed_at`].
+    failed_at: usize,
 }
 
 impl<'de> Deserializer<'de> {

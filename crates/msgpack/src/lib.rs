@@ -13,6 +13,7 @@ mod fields; // support for the derive's code
 mod go_str; // Go's string
 mod marker; // descriptor bytes
 pub mod nested; // a value inside one raw value
+mod path; // the path of a value that cannot be decoded
 mod reader; // reads scalars and lengths
 mod rest; // unknown fields, kept as they came
 mod scan; // finds the end of a value while its bytes arrive

@@ -11,7 +11,7 @@ use proconsul_compact::{
 };
 use proconsul_msgpack::{
     DecodeError, EncodeError, REQUEST_MEMORY_BYTES_MAX,
-    internal::{decoding_message, expanding_up_to},
+    internal::{decoding_message, expanding_up_to, from_slice_with_path, with_path},
 };
 use proconsul_netrpc::client::REPLY_BYTES_MAX;
 use serde::{Serialize, de::DeserializeOwned};
@@ -311,22 +311,23 @@ impl Codec {
         if !is_compact(bytes) {
             return self.decode_declared(bytes, limit);
         }
-        compact(bytes, limit.budget())
-            .map_err(|error| if error.is_too_large() { limit.exceeded() } else { error.into() })
+        compact(bytes, limit.budget()).map_err(|error| {
+            if error.is_too_large() { limit.exceeded() } else { with_path(&error, error.path()).into() }
+        })
     }
 
     #[inline(never)]
     fn decode_declared<T: DeserializeOwned>(self, bytes: &[u8], limit: Limit) -> Result<T> {
-        let decode = || expanding_up_to(limit.memory_bytes(), || proconsul_msgpack::from_slice(bytes));
+        let decode = || expanding_up_to(limit.memory_bytes(), || from_slice_with_path(bytes));
         let decoded = match (self.declared(), limit) {
             #[cfg(feature = "standard-msgpack")]
             (Self::Standard, _) => return standard::decode(bytes, limit),
             (_, Limit::Request(_)) => decoding_message(limit.memory_bytes(), decode),
             (_, Limit::Reply(_)) => decode(),
         };
-        decoded.map_err(|error| match error {
+        decoded.map_err(|(error, path)| match error {
             DecodeError::TooLarge | DecodeError::TooSparse => limit.exceeded(),
-            other => other.into(),
+            other => with_path(&other, &path).into(),
         })
     }
 }

@@ -3,7 +3,7 @@
 use serde::de::value::BorrowedBytesDeserializer;
 use serde::de::{self, DeserializeSeed, Visitor};
 
-use super::{Deserializer, EXPANSION_FREE, Result, memory};
+use super::{Decoder, Deserializer, EXPANSION_FREE, Result, memory};
 use crate::error::DecodeError;
 use crate::value::stored::is_decoding_stored;
 
@@ -26,7 +26,21 @@ pub(super) struct Items<'a, 'de> {
     pub(super) parts: Parts,
 }
 
-impl Deserializer<'_> {
+impl Decoder<'_> {
+    /// Returns the offset of the innermost element or field that has failed to decode, or 0.
+    pub(crate) fn failed_at(&self) -> usize {
+        self.de.failed_at
+    }
+}
+
+impl<'de> Deserializer<'de> {
+    /// Reads an element or a field, and notes its offset if that fails. The values within it begin later, so the largest offset is the cause.
+    #[inline]
+    fn inner_value<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value> {
+        let start = self.r.at();
+        seed.deserialize(&mut *self).inspect_err(|_| self.failed_at = self.failed_at.max(start))
+    }
+
     /// Returns a size hint, at most one element for each remaining byte.
     fn hint(&self, left: u64) -> usize {
         self.r.rest().len().min(usize::try_from(left).unwrap_or(usize::MAX))
@@ -46,7 +60,7 @@ impl<'de> Items<'_, 'de> {
     fn part<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value> {
         let is_free = const { !std::mem::needs_drop::<T::Value>() } && !self.parts.keyed && memory::plain_is_free();
         let start = if is_free { self.de.r.at() } else { self.begin_part()? };
-        let value = seed.deserialize(&mut *self.de)?;
+        let value = self.de.inner_value(seed)?;
         if self.parts.many && size_of::<T::Value>() > EXPANSION_FREE {
             self.count_expansion(start, size_of::<T::Value>())?;
         }
@@ -137,7 +151,7 @@ impl<'de> de::MapAccess<'de> for FieldItems<'_, 'de> {
     #[inline]
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
         *self.left = self.left.saturating_sub(1);
-        seed.deserialize(&mut *self.de)
+        self.de.inner_value(seed)
     }
 
     fn size_hint(&self) -> Option<usize> {

@@ -1,7 +1,7 @@
 //! Standard MessagePack by `rmp-serde`, within the limits that Consul's dialect has.
 use std::{cell::Cell, fmt};
 
-use proconsul_msgpack::{DEPTH_MAX, EncodeError};
+use proconsul_msgpack::{DEPTH_MAX, EncodeError, internal::with_path};
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{DeserializeOwned, DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor},
@@ -28,7 +28,8 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8], limit: Limit) -> Result<
     if census.deserialize(&mut deserializer).is_ok() {
         return Err("a second value follows the first".into());
     }
-    Ok(rmp_serde::from_slice(bytes)?)
+    let decoded = serde_path_to_error::deserialize(&mut rmp_serde::Deserializer::from_read_ref(bytes));
+    decoded.map_err(|error| with_path(error.inner(), &error.path().to_string()).into())
 }
 
 /// Counts the entries of maps, and the elements of lists other than numbers and bools. Its value is true for a number or a bool.

@@ -11,6 +11,7 @@ mod coding; // large and slow messages
 mod compile_errors; // mistakes in a service's declaration
 mod connecting; // the wait for a connection at start-up
 mod engine; // balancing, suspicion and retries, over simulated links
+mod error_paths; // the field that an error of decoding names
 mod exact_values; // values that one of their representations would change
 mod failover; // lost, stopped and discovered servers
 mod fixture; // the services under test

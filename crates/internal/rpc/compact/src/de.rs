@@ -212,7 +212,7 @@ impl<'de> Decoder<'de> {
     #[inline]
     fn list<V: Visitor<'de>, const IS_OPEN: bool>(&mut self, count: usize, visitor: V) -> Result<V::Value> {
         self.within(|decoder| {
-            let mut elements = Elements::<IS_OPEN> { decoder, left: count };
+            let mut elements = Elements::<IS_OPEN> { decoder, count, left: count };
             let value = visitor.visit_seq(&mut elements)?;
             all_read(elements.left).map(|()| value)
         })
@@ -272,7 +272,7 @@ impl<'de> Decoder<'de> {
             return self.list::<V, false>(fields.len(), visitor);
         }
         self.within(|decoder| {
-            let mut known = KnownFields { decoder, names: fields, left: fields.len() };
+            let mut known = KnownFields { decoder, names: fields, name: "", left: fields.len() };
             let result = visitor.visit_map(&mut known);
             match result {
                 Ok(_) => all_read(known.left)?,

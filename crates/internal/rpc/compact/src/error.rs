@@ -1,7 +1,7 @@
 //! Why a message cannot be decoded or encoded.
 use std::{cell::Cell, fmt::Display};
 
-use proconsul_msgpack::{DEPTH_MAX, EncodeError};
+use proconsul_msgpack::{DEPTH_MAX, EncodeError, internal::PathStep};
 use serde::de::{Expected, Unexpected};
 
 use crate::compare::hash;
@@ -38,8 +38,15 @@ impl serde::ser::Error for BoxedError {
 
 /// A message is not a value of the wanted type. It is one pointer, so that the results of small values stay in registers.
 #[derive(Debug, thiserror::Error)]
-#[error(transparent)]
-pub struct DecodeError(Box<Cause>);
+#[error("{}", .0.cause)]
+pub struct DecodeError(Box<Located>);
+
+#[derive(Debug)]
+struct Located {
+    cause: Cause,
+    /// See [`DecodeError::path`].
+    path: String,
+}
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Cause {
@@ -88,11 +95,25 @@ pub(crate) enum Cause {
 impl DecodeError {
     /// Returns true if the value would exceed its [`Budget`](crate::Budget).
     pub fn is_too_large(&self) -> bool {
-        matches!(*self.0, Cause::TooLarge)
+        matches!(self.0.cause, Cause::TooLarge)
+    }
+
+    /// Returns the path of the value that has failed, such as `.items[3].count`. Under `tag`, `untagged` and `flatten`, serde decodes from
+    /// its own buffer, so the path ends at the value with that attribute.
+    pub fn path(&self) -> &str {
+        &self.0.path
+    }
+
+    /// Puts the step from the failed value's container in front of the path.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn at(mut self, step: PathStep<'_>) -> Self {
+        self.0.path.insert_str(0, &step.to_string());
+        self
     }
 
     /// Explains the error of a pass that had keys as texts. `with_numbers` is the error of the pass before it.
-    pub(crate) fn with_keys_as_text(self, with_numbers: Option<String>) -> Self {
+    pub(crate) fn with_keys_as_text(mut self, with_numbers: Option<String>) -> Self {
         let earlier = match with_numbers {
             _ if self.is_too_large() => return self,
             Some(earlier) if earlier == self.to_string() => return self,
@@ -100,7 +121,8 @@ impl DecodeError {
             None => String::new(),
         };
         let remedy = "under `tag`, `untagged` and `flatten`, read a map's keys as the type that they were sent as";
-        Cause::Text(format!("{earlier}with numeric keys as strings: {self} ({remedy})")).into()
+        self.0.cause = Cause::Text(format!("{earlier}with numeric keys as strings: {self} ({remedy})"));
+        self
     }
 }
 
@@ -160,7 +182,7 @@ impl From<Cause> for DecodeError {
     #[cold]
     #[inline(never)]
     fn from(cause: Cause) -> Self {
-        Self(Box::new(cause))
+        Self(Box::new(Located { cause, path: String::new() }))
     }
 }
 

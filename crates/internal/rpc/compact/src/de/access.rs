@@ -1,7 +1,7 @@
 //! The parts of lists, maps, records and enums, for serde's access traits.
 use std::mem::needs_drop;
 
-use proconsul_msgpack::EXPANSION_FREE;
+use proconsul_msgpack::{EXPANSION_FREE, internal::PathStep};
 use serde::{
     Deserializer,
     de::{DeserializeSeed, EnumAccess, Error, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor},
@@ -19,7 +19,15 @@ const FREE_NAME_BYTES: usize = 64;
 /// The elements of a list, or the fields of a record by position.
 pub(super) struct Elements<'a, 'de, const IS_OPEN: bool> {
     pub(super) decoder: &'a mut Decoder<'de>,
+    pub(super) count: usize,
     pub(super) left: usize,
+}
+
+impl<'de, const IS_OPEN: bool> Elements<'_, 'de, IS_OPEN> {
+    #[inline]
+    fn element<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value> {
+        seed.deserialize(&mut *self.decoder).map_err(|error| error.at(PathStep::Index(self.count - self.left - 1)))
+    }
 }
 
 impl<'de, const IS_OPEN: bool> SeqAccess<'de> for Elements<'_, 'de, IS_OPEN> {
@@ -32,10 +40,10 @@ impl<'de, const IS_OPEN: bool> SeqAccess<'de> for Elements<'_, 'de, IS_OPEN> {
         }
         self.left -= 1;
         if const { !IS_OPEN || !(needs_drop::<T::Value>() || size_of::<T::Value>() > EXPANSION_FREE) } {
-            return seed.deserialize(&mut *self.decoder).map(Some);
+            return self.element(seed).map(Some);
         }
         let before = self.decoder.reader.rest;
-        let value = seed.deserialize(&mut *self.decoder)?;
+        let value = self.element(seed)?;
         let encoded = &before[..before.len() - self.decoder.reader.rest.len()];
         if needs_drop::<T::Value>() {
             self.decoder.budget.charge_owning(size_of::<T::Value>(), encoded)?;
@@ -56,6 +64,8 @@ impl<'de, const IS_OPEN: bool> SeqAccess<'de> for Elements<'_, 'de, IS_OPEN> {
 pub(super) struct KnownFields<'a, 'de> {
     pub(super) decoder: &'a mut Decoder<'de>,
     pub(super) names: &'static [&'static str],
+    /// The name whose value comes next.
+    pub(super) name: &'static str,
     /// The number of values that are not read yet.
     pub(super) left: usize,
 }
@@ -65,13 +75,15 @@ impl<'de> MapAccess<'de> for KnownFields<'_, 'de> {
 
     #[inline]
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>> {
-        self.names.split_off_first().map(|name| seed.deserialize(Name::readable(name))).transpose()
+        let Some(name) = self.names.split_off_first() else { return Ok(None) };
+        self.name = name;
+        seed.deserialize(Name::readable(name)).map(Some)
     }
 
     #[inline]
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
         self.left = self.left.saturating_sub(1);
-        seed.deserialize(&mut *self.decoder)
+        seed.deserialize(&mut *self.decoder).map_err(|error| error.at(PathStep::Name(self.name)))
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -108,6 +120,8 @@ pub(super) struct Entries<'a, 'de> {
     is_open: bool,
     /// The current entry is being read for the second time.
     is_repeating: bool,
+    /// The key whose value comes next.
+    key: PathStep<'de>,
 }
 
 impl<'a, 'de> Entries<'a, 'de> {
@@ -117,7 +131,8 @@ impl<'a, 'de> Entries<'a, 'de> {
             Head::Map(count) => (count, None),
             other => return Err(other.unexpected(if is_open { "a map" } else { "a structure" })),
         };
-        Ok(Self { start: decoder.reader.rest.len(), decoder, names, left, is_open, is_repeating: false })
+        let (start, key) = (decoder.reader.rest.len(), PathStep::Key(&[]));
+        Ok(Self { start, decoder, names, left, is_open, is_repeating: false, key })
     }
 
     pub(super) fn into_variant(self) -> Result<Self> {
@@ -159,8 +174,10 @@ impl<'a, 'de> Entries<'a, 'de> {
         let rest = self.decoder.reader.rest;
         if self.names.is_some() || matches!(rest, [m::FIXSTR..=m::FIXSTR_LAST | m::STR8..=m::STR32, ..]) {
             let text = self.name()?;
+            self.key = PathStep::Name(text);
             return seed.deserialize(Name { text, binary, has_asked: Some(&self.decoder.has_asked) });
         }
+        self.key = PathStep::Key(rest);
         (self.decoder.key_at, self.decoder.map_at) = (rest.len(), self.start);
         if self.is_open {
             return seed.deserialize(&mut *self.decoder);
@@ -182,7 +199,7 @@ impl<'de> MapAccess<'de> for Entries<'_, 'de> {
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
         self.left = self.left.saturating_sub(1);
         let (before, repeat_from) = (self.decoder.reader.rest.len(), self.decoder.repeat_from.take());
-        let value = seed.deserialize(&mut *self.decoder)?;
+        let value = seed.deserialize(&mut *self.decoder).map_err(|error| error.at(self.key))?;
         if self.is_open {
             self.decoder.budget.charge_element(size_of::<V::Value>(), before - self.decoder.reader.rest.len(), true)?;
         }

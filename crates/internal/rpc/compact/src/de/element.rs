@@ -1,7 +1,7 @@
 //! The elements of a packed list, or of a byte string. A type gets each as the decoder gives it a number or a row of a plain list.
 use std::mem::needs_drop;
 
-use proconsul_msgpack::EXPANSION_FREE;
+use proconsul_msgpack::{EXPANSION_FREE, internal::PathStep};
 use serde::{
     Deserialize, Deserializer,
     de::{DeserializeSeed, SeqAccess, Visitor},
@@ -148,19 +148,28 @@ impl<'de, const KIND: u16> SeqAccess<'de> for PackedElements<'_, 'de, KIND> {
 
     #[inline]
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
-        self.next::<T::Value>()?.map(|element| seed.deserialize(element)).transpose()
+        let value = self.next::<T::Value>()?.map(|element| seed.deserialize(element)).transpose();
+        value.map_err(|error| in_last_element(error, self.list.kind, self.read))
     }
 
     /// The default has a further call, which is often not inlined for a row.
     #[inline]
     fn next_element<T: Deserialize<'de>>(&mut self) -> Result<Option<T>> {
-        self.next::<T>()?.map(T::deserialize).transpose()
+        let value = self.next::<T>()?.map(T::deserialize).transpose();
+        value.map_err(|error| in_last_element(error, self.list.kind, self.read))
     }
 
     #[inline]
     fn size_hint(&self) -> Option<usize> {
         Some(self.rest().map_or(0, Packed::len))
     }
+}
+
+/// Adds an element's index to the path of its error. The element ends after `read` bytes of a list of this kind.
+#[cold]
+#[inline(never)]
+fn in_last_element(error: DecodeError, kind: Kind, read: usize) -> DecodeError {
+    error.at(PathStep::Index(read / kind.stride() - 1))
 }
 
 /// The first element of `list`.
