@@ -16,7 +16,8 @@ use crate::{
 /// A value that clients can watch, like a `tokio::sync::watch` channel across the network. Return a clone of it from a `#[rpc(watch)]`
 /// method. All clones share the same value.
 ///
-/// A client gets the latest value, and may skip intermediate values. Waiting clients share the work of encoding a change.
+/// A client gets the latest value, and may skip intermediate values. Waiting clients share the work of encoding a change, and the value
+/// is not serialized while no client waits.
 ///
 /// After a failover, a client gets the new server's value if that differs, even if it is older. If your servers replicate their state,
 /// publish it with [`set_at`](Self::set_at). A client then waits for a lagging server to catch up, and never sees an older version.
@@ -30,8 +31,8 @@ struct Shared<T> {
 }
 
 struct Publication<T> {
-    version: Version,
-    /// The forms that clients have asked for.
+    index: u64,
+    /// The forms that clients have asked for. A change drops those for which no query waits.
     forms: Vec<Form<T>>,
 }
 
@@ -125,7 +126,7 @@ impl Published {
 impl<T: Serialize> Watched<T> {
     /// Creates a watched value.
     pub fn new(value: T) -> Self {
-        let current = Publication { version: Version::of(0, &value), forms: Vec::new() };
+        let current = Publication { index: 0, forms: Vec::new() };
         Self(Arc::new(Shared { value: Mutex::new(value), current: Mutex::new(current) }))
     }
 
@@ -193,20 +194,24 @@ impl<T: Serialize> Watched<T> {
     }
 
     fn index(&self) -> u64 {
-        self.0.current.lock().version.index
+        self.0.current.lock().index
     }
 
     fn publish(&self, index: u64, value: &T) {
-        let version = Version::of(index, value);
         let forms: Vec<_> = {
             let mut current = self.0.current.lock();
-            if std::mem::replace(&mut current.version, version) == version {
-                return;
-            }
+            current.index = index;
+            current.forms.retain(|form| form.published.receiver_count() > 0);
             current.forms.iter().map(|form| (form.codec, form.encode, form.published.clone())).collect()
         };
+        if forms.is_empty() {
+            return;
+        }
+        let version = Version::of(index, value);
         for (codec, encode, published) in forms {
-            published.send_replace(encode(codec, version, value));
+            if published.borrow().version != version {
+                published.send_replace(encode(codec, version, value));
+            }
         }
     }
 }
@@ -216,7 +221,7 @@ impl<T: Message> Watched<T> {
         let published = self.receiver(codec).unwrap_or_else(|| {
             let value = self.0.value.lock();
             self.receiver(codec).unwrap_or_else(|| {
-                let version = self.0.current.lock().version;
+                let version = Version::of(self.index(), &*value);
                 let (published, receiver) = watch::channel(Published::new(codec, version, &*value));
                 self.0.current.lock().forms.push(Form { codec, encode: Published::new, published });
                 receiver
@@ -244,7 +249,7 @@ impl<T: Serialize + Default> Default for Watched<T> {
 
 impl<T> fmt::Debug for Watched<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watched").field("version", &self.0.current.lock().version).finish_non_exhaustive()
+        f.debug_struct("Watched").field("index", &self.0.current.lock().index).finish_non_exhaustive()
     }
 }
 

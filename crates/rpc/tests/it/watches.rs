@@ -97,3 +97,31 @@ async fn a_query_waits_outside_the_layers_and_passes_them_again_before_a_change_
     node.value.set(1);
     assert_not_run(changes.changed().await, "revoked");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_value_is_not_serialized_while_nobody_watches() {
+    use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+    static SERIALIZATIONS: AtomicUsize = AtomicUsize::new(0);
+
+    #[derive(serde::Deserialize)]
+    struct Counted(u64);
+
+    impl serde::Serialize for Counted {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            SERIALIZATIONS.fetch_add(1, SeqCst);
+            serializer.serialize_newtype_struct("Counted", &self.0)
+        }
+    }
+
+    let value = proconsul_rpc::Watched::new(Counted(0));
+    let served = value.clone();
+    let method = proconsul_rpc::Method::watch("Table.Rows", move |_, _: u8| std::future::ready(Ok(served.clone())));
+    let client = proconsul_rpc::Client::mock(method).await.unwrap();
+    let mut changes = client.watch::<_, Counted>("Table.Rows", 0_u8);
+    for last in [10, 20] {
+        (last - 9..=last).for_each(|index| assert!(value.set_at(index, Counted(index))));
+        assert_eq!(SERIALIZATIONS.load(SeqCst), 0);
+        assert_eq!(changes.changed().await.unwrap().0, last);
+        assert!(SERIALIZATIONS.swap(0, SeqCst) > 0);
+    }
+}
