@@ -7,7 +7,7 @@ use rustls_pki_types::{ServerName, UnixTime};
 use crate::{
     Place, Policy, Settings,
     configs::{Configs, Listener},
-    error_text::in_words,
+    error_text::{date_of, in_words},
     limits::Usage,
     peer::PeerCertificate,
     pool::has_name,
@@ -30,6 +30,21 @@ pub(crate) fn concerns(configs: &Configs, now: SystemTime) -> Vec<String> {
     all
 }
 
+/// Returns the warnings for a user's service. Of its peers, it knows only that they check the dates of its certificate.
+pub(crate) fn of_service(configs: &Configs, now: SystemTime) -> Vec<String> {
+    let leaf = configs.internal_rpc.own.as_ref().and_then(|own| PeerCertificate::of(&own.cert));
+    Vec::from_iter(
+        leaf.filter(|leaf| !leaf.good_at(now)).map(|leaf| format!("the certificate {}", outside_dates(&leaf))),
+    )
+}
+
+fn outside_dates(leaf: &PeerCertificate) -> String {
+    let (from, until) = (date_of(leaf.not_before), date_of(leaf.not_after));
+    format!(
+        "has expired or is not yet good: peers refuse it; replace it, or compare the clocks (it is valid from {from} until {until})"
+    )
+}
+
 fn of(
     policy: &Policy,
     listener: &Listener,
@@ -49,8 +64,8 @@ fn of(
     }));
     let Some([leaf, intermediates @ ..]) = listener.own.as_ref().map(|own| own.cert.as_slice()) else { return all };
     let facts = PeerCertificate::parse(leaf).ok();
-    if facts.as_ref().is_some_and(|facts| !facts.good_at(now)) {
-        all.push("the certificate of cert_file has expired or is not yet good: peers refuse it; replace it".into());
+    if let Some(facts) = facts.as_ref().filter(|facts| !facts.good_at(now)) {
+        all.push(format!("the certificate of cert_file {}", outside_dates(facts)));
     } else if let Some(pool) = &listener.combined {
         let purpose = |error: &Error| matches!(error, Error::InvalidCertificate(CertificateError::InvalidPurpose));
         match pool.verify(leaf, intermediates, Usage::Server, unix) {

@@ -31,7 +31,7 @@ pub(crate) struct Source {
     /// Wherever a client certificate is demanded, a client may also show none.
     pub(crate) admits_anonymous_clients: bool,
     pub(crate) internal_rpc: Arc<Material>,
-    grpc: Arc<Material>,
+    pub(crate) grpc: Arc<Material>,
 }
 
 /// Configurations that are derived from a [`Source`].

@@ -127,6 +127,16 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// Returns the text for a user's service, which has none of Consul's configuration keys.
+    pub(crate) fn for_service(&self) -> String {
+        match self {
+            Self::KeyPair { cert, key, why } => {
+                format!("Failed to load cert/key pair: {why} (the files {} and {})", cert.display(), key.display())
+            }
+            other => other.to_string(),
+        }
+    }
+
     /// Returns the error for this fault at `place`.
     pub(crate) fn at(self, place: Place) -> LoadError {
         LoadError { place, fault: self }

@@ -110,9 +110,17 @@ fn algorithm(id: &[u8]) -> &'static str {
     known.map_or("an algorithm that is not taken here", |(_, name)| name)
 }
 
+/// Formats a time with its time of day, without which nobody could compare two clocks.
 fn date(moment: UnixTime) -> String {
     let moment = i64::try_from(moment.as_secs()).ok().and_then(|secs| OffsetDateTime::from_unix_timestamp(secs).ok());
-    moment.map_or_else(|| "a day that no calendar has".into(), |moment| moment.date().to_string())
+    let Some(moment) = moment else { return "a day that no calendar has".into() };
+    let (hour, minute, second) = moment.to_hms();
+    format!("{} {hour:02}:{minute:02}:{second:02} UTC", moment.date())
+}
+
+/// As [`date`], for a time of the system's clock.
+pub(crate) fn date_of(moment: std::time::SystemTime) -> String {
+    date(UnixTime::since_unix_epoch(moment.duration_since(std::time::UNIX_EPOCH).unwrap_or_default()))
 }
 
 /// Explains an alert of the peer.

@@ -22,7 +22,7 @@ impl ExpiryThresholds {
     /// An expiry is neither logged nor measured.
     pub const OFF: Self = Self(None);
 
-    /// Logs a warning from `warning` on, and an error from `critical` on. For a short-lived certificate they shrink to 40 % and 10 % of
+    /// Logs a warning from `warning` on, and an error from `critical` on. For a short-lived certificate they shrink to 30 % and 10 % of
     /// its validity.
     pub const fn new(warning: Duration, critical: Duration) -> Self {
         Self(Some([warning, critical]))
@@ -35,7 +35,7 @@ impl ExpiryThresholds {
         let tenth = expiry.not_after.duration_since(expiry.not_before).unwrap_or_default() / 10;
         Some(match expiry.not_after.duration_since(now).unwrap_or_default() {
             left if left < critical.min(tenth) => Urgency::Critical,
-            left if left < warning.min(tenth * 4) => Urgency::Warning,
+            left if left < warning.min(tenth * 3) => Urgency::Warning,
             _ => Urgency::None,
         })
     }
@@ -92,11 +92,11 @@ impl Expiry {
         self.seconds_left(now) / DAY_SECS as i64
     }
 
-    /// Returns true if the certificate should be replaced: it has less than 28 days left, or less than 40 % of its validity if
-    /// that is shorter. Consul warns at the same time.
+    /// Returns true if the certificate should be replaced: it has less than 28 days left, or less than 30 % of its validity if
+    /// that is shorter. The usual issuers renew a certificate when a third of its validity is left, so by then a renewal has been missed.
     pub fn soon(&self, now: SystemTime) -> bool {
         let life = self.not_after.duration_since(self.not_before).unwrap_or_default();
-        let warn = Self::WARN_BEFORE.min(life / 10 * 4);
+        let warn = Self::WARN_BEFORE.min(life / 10 * 3);
         self.seconds_left(now) < i64::try_from(warn.as_secs()).unwrap_or(i64::MAX)
     }
 }
@@ -114,7 +114,8 @@ mod tests {
             (365, 29, Urgency::Warning),
             (365, 6, Urgency::Critical),
             (10, 6, Urgency::None),
-            (10, 3, Urgency::Warning),
+            (9, 3, Urgency::None),
+            (10, 2, Urgency::Warning),
             (10, 0, Urgency::Critical),
         ] {
             let not_before = SystemTime::UNIX_EPOCH;

@@ -14,3 +14,8 @@ pub use crate::{
     tls::TlsExt,
     verify::{ServerVerifier, proves_tls12, proves_tls13},
 };
+
+/// Returns the text of a fault for a user's service, which has none of Consul's configuration keys.
+pub fn fault_for_service(fault: &crate::Fault) -> String {
+    fault.for_service()
+}

@@ -28,6 +28,7 @@ mod pool; // trusted CAs and verification of chains
 mod presented; // rewrites certificates that Go accepts and webpki refuses
 mod provider; // cryptography and cipher suites
 mod recheck; // verifies the peers of open connections again
+mod renewal; // keeps a valid certificate in place of one outside its dates
 mod resumed; // declines sessions whose certificates are no longer valid
 mod settings; // the `tls` stanza
 mod target; // verifies the targets of health checks

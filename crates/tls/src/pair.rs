@@ -37,6 +37,12 @@ pub(crate) struct Pair {
     key: PrivateKeyDer<'static>,
 }
 
+impl Clone for Pair {
+    fn clone(&self) -> Self {
+        Self { chain: self.chain.clone(), key: self.key.clone_key() }
+    }
+}
+
 impl Pair {
     /// Reads the chain and the key from their PEM texts. [`Pair::certified`] checks that they match.
     ///

@@ -1,7 +1,10 @@
 //! Current configurations, swapped on reload.
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::SystemTime,
 };
 
@@ -17,6 +20,7 @@ use crate::{
     configs::{Configs, Source},
     create::{Pair, keys::pem},
     files::CERTIFICATE,
+    renewal::HeldBack,
 };
 
 /// Certificates, CAs and policies, and every rustls configuration derived from them. Clones share them.
@@ -31,6 +35,9 @@ struct Inner {
     current: ArcSwap<Configs>,
     /// Held while a new generation is built, so that concurrent changes do not undo each other.
     reloading: Mutex<()>,
+    held_back: Mutex<Option<HeldBack>>,
+    /// See [`TlsExt::belong_to_service`].
+    is_of_service: AtomicBool,
     expiry_thresholds: Mutex<crate::ExpiryThresholds>,
     #[cfg(feature = "tokio")]
     reloads: tokio::sync::watch::Sender<()>,
@@ -55,6 +62,8 @@ impl Tls {
         Ok(Self(Arc::new(Inner {
             current: ArcSwap::from_pointee(configs),
             reloading: Mutex::new(()),
+            held_back: Mutex::default(),
+            is_of_service: AtomicBool::new(false),
             expiry_thresholds: Mutex::default(),
             #[cfg(feature = "tokio")]
             reloads: tokio::sync::watch::Sender::new(()),
@@ -63,6 +72,8 @@ impl Tls {
 
     /// Reads the files again. All listeners and dials use the new certificates from then on, and earlier sessions are not
     /// resumed. If the files are unchanged, nothing is swapped.
+    ///
+    /// A valid certificate is not replaced by one that has expired or has not begun. The watch takes an early one once it begins.
     ///
     /// # Errors
     /// As [`Tls::load`]; the old configurations stay in use then.
@@ -130,6 +141,7 @@ impl Tls {
         Ok(())
     }
 
+    #[allow(clippy::disallowed_methods, reason = "a reload is about the time at which it reads the files")]
     fn make(&self, of: impl FnOnce(&Configs) -> (Settings, Automatic)) -> Result<bool, LoadError> {
         // The lock guards no data, so a panic leaves nothing half done.
         let _reloading = self.0.reloading.lock().unwrap_or_else(PoisonError::into_inner);
@@ -138,6 +150,7 @@ impl Tls {
         let made = Source::read(settings, automatic, before.source.mesh.clone(), before.source.curves.clone())
             .and_then(|mut source| {
                 source.admits_anonymous_clients = before.source.admits_anonymous_clients;
+                self.note_held_back(source.keep_valid_certificates(&before.source, SystemTime::now()));
                 let changed = source != before.source;
                 changed.then(|| Configs::new(source)).transpose()
             });
@@ -150,6 +163,24 @@ impl Tls {
         let Some(configs) = made? else { return Ok(false) };
         self.swap(configs);
         Ok(true)
+    }
+
+    fn note_held_back(&self, held_back: Option<HeldBack>) {
+        let earlier =
+            std::mem::replace(&mut *self.0.held_back.lock().unwrap_or_else(PoisonError::into_inner), held_back);
+        if let Some(new) = held_back.filter(|_| held_back != earlier) {
+            new.log();
+        }
+    }
+
+    /// Returns true if the files have a certificate that the last reload has not taken because of its dates.
+    #[cfg(feature = "tokio")]
+    pub(crate) fn holds_back(&self) -> bool {
+        self.0.held_back.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
+    pub(crate) fn is_of_service(&self) -> bool {
+        self.0.is_of_service.load(Relaxed)
     }
 
     #[cfg_attr(not(feature = "tokio"), expect(unused_variables, reason = "only tokio has receivers"))]
@@ -228,7 +259,8 @@ impl Tls {
     /// Returns warnings, one line each: certificates that peers will refuse, and settings that are not used. Consul starts in all
     /// of these cases without a warning. The watch logs them when it begins; so does each reload that swaps something.
     pub fn concerns(&self, now: SystemTime) -> Vec<String> {
-        concerns::concerns(&self.0.current.load(), now)
+        let configs = self.0.current.load();
+        if self.is_of_service() { concerns::of_service(&configs, now) } else { concerns::concerns(&configs, now) }
     }
 
     /// Returns the files and folders to watch. Those in `ca_path` are listed anew.
@@ -263,6 +295,10 @@ pub trait TlsExt {
     /// The provider fails; the old configurations stay in use then.
     fn admit_anonymous_clients(&self) -> Result<(), LoadError>;
 
+    /// Declares that these are the certificates of a user's service, and not of a node. Its logs then name none of Consul's keys, and
+    /// assume neither that one certificate serves both roles, nor that the peers have the same CAs.
+    fn belong_to_service(&self);
+
     /// Returns the configuration that replaces [`Incoming::Grpc`] for a client that dials the peering name; `None` for any other
     /// name. It asks for no client certificate, as peers prove themselves by secrets.
     fn incoming_peering(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>>;
@@ -282,6 +318,10 @@ impl TlsExt for Tls {
 
     fn admit_anonymous_clients(&self) -> Result<(), LoadError> {
         self.change(|source| source.admits_anonymous_clients = true)
+    }
+
+    fn belong_to_service(&self) {
+        self.0.is_of_service.store(true, Relaxed);
     }
 
     fn incoming_peering(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>> {

@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval},
 };
 
-use crate::{LoadError, Tls, expiry::Urgency};
+use crate::{LoadError, Tls, error_text::date_of, expiry::Urgency};
 
 /// Default interval between checks of the files.
 pub const EVERY: Duration = Duration::from_secs(5);
@@ -44,7 +44,9 @@ pub async fn watch(tls: Tls, every: Duration) {
             (watch, look)
         });
         let Ok((same, look)) = looked.await else {
-            tracing::error!("the watch on the certificate files failed and stopped; reload with SIGHUP from now on");
+            tracing::error!(
+                "the watch on the certificate files has failed and stopped, so their changes are no longer noticed"
+            );
             return;
         };
         watch = same;
@@ -56,6 +58,7 @@ pub async fn watch(tls: Tls, every: Duration) {
             }
             Look::Mended => tracing::info!("the certificates' files are again as they were loaded"),
             Look::Failed(error) => {
+                let error = if tls.is_of_service() { error.fault.for_service() } else { error.to_string() };
                 tracing::error!(%error, "certificates not reloaded: the old certificates stay in use until the files are valid");
             }
         }
@@ -75,12 +78,20 @@ fn report(tls: &Tls, now: SystemTime, warn: bool) -> bool {
         let listener = expiry.place.as_str();
         metrics::gauge!(metric::AGENT_TLS_CERT_EXPIRY.name, "listener" => listener, "node" => node.clone())
             .set(expiry.seconds_left(now) as f64);
-        if warn && urgency != Urgency::None {
-            let (days, names) = (expiry.days_left(now), expiry.names.join(", "));
+        // The listeners of a service have one certificate, and not Consul's names.
+        let listener = (!tls.is_of_service()).then_some(listener);
+        if warn && urgency != Urgency::None && (listener.is_some() || !reported) {
+            let (days, ends, names) = (expiry.days_left(now), date_of(expiry.not_after), expiry.names.join(", "));
             if urgency == Urgency::Critical {
-                tracing::error!(listener, days, names, "a TLS certificate will expire soon: replace its files now");
+                tracing::error!(
+                    listener,
+                    days,
+                    ends,
+                    names,
+                    "a TLS certificate will expire soon: replace its files now"
+                );
             } else {
-                tracing::warn!(listener, days, names, "a TLS certificate will expire soon: replace its files");
+                tracing::warn!(listener, days, ends, names, "a TLS certificate will expire soon: replace its files");
             }
             reported = true;
         }
@@ -127,11 +138,12 @@ impl Watch {
         Self { tls, seen: None, failing: None }
     }
 
-    /// Checks the files, and reloads if one was replaced or changed, or if they were broken. Files are read only then.
+    /// Checks the files, and reloads if one was replaced or changed, if they were broken, or if their certificate was outside its
+    /// dates. Files are read only then.
     pub fn look(&mut self) -> Look {
         // Taken before the reload, so that the next check sees changes made while it reads.
         let found = Some(identities(self.tls.files()));
-        if found == self.seen && self.failing.is_none() {
+        if found == self.seen && self.failing.is_none() && !self.tls.holds_back() {
             return Look::Same;
         }
         self.seen = found;

@@ -7,7 +7,7 @@ use proconsul_mux::{
 };
 use proconsul_tls::{
     Dial, Fault, Incoming, Outgoing, Policy, Settings, Tls,
-    internal::{RecheckExt as _, TlsExt as _, VerifiedPeer},
+    internal::{RecheckExt as _, TlsExt as _, VerifiedPeer, fault_for_service},
 };
 use tokio_rustls::rustls::{
     Error, ServerConfig,
@@ -132,8 +132,9 @@ impl Certificates {
             Fault::ContentAsPath => unusable(
                 "a file's name is expected, but its content was given: pass PEM to `from_pem`, `server_pem`, `ca_pem` or `identity_pem`",
             ),
-            fault => unusable(fault),
+            fault => unusable(fault_for_service(&fault)),
         })?;
+        tls.belong_to_service();
         if self.has_optional_clients {
             tls.admit_anonymous_clients().map_err(|error| unusable(error.fault))?;
         }

@@ -44,6 +44,7 @@ mod streams; // streams and typed errors
 mod tap; // a connection that records its writes
 mod tasks; // handlers that compute, block or panic
 mod tls; // certificates, and protocols of the user's own
+mod tls_logs; // what working and broken certificates log
 mod tls_rechecks; // open connections whose certificates are no longer accepted
 mod typed_services; // `typed_error` for a whole service
 mod values; // a value arrives as it was sent

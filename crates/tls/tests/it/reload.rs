@@ -11,12 +11,12 @@ use std::{
 
 use proconsul_tls::{
     Incoming, Place, Policy, Tls,
-    create::CertRequest,
+    create::{self, CaRequest, CertRequest},
     watch::{Look, Watch},
 };
 use rustls::{Error, HandshakeKind};
 
-use crate::support::{Client, Lab, at, chain, handshake, replace, server_request, settings};
+use crate::support::{Client, DAY, Lab, at, chain, handshake, replace, server_request, settings};
 
 /// Returns the serial number of the certificate for this kind of incoming connection.
 fn shown(lab: &Lab, tls: &Tls, how: Incoming) -> Vec<u8> {
@@ -131,7 +131,7 @@ fn expiry_is_that_of_what_is_shown() {
     tls.reload().expect("another");
     let [expiry] = &tls.expires()[..] else { panic!("one listener") };
     assert_eq!(expiry.days_left(at(0)), 9);
-    assert!(!expiry.soon(at(5)) && expiry.soon(at(7)), "the last four tenths of a short life");
+    assert!(!expiry.soon(at(6) + DAY / 2) && expiry.soon(at(8)), "the last three tenths of a short life");
 }
 
 #[track_caller]
@@ -229,4 +229,33 @@ async fn the_watching_task_reloads_by_itself() {
     tokio::time::timeout(Duration::from_secs(30), reloaded).await.expect("reloaded");
     task.abort();
     assert!(task.await.expect_err("it never ends by itself").is_cancelled());
+}
+
+#[test]
+fn a_valid_certificate_outlasts_an_expired_successor_and_an_early_one_until_that_begins() {
+    let ca = create::ca(&CaRequest { now: at(-4), ..CaRequest::default() }).expect("a CA");
+    let lab = Lab { ca, ..Lab::new() };
+    lab.write("ca.pem", &lab.ca.cert_pem);
+    let tls = lab.load(|_| {});
+    let mut watch = Watch::new(tls.clone());
+    let valid = shown(&lab, &tls, Incoming::TypeByte);
+    for now in [at(-3), at(1)] {
+        lab.save("server", &lab.cert(&CertRequest { days: 1, now, ..server_request() }));
+        tls.reload().expect("the files can be used");
+        assert!(matches!(watch.look(), Look::Same) && shown(&lab, &tls, Incoming::TypeByte) == valid);
+    }
+
+    // No file changes after this, so only the time can make the watch take the certificate.
+    let early = lab.cert(&CertRequest { now: at(0) + Duration::from_secs(2), ..server_request() });
+    lab.save("server", &early);
+    proconsul_testkit::until_blocking("the early certificate", || matches!(watch.look(), Look::Reloaded));
+    assert!(shown(&lab, &tls, Incoming::TypeByte) == chain(&early.cert_pem)[0].to_vec());
+}
+
+#[test]
+fn an_error_about_dates_has_the_time_of_day() {
+    let not_before = rustls_pki_types::UnixTime::since_unix_epoch(Duration::from_secs(86_400 + 3723));
+    let early = rustls::CertificateError::NotValidYetContext { time: not_before, not_before };
+    let text = proconsul_tls::in_words(&Error::InvalidCertificate(early));
+    assert!(text.contains("1970-01-02 01:02:03 UTC"), "{text}");
 }

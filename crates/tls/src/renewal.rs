@@ -1,0 +1,55 @@
+//! Keeps a valid certificate in use while its files hold one that is outside its dates.
+//!
+//! An issuer whose clock is ahead delivers a certificate that has not begun, and a restored backup may hold one that has expired. Peers
+//! would refuse either, so a reload takes everything but that certificate. The watch reads the files again until it can take it.
+use std::{sync::Arc, time::SystemTime};
+
+use crate::{configs::Source, error_text::date_of, files::Material, peer::PeerCertificate};
+
+/// A certificate in the files that is not in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HeldBack {
+    /// It begins at this time.
+    Early(SystemTime),
+    /// It has ended at this time.
+    Expired(SystemTime),
+}
+
+impl HeldBack {
+    pub(crate) fn log(self) {
+        match self {
+            Self::Early(begins) => {
+                tracing::info!(
+                    begins = date_of(begins),
+                    "the new certificate is not valid yet, so the old one stays in use until then"
+                );
+            }
+            Self::Expired(ended) => {
+                tracing::warn!(
+                    ended = date_of(ended),
+                    "the new certificate has expired, so the old one stays in use: replace its files"
+                );
+            }
+        }
+    }
+}
+
+impl Source {
+    /// Puts each valid certificate of `current` back whose successor is outside its dates, and returns such a successor.
+    pub(crate) fn keep_valid_certificates(&mut self, current: &Self, now: SystemTime) -> Option<HeldBack> {
+        let of_internal_rpc = keep_valid(&mut self.internal_rpc, &current.internal_rpc, now);
+        keep_valid(&mut self.grpc, &current.grpc, now).or(of_internal_rpc)
+    }
+}
+
+fn keep_valid(read: &mut Arc<Material>, current: &Material, now: SystemTime) -> Option<HeldBack> {
+    let leaf = |material: &Material| PeerCertificate::of(&material.pair.as_ref()?.chain);
+    let successor = leaf(read).filter(|leaf| !leaf.good_at(now))?;
+    leaf(current).filter(|leaf| leaf.good_at(now))?;
+    *read = Arc::new(Material { cas: read.cas.clone(), pair: current.pair.clone() });
+    Some(if now < successor.not_before {
+        HeldBack::Early(successor.not_before)
+    } else {
+        HeldBack::Expired(successor.not_after)
+    })
+}
