@@ -109,11 +109,14 @@ pub enum Cause {
     /// The list of this service is empty. Nothing was sent.
     #[error("no server of {0:?} is known")]
     NoInstance(Arc<str>),
+    /// The list is empty, because the look-up of a server's name has failed as this text says. Nothing was sent.
+    #[error("no server is known: {0}")]
+    Unresolved(Arc<str>),
     /// The call's split [keeps its share](crate::Split::keeping_share), and lists no server. Nothing was sent.
     #[error("{0}")]
     EmptySplit(Arc<str>),
-    /// The server has left its list. Only blocking queries end with this.
-    #[error("the server is no longer listed")]
+    /// The server has left its list, or reports that it is not serving. Only blocking queries end with this.
+    #[error("the server is no longer listed, or is not serving")]
     Unlisted,
     /// The attempt has left for a better server. Nothing was sent.
     #[error("the server is avoided")]
@@ -133,7 +136,7 @@ impl Cause {
             // All servers were tried.
             (Self::Unreachable(_) | Self::TooManyCalls(_) | Self::TooManyConnections(_), _) => Advice::TryLater,
             (Self::Open(OpenError::TooManyStreams(_) | OpenError::Unacknowledged(_)), _) => Advice::TryLater,
-            (Self::NoRoute(_) | Self::NoInstance(_), _) => Advice::TryLater,
+            (Self::NoRoute(_) | Self::NoInstance(_) | Self::Unresolved(_), _) => Advice::TryLater,
             (Self::Open(_) | Self::Dial(_) | Self::Avoided, _) => Advice::AskAnother,
             #[cfg(feature = "grpc")]
             (Self::Grpc(Fact::Unsent, status), _)
@@ -174,6 +177,7 @@ impl Cause {
             | Self::Encode(_)
             | Self::NoRoute(_)
             | Self::NoInstance(_)
+            | Self::Unresolved(_)
             | Self::EmptySplit(_)
             | Self::Avoided => Fact::Unsent,
             Self::Answered(_) => Fact::Answered,

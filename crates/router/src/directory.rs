@@ -5,6 +5,7 @@ mod connectivity; // whether a service's server has a connection
 mod distance; // datacenters by distance, and their coordinates
 mod faults; // outlier detection
 mod health; // the circuit breaker of one server
+mod kept; // the servers to which a client that balances stays connected
 mod leader_status; // leader checks of one server
 mod leaders; // leader checks of a list, and servers that are cut off
 mod members; // servers out of gossip members
@@ -41,7 +42,7 @@ pub use self::{
     view::ServerView,
     write_order::DELIVERY_FEATURE,
 };
-use self::{choose::UserCode, faults::FaultChange, splits::Splits};
+use self::{choose::UserCode, faults::FaultChange, kept::Demand, splits::Splits};
 pub(crate) use self::{
     choose::{Choice, NoPick},
     connectivity::Protocol,
@@ -54,6 +55,7 @@ pub(crate) use self::{
     connectivity::{DialNumber, DialScope, FailedDial, IsOpen, Unready},
     faults::Origin,
     health::{TRIAL_PAUSE_MIN, TRIAL_TIME},
+    kept::KeptServer,
     members::removes_server,
     series::Series,
 };
@@ -83,6 +85,8 @@ pub struct Directory {
     datacenter: Arc<str>,
     own_name: Arc<str>,
     pub(crate) service_name: Option<Arc<str>>,
+    /// The latest failure of a look-up that would have filled the list.
+    pub(crate) lookup_failure: Option<Arc<str>>,
     order: Order,
     balance: Option<Balance>,
     /// Takes the place of `balance` for the calls that are spread.
@@ -99,6 +103,7 @@ pub struct Directory {
     random: Rng,
     /// Chooses this directory's [`subset`] of each long list. It is drawn for the first one.
     subset_seed: Option<u64>,
+    demand: Demand,
     /// Lists of each datacenter, in the order in which its areas became known.
     datacenters: BTreeMap<Arc<str>, Vec<ServerList>>,
     /// Members that are not called, by area and name.
@@ -135,6 +140,8 @@ pub struct Pick {
     /// Counts the attempt among [the sticky calls](server_list::Usage::sticky_calls) of its server.
     pub(crate) sticky_call: Option<Arc<()>>,
     is_trial: bool,
+    /// The attempt counts among [the watches](server_list::Usage::watches) of its server.
+    is_watch: bool,
     /// The call does not count as load. An upload becomes such a call while it is in flight.
     waits: AtomicBool,
 }
@@ -146,6 +153,7 @@ impl Directory {
         Self {
             own_name: own_name.into(),
             service_name: None,
+            lookup_failure: None,
             order,
             balance: None,
             balancer: None,
@@ -157,6 +165,7 @@ impl Directory {
             keeps_write_order: false,
             random: Rng::with_seed(seed),
             subset_seed: None,
+            demand: Demand::new(seed),
             // The node's own datacenter is known before its first server.
             datacenters: BTreeMap::from([(Arc::clone(&datacenter), vec![ServerList::new(Area::Lan, None, false)])]),
             datacenter,
@@ -345,6 +354,11 @@ impl Directory {
         }
     }
 
+    /// Returns the reason why no server is listed, if that is so and the reason is known.
+    pub(crate) fn why_empty(&self) -> Option<Arc<str>> {
+        self.lookup_failure.clone().filter(|_| self.datacenters.values().flatten().all(|list| list.servers.is_empty()))
+    }
+
     /// Name of the node's own datacenter.
     pub(crate) fn own_datacenter(&self) -> &Arc<str> {
         &self.datacenter
@@ -484,6 +498,7 @@ impl Pick {
             has_waited: false,
             sticky_call: None,
             is_trial: false,
+            is_watch: false,
             waits: AtomicBool::new(false),
         }
     }
@@ -492,6 +507,7 @@ impl Pick {
     fn end(&self, Listed { health, load, usage, faults, .. }: &mut Listed, outcome: Outcome, now: Instant) {
         health.end(outcome, self.began, self.is_trial, now);
         faults.end_trial(self.began);
+        usage.watches -= u32::from(self.is_watch);
         load.has_latest_succeeded &= outcome != Outcome::Failed;
         if self.waits.load(Relaxed) {
             usage.waiting -= 1;

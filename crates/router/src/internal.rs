@@ -40,7 +40,7 @@ pub use crate::{
         CLIENT_IDLE_STREAMS_MAX, INSECURE_METHODS, Retransmissions, RpcStream, TcpConnectExt, TimeLimits, call_alone,
         waits_for_news,
     },
-    request::{Content, Purpose, RpcRequest, Target},
+    request::{Content, FaultyServers, Purpose, RpcRequest, Target},
     router::{
         CALL_BACKOFF, CallObserver, Observe, OpenCall,
         connected::{Unconnected, wait_for_session},

@@ -8,7 +8,7 @@ use std::{
     ops::Deref,
     pin::pin,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     task::Poll,
@@ -38,6 +38,27 @@ pub(crate) struct Liveness {
     begun: Notify,
     changed: Notify,
     lifetime: Arc<()>,
+    /// See [`on_close`](Self::on_close).
+    close_observer: OnceLock<Weak<dyn CloseObserver>>,
+}
+
+/// Learns that a connection has closed.
+pub(crate) trait CloseObserver: Send + Sync {
+    fn connection_closed(&self);
+}
+
+impl Liveness {
+    /// Sets the observer of the connection's end. Only the first one counts.
+    pub(crate) fn on_close(&self, observer: Weak<dyn CloseObserver>) {
+        self.close_observer.get_or_init(|| observer);
+    }
+
+    /// Reports that the connection has closed.
+    pub(crate) fn closed(&self) {
+        if let Some(observer) = self.close_observer.get().and_then(Weak::upgrade) {
+            observer.connection_closed();
+        }
+    }
 }
 
 #[derive(Debug, Default)]

@@ -4,6 +4,7 @@ mod connect; // traits: connections and sessions
 mod connect_by_name; // connections by a dialler
 #[cfg(feature = "tls")]
 mod gateways; // connections through mesh gateways
+mod greeting; // the first ping of a session, and the health check beside it
 mod opened; // connections outside of sessions
 mod options; // settings and bounds
 mod progress; // what a transport reports during an attempt
@@ -19,7 +20,7 @@ mod unrouted; // calls on one connection, without a router
 mod wrong_port; // errors of a port that is no RPC port
 
 use std::{
-    fmt, io,
+    fmt,
     net::{IpAddr, Ipv6Addr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -39,10 +40,9 @@ use parking_lot::Mutex;
 use proconsul_mux::{
     Route,
     driver::dial::{Cause as DialCause, DialError, Step},
-    internal::{PeerAlert, is_peer_alert},
 };
 use proconsul_trace::Span;
-use proconsul_yamux::{ConnectionError, OpenError};
+use proconsul_yamux::OpenError;
 pub use retransmissions::Retransmissions;
 pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions};
 pub(crate) use table::Pooled;
@@ -50,11 +50,14 @@ use table::{Dial, Dialled, Table};
 pub use tcp::{TcpConnect, TcpConnectExt};
 pub use time_limits::{TimeLimits, waits_for_news};
 use tokio::{
-    sync::{OwnedSemaphorePermit, oneshot},
+    sync::{OwnedSemaphorePermit, oneshot, watch},
     time::{Instant, sleep, timeout},
 };
 
+#[cfg(feature = "grpc")]
+pub(crate) use self::greeting::NoGreeting;
 pub(crate) use self::{
+    greeting::HealthCheck,
     options::REAP_INTERVAL,
     progress::Progress,
     queued::{Queued, QueuedRequest},
@@ -64,7 +67,7 @@ pub use self::{
     rpc_stream::RpcStream,
     unrouted::{Call, call_alone},
 };
-use crate::{Cause, ErrorChain, Peer, liveness::now};
+use crate::{Cause, Peer, liveness::now};
 
 /// Methods for callers that have no certificate yet. Each call has a separate connection, after type byte 7.
 pub const INSECURE_METHODS: &[&str] = &["AutoConfig.InitialConfiguration", "AutoEncrypt.Sign"];
@@ -87,8 +90,10 @@ pub struct Pool(Arc<Inner>);
 struct Inner {
     connect: Box<dyn Connect>,
     options: PoolOptions,
-    /// Every new session has to prove that its server responds, before it gets a call.
-    greets: bool,
+    /// Only the servers of a user's service have one. Each of their sessions must also respond to a ping before it gets a call.
+    health_check: Option<Box<dyn HealthCheck>>,
+    /// Ends the dials once it is true.
+    is_abandoned: watch::Sender<bool>,
     table: Mutex<Table>,
 }
 
@@ -112,11 +117,26 @@ pub struct SessionView {
 impl Pool {
     /// Creates a pool without sessions. Idle ones are closed only while [`run`](Self::run) runs, or by [`reap`](Self::reap).
     pub fn new(connect: impl Connect, options: PoolOptions) -> Self {
-        Self::greeting(connect, options, false)
+        Self::with_health_check(connect, options, None)
     }
 
-    pub(crate) fn greeting(connect: impl Connect, options: PoolOptions, greets: bool) -> Self {
-        Self(Arc::new(Inner { connect: Box::new(connect), options, greets, table: Mutex::default() }))
+    pub(crate) fn with_health_check(
+        connect: impl Connect,
+        options: PoolOptions,
+        health_check: Option<Box<dyn HealthCheck>>,
+    ) -> Self {
+        let (connect, is_abandoned) = (Box::new(connect), watch::Sender::new(false));
+        Self(Arc::new(Inner { connect, options, health_check, is_abandoned, table: Mutex::default() }))
+    }
+
+    /// Runs a dial in a task, which outlives the call that has needed it, but not the [router](Self::end_dials).
+    pub(crate) fn spawn_dial(&self, dial: impl Future<Output = ()> + Send + 'static) {
+        self.0.spawn_dial(dial);
+    }
+
+    /// Ends the dials in progress. Each of them holds the pool, and so would keep all its sessions open.
+    pub(crate) fn end_dials(&self) {
+        self.0.is_abandoned.send_replace(true);
     }
 
     /// Returns a connection for one call of the [`INSECURE_METHODS`], with the attempt's place among the calls of its datacenter.
@@ -204,7 +224,12 @@ impl Pool {
 
     /// Closes sessions without calls for [`PoolOptions::idle_max`].
     pub fn reap(&self) {
-        let reaped = self.0.table.lock().reap(Instant::now(), self.0.options.idle_max);
+        self.reap_except(|_| false);
+    }
+
+    /// As [`reap`](Self::reap), but the sessions with some servers stay open while they are idle.
+    pub(crate) fn reap_except(&self, is_kept: impl Fn(&Peer) -> bool) {
+        let reaped = self.0.table.lock().reap(Instant::now(), self.0.options.idle_max, is_kept);
         drop(reaped);
     }
 
@@ -230,9 +255,24 @@ impl Pool {
 }
 
 impl Inner {
+    fn greets(&self) -> bool {
+        self.health_check.is_some()
+    }
+
+    fn spawn_dial(&self, dial: impl Future<Output = ()> + Send + 'static) {
+        let mut is_abandoned = self.is_abandoned.subscribe();
+        proconsul_budget::standby::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = is_abandoned.wait_for(|is_abandoned| *is_abandoned) => {}
+                () = dial => {}
+            }
+        });
+    }
+
     /// Names a server in errors. The server of a service may have a made-up address.
     fn name_of(&self, server: &Peer) -> String {
-        if self.greets { server.name.to_string() } else { address_or_name(server) }
+        if self.greets() { server.name.to_string() } else { address_or_name(server) }
     }
 
     /// Takes a place for a call, and the session with the server if there is one that takes the call.
@@ -267,11 +307,11 @@ impl Inner {
         let place = table.connection(&to.datacenter, &this.options)?;
         let (tell, told) = oneshot::channel();
         let dial = Dial { began: now(), result: told.shared() };
-        let must_answer = table.begin(to, dial.clone()) || this.greets;
-        let (this, to) = (Arc::clone(this), Arc::clone(to));
-        proconsul_budget::standby::spawn(async move {
-            let dialled = this.dial(&to, must_answer, place).await;
-            let told = this.table.lock().end(&to, dialled);
+        let must_answer = table.begin(to, dial.clone()) || this.greets();
+        let (pool, to) = (Arc::clone(this), Arc::clone(to));
+        this.spawn_dial(async move {
+            let dialled = pool.dial(&to, must_answer, place).await;
+            let told = pool.table.lock().end(&to, dialled);
             // Everybody may have stopped waiting.
             let _ = tell.send(told);
         });
@@ -281,28 +321,10 @@ impl Inner {
     async fn dial(&self, to: &Peer, must_answer: bool, place: OwnedSemaphorePermit) -> Dialled {
         let session = self.within(to, self.connect.connect(to)).await?;
         if let Some(session) = session.as_rpc_session() {
-            session.passes_baggage.store(self.greets, std::sync::atomic::Ordering::Relaxed);
+            session.passes_baggage.store(self.greets(), std::sync::atomic::Ordering::Relaxed);
         }
         if must_answer {
-            let began = Instant::now();
-            let greeting = async {
-                match session.as_rpc_session() {
-                    Some(session) => session.greet().await,
-                    None => session.send(PING.request(&PING.header())).await.map(drop),
-                }
-            };
-            let failed = |got: NoGreeting<'_>| got.cause(self.name_of(to), "yamux");
-            match timeout(self.options.connect_timeout, greeting).await {
-                Ok(Ok(()) | Err(Cause::Answered(_))) => {}
-                Err(_) if self.greets => return Err(failed(NoGreeting::Silence)),
-                Ok(Err(Cause::Frozen(_))) | Err(_) => return Err(late(to, began.elapsed())),
-                Ok(Err(Cause::Connection(error))) => {
-                    let is_alert = matches!(&*error, ConnectionError::Io(error) if is_peer_alert(error));
-                    let why = &ErrorChain(&*error);
-                    return Err(failed(if is_alert { NoGreeting::Alert(why) } else { NoGreeting::Failure(why) }));
-                }
-                Ok(Err(_)) => return Err(failed(NoGreeting::Failure(&"the server closed the connection"))),
-            }
+            self.greet(to, &*session).await?;
         }
         Ok(Pooled::new(session, place))
     }
@@ -331,35 +353,6 @@ fn address_or_name(server: &Peer) -> String {
 pub(crate) fn late(to: &Peer, limit: Duration) -> Cause {
     let cause = DialCause::TimedOut(limit);
     Cause::Dial(Arc::new(DialError { server: address_or_name(to), step: Step::Connect, cause }))
-}
-
-/// What a new connection has delivered in place of its server's first frame.
-pub(crate) enum NoGreeting<'a> {
-    Silence,
-    /// A TLS alert, whose text already has its remedy.
-    Alert(&'a dyn fmt::Display),
-    Failure(&'a dyn fmt::Display),
-}
-
-impl NoGreeting<'_> {
-    /// Returns the cause for the calls that have waited for the connection. None of them was sent.
-    pub(crate) fn cause(self, server: String, protocol: &str) -> Cause {
-        use io::ErrorKind::{ConnectionAborted, TimedOut};
-        let with_remedy = |why: &dyn fmt::Display| {
-            format!(
-                "{why}, before its first frame of {protocol}; check that the server is up, has room for another connection, speaks this \
-                 protocol on this port, and uses TLS exactly if the client does"
-            )
-        };
-        let error = match self {
-            Self::Silence => {
-                io::Error::new(TimedOut, with_remedy(&"the server has accepted the connection and stayed silent"))
-            }
-            Self::Alert(alert) => io::Error::new(ConnectionAborted, PeerAlert(alert.to_string())),
-            Self::Failure(why) => io::Error::new(ConnectionAborted, with_remedy(why)),
-        };
-        Cause::Dial(Arc::new(DialError { server, step: Step::Connect, cause: DialCause::Io(error) }))
-    }
 }
 
 impl fmt::Debug for Pool {

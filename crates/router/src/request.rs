@@ -2,6 +2,7 @@
 //!
 //! Each way into the router builds an [`RpcRequest`], and every later step only borrows it: the policy makes its plan from it, routes
 //! match on it, and the session writes its header. A new key in the header is a field of [`CallHeader`], and a new limit a field here.
+mod faulty_servers; // the servers that have failed the queries of a watch
 mod options; // the public types from which a record is built
 pub(crate) mod retry_policy; // retries that a user has configured
 
@@ -10,6 +11,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use proconsul_netrpc::internal::{CallHeader, Payloads};
 
 pub use self::{
+    faulty_servers::FaultyServers,
     options::{Destination, Outgoing, Persistence, SendOptions},
     retry_policy::RetryPolicy,
 };
@@ -39,6 +41,8 @@ pub struct RpcRequest<'a> {
     pub runs_max: u32,
     /// Index that the caller of a sticky blocking query has seen. A hedged request whose reply has a lower `Index` does not win.
     pub seen_index: u64,
+    /// The record of the watch whose query this is.
+    pub faulty_servers: Option<&'a FaultyServers>,
     /// The caller's choice of retries and of a server.
     pub options: SendOptions<'a>,
 }
@@ -97,6 +101,7 @@ impl<'a> RpcRequest<'a> {
             send_within: None,
             runs_max: u32::MAX,
             seen_index: 0,
+            faulty_servers: None,
             options,
         }
     }

@@ -18,6 +18,7 @@ pub(crate) mod ext; // what only this workspace's crates do with a router
 mod finished; // the report of each finished attempt and call
 #[cfg(feature = "grpc")]
 mod grpc_pool; // the gRPC connections, by server
+mod health_checks; // a server's health, from its response to a ping
 mod maintenance; // pings, rebalances, idle sessions
 mod metrics; // metrics by datacenter and server
 pub(crate) mod named; // servers that are dialled by name
@@ -120,11 +121,13 @@ pub(crate) struct Inner {
     /// Wakes the calls that wait for a ready server: one has connected or recovered, or the list has changed.
     servers_changed: Notify,
     pub(crate) seen_indexes: Mutex<SeenIndexes>,
-    /// Wakes held calls when [`Router::set_servers`] adds a server.
+    /// Wakes held calls and the maintenance when [`Router::set_servers`] adds a server.
     pub(crate) listed: Notify,
     /// See [`RouterExt::until_unreachable`].
     pub(crate) unreachable: Notify,
-    activity: Activity,
+    /// Wakes the watches when any server reports that it is not serving.
+    stopped_serving: Notify,
+    activity: Arc<Activity>,
     /// See [`RouterExt::stalls`].
     stalls: watch::Sender<bool>,
     /// See [`RouterExt::bind_to_runtime`].
@@ -185,7 +188,8 @@ impl Inner {
         match (has_changed, is_serving) {
             (false, _) => {}
             (true, false) => {
-                tracing::info!(%server, service, "a server is not serving, and new calls prefer other servers")
+                self.stopped_serving.notify_waiters();
+                tracing::info!(%server, service, "a server is not serving, and new calls prefer other servers");
             }
             (true, true) => {
                 self.servers_changed.notify_waiters();
@@ -211,6 +215,12 @@ impl Inner {
         let request = RpcRequest { purpose: Purpose::Probe, ..RpcRequest::new(to, call, SendOptions::default()) };
         let call = RoutedCall::new(self, &self.policy, &request, None);
         Attempt::new(&call, pick.copy()).run(exchange).await.map_err(|failure| failure.cause)
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.pool.end_dials();
     }
 }
 
@@ -242,7 +252,11 @@ impl Router {
         Self(Arc::new_cyclic(|this| Inner {
             metrics: Metrics::new(directory.own_datacenter()),
             directory: Mutex::new(directory),
-            pool: Pool::greeting(connect, options.pool, upkeep.greets),
+            pool: Pool::with_health_check(
+                connect,
+                options.pool,
+                upkeep.greets.then(|| Box::new(Weak::clone(this)) as _),
+            ),
             random: Mutex::new(Rng::with_seed(options.seed)),
             own_random: OnceLock::new(),
             cut_offs: ServerSignals::default(),
@@ -260,7 +274,8 @@ impl Router {
             policy,
             listed: Notify::new(),
             unreachable: Notify::new(),
-            activity: Activity::default(),
+            stopped_serving: Notify::new(),
+            activity: Arc::default(),
             stalls: watch::Sender::new(false),
             runtime: OnceLock::new(),
             observe: OnceLock::new(),
@@ -329,6 +344,7 @@ impl Router {
         let name = server.name.clone();
         let misfit = self.0.directory.lock().upsert(area, server, now());
         log_misfit(area, &name, misfit);
+        self.0.activity.note();
         self.0.servers_changed.notify_waiters();
     }
 
@@ -347,6 +363,7 @@ impl Router {
         if replaced.has_new_server {
             self.0.listed.notify_waiters();
         }
+        self.0.activity.note();
         self.0.servers_changed.notify_waiters();
     }
 

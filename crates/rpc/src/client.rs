@@ -95,8 +95,6 @@ struct Servers {
     /// Knows each server's proxy, which a [`ConnectError`] names.
     #[cfg(feature = "http-proxy")]
     dialler: Arc<dial::Dialler>,
-    /// The runtime that has built the client. The tasks and timers of streams and watches are there, whoever polls them.
-    runtime: tokio::runtime::Handle,
     #[cfg(feature = "grpc")]
     grpc: proconsul_router::grpc::GrpcChannel,
     #[cfg(feature = "grpc")]

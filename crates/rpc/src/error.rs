@@ -203,7 +203,7 @@ pub enum BuildError {
     #[error("the certificates cannot be used: {0}")]
     Certificates(BoxError),
     /// A listener cannot be opened.
-    #[error("cannot listen on {address}: {error}; name a free `host:port` of this machine, or port 0 for any")]
+    #[error("cannot listen on {address}: {error}; {}", listening_advice(address, error))]
     Listen {
         /// The address as it was given.
         address: String,
@@ -216,9 +216,7 @@ pub enum BuildError {
     )]
     NoServers,
     /// A server's address is malformed, or none of the servers' names can be resolved.
-    #[error(
-        "the server {name:?} has no address: {error}; write it as `host:port`, with a host that exists, or as `unix://PATH`"
-    )]
+    #[error("the server {name:?} has no address: {error}; {}", lookup_advice(error))]
     Lookup {
         /// The name as it was given.
         name: String,
@@ -239,6 +237,24 @@ pub enum BuildError {
     /// The HTTP proxy of a client cannot be used. The text has no part of the proxy's credentials.
     #[error("the HTTP proxy cannot be used: {0}")]
     Proxy(String),
+}
+
+fn listening_advice(address: &str, error: &io::Error) -> &'static str {
+    match crate::server::unix_path(address) {
+        None => "name a free `host:port` of this machine, or port 0 for any",
+        Some(_) if error.kind() == io::ErrorKind::AddrInUse => {
+            "stop the program that uses this path, or name another path"
+        }
+        Some(_) => "name a path of at most 100 bytes, in a folder that exists and that this user may write to",
+    }
+}
+
+fn lookup_advice(error: &io::Error) -> &'static str {
+    if error.kind() == io::ErrorKind::InvalidInput {
+        "write it as `host:port` or `unix://PATH`"
+    } else {
+        "correct the name, or set `start_empty` if it will resolve later"
+    }
 }
 
 impl fmt::Debug for BuildError {

@@ -28,6 +28,8 @@ pub(crate) struct Choice<'a> {
     pub(crate) any_server: bool,
     /// The call stays with one server under every policy.
     pub(crate) is_sticky: bool,
+    /// The call waits at its server for a change.
+    pub(crate) is_watch: bool,
     /// A server that is merely suspected counts as healthy.
     pub(crate) ignores_suspicion: bool,
     /// The call goes to the first server whatever its health, until it has failed there and that server is not pinned.
@@ -124,6 +126,7 @@ impl Directory {
             let mut group = (0..self.splits.all.len()).filter(|at| self.splits.group_of(*at) == choice.group);
             let rated = group.clone().map(|at| (self.splits.all[at].turn, self.readiness(at, choice, now)));
             let chosen = group.nth(split::choose(rated)?)?;
+            self.splits.all[chosen].has_had_call = true;
             self.splits.all[chosen].turn.take(&mut self.splits.clocks[choice.group]);
             Some(chosen)
         })
@@ -132,6 +135,10 @@ impl Directory {
     /// Stages 2 to 4: chooses a server of the call's split, and counts the attempt.
     pub(crate) fn choose(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Result<Pick, NoPick> {
         let choice = self.with_settings(datacenter, choice);
+        if let Some(protocol) = choice.protocol {
+            let is_sticky = matches!(balance_for(self.balance, choice), Balance::StickyWrites | Balance::FirstListed);
+            self.demand.note_call((choice.key.is_none() && !is_sticky).then_some(protocol), now);
+        }
         let point = self.priority_point(choice);
         let lists = self.datacenters.get_mut(datacenter).ok_or(NoRoute::NoPath)?;
         if let Some(list) = lists.first_mut().filter(|_| choice.is_new) {
@@ -186,9 +193,17 @@ impl Directory {
         }
         let listed = list.take(selected, balance, choice, now);
         listed.usage.is_recent = true;
+        listed.usage.watches += u32::from(choice.is_watch);
         let headers = choice.split.and_then(|at| self.splits.all.get(at)?.headers.clone());
         let sticky_call = is_sticky_write.then(|| Arc::clone(&listed.usage.sticky_calls));
-        Ok(Pick { has_peers, headers, sticky_call, passed_over, ..Pick::new(area, listed, now) })
+        Ok(Pick {
+            has_peers,
+            headers,
+            sticky_call,
+            passed_over,
+            is_watch: choice.is_watch,
+            ..Pick::new(area, listed, now)
+        })
     }
 
     /// Returns what a call waits for. The balancer has chosen the server at this position of this list.
@@ -231,7 +246,7 @@ impl Directory {
         best_list(reachable, choice, now).map(|(_, fitness)| fitness)
     }
 
-    fn with_settings<'a>(&self, datacenter: &str, choice: Choice<'a>) -> Choice<'a> {
+    pub(super) fn with_settings<'a>(&self, datacenter: &str, choice: Choice<'a>) -> Choice<'a> {
         let Self { order, has_breaker, is_sticky, .. } = *self;
         let fails_fast = has_breaker && *datacenter != *self.datacenter;
         Choice { order, has_breaker, fails_fast, is_sticky: is_sticky || choice.is_sticky, ..choice }
@@ -312,7 +327,7 @@ fn balance_for(of_list: Option<Balance>, choice: Choice<'_>) -> Balance {
 
 impl ServerList {
     /// Counts the servers for stage 2. A server that has failed the call is of no use to it, so a retry reaches the failover.
-    fn capacity(&self, choice: Choice<'_>, now: Instant) -> Capacity {
+    pub(super) fn capacity(&self, choice: Choice<'_>, now: Instant) -> Capacity {
         let rated = self.rated(Choice { answered: &[], ..choice }, now);
         let unusable = rated.filter(|(_, fitness)| !fitness.is_usable() || !fitness.is_untried()).count();
         // Of a very long list, the servers that this client uses stand for all.

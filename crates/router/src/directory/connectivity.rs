@@ -3,7 +3,7 @@
 //! ```text
 //!          ┌──────────────── the connection closes, or is silent for long ────────────────┐
 //!          ▼                                                                              │
-//!      ┌──────┐   its turn comes, or a call waits    ┌────────────┐   first frame     ┌───┴───┐
+//!      ┌──────┐  it is kept, or a call needs it      ┌────────────┐   first frame     ┌───┴───┐
 //!      │ Idle │─────────────────────────────────────►│ Connecting │──────────────────►│ Ready │
 //!      └──────┘                                      └─────┬──────┘                   └───────┘
 //!          ▲             its pause is over     ┌────────┐  │
@@ -190,14 +190,18 @@ impl Directory {
     /// Returns the idle servers that have lost their connection. As in gRPC's round robin, they are dialled before their turn comes.
     /// Otherwise the first call of every rare caller would miss a server that has restarted.
     ///
-    /// A server without a call for `idle_max` stays idle, because the client itself has closed that connection.
-    pub(crate) fn lost_connections(&self, idle_max: Duration, now: Instant) -> Vec<(Arc<Peer>, ServerId, Protocol)> {
+    /// A server without a call for `closed_after` stays idle, because the client itself has closed that connection.
+    pub(crate) fn lost_connections(
+        &self,
+        closed_after: Option<Duration>,
+        now: Instant,
+    ) -> Vec<(Arc<Peer>, ServerId, Protocol)> {
         let lists =
             self.datacenters.values().flatten().filter(|list| list.servers.len() > 1 && !self.has_fixed_order());
         let mut lost = Vec::new();
         for listed in lists.flat_map(|list| list.servers.iter().take(SERVERS_MAX)) {
             let unused_for = listed.load.waiting_since.map(|since| now.saturating_duration_since(since));
-            let is_in_use = idle_max == Duration::MAX || unused_for.is_some_and(|time| time < idle_max);
+            let is_in_use = closed_after.is_none_or(|limit| unused_for.is_some_and(|time| time < limit));
             // Trials dial a server that is left out.
             if is_in_use && !listed.health.is_left_out() {
                 let protocols = Protocol::ALL.into_iter().filter(|it| listed.has_connected[*it as usize]);

@@ -51,6 +51,8 @@ pub(crate) struct Listed {
 pub(crate) struct Usage {
     /// Blocking queries and streams.
     pub(crate) waiting: u32,
+    /// Those of them that would leave a server that is not serving.
+    pub(crate) watches: u32,
     /// A call has begun since the last check.
     pub(crate) is_recent: bool,
     /// Time at which the search for due checks found calls in flight. It is cleared when no call is in flight.

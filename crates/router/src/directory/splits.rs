@@ -35,6 +35,14 @@ pub(super) struct SplitState {
     pub(super) error_when_empty: Option<Arc<str>>,
     pub(super) headers: Option<Arc<SplitHeaders>>,
     group: Option<SplitGroup>,
+    pub(super) has_had_call: bool,
+}
+
+impl SplitState {
+    /// Returns true if the split has a share of the client's calls. Only a call can show that its route is in use.
+    pub(super) fn gets_calls(&self) -> bool {
+        self.turn.weight > 0 && (self.group.is_none() || self.has_had_call)
+    }
 }
 
 impl Splits {
@@ -176,7 +184,7 @@ impl Directory {
             clocks.resize(clocks.len().max(group + 1), 0);
             if group != number_of(state.group.as_ref()) {
                 // A turn belongs to the clock of its group.
-                state.turn = Turn::default();
+                (state.turn, state.has_had_call) = (Turn::default(), false);
             }
             state.turn.weigh(split.weight, clocks[group], &mut self.random);
             state.group.clone_from(&split.group);

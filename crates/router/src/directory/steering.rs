@@ -99,6 +99,13 @@ impl Directory {
         lists.flat_map(|list| &list.servers).map(|listed| (listed.server.name.as_str(), listed.id))
     }
 
+    /// Returns the names that a server has reported as [not serving](Listed::not_serving), in any of its records.
+    pub(crate) fn not_serving(&self, server: &Peer) -> Vec<Box<str>> {
+        let lists = self.datacenters.get(&server.datacenter).into_iter().flatten();
+        let records = lists.flat_map(|list| &list.servers).filter(|listed| *listed.peer == *server);
+        records.flat_map(|listed| &listed.not_serving).map(|(name, _)| name.clone()).collect()
+    }
+
     /// Notes a server's health report for a name of [`Listed::not_serving`], in each of its records. Returns true if that is a change.
     pub(crate) fn set_serving(&mut self, server: &Peer, name: &str, is_serving: bool, now: Instant) -> bool {
         let lists = self.datacenters.get_mut(&server.datacenter).into_iter().flatten();
@@ -117,6 +124,12 @@ impl Directory {
         }
     }
 
+    /// Returns true if a call could go to another server than this one, so that its health matters.
+    pub(crate) fn has_alternative_to(&self, server: &Peer) -> bool {
+        let mut lists = self.datacenters.get(&server.datacenter).into_iter().flatten();
+        !self.splits.all.is_empty() || lists.any(|list| list.servers.len() > 1)
+    }
+
     /// Chooses the servers whose health check is due. A client's only server is never checked.
     pub(crate) fn health_checks(&mut self, can_check: impl Fn(&Arc<Peer>) -> bool, now: Instant) -> Vec<Pick> {
         let mut due = Vec::new();
@@ -125,7 +138,8 @@ impl Directory {
             for listed in &mut list.servers {
                 let is_due = !listed.health.is_left_out() && listed.usage.next_check.is_none_or(|next| next <= now);
                 let is_avoided = !listed.not_serving.is_empty();
-                if is_due && (is_avoided || listed.usage.is_recent && can_check(&listed.peer)) {
+                let is_in_use = listed.usage.is_recent || listed.usage.watches > 0;
+                if is_due && (is_avoided || is_in_use && can_check(&listed.peer)) {
                     listed.usage.is_recent = false;
                     listed.usage.next_check = Some(now + HEALTH_CHECK_INTERVAL);
                     due.push(Pick::new(list.area, listed, now));

@@ -253,7 +253,7 @@ impl GrpcChannelExt for GrpcChannel {
     fn set_server(&self, server: &str) {
         let router = &self.0.routed.router;
         router.set_servers(ONE_SERVER, vec![named_server(ONE_SERVER, server)]);
-        router.0.grpc.reap(Duration::MAX, |_| false);
+        router.0.grpc.reap(Duration::MAX, |_| false, |_| false);
         router.0.dial_pauses.lock().clear();
     }
 

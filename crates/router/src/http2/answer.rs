@@ -1,4 +1,4 @@
-//! Response bodies, which end with the call's deadline, and the statuses of calls without a response.
+//! Response bodies, which end with the call's deadline unless they are a complete unary reply, and the statuses of calls without a response.
 use std::{
     collections::VecDeque,
     fmt,
@@ -83,6 +83,10 @@ impl MessageCount {
         self.all_bytes == PREFIX_BYTES as u64 && !self.is_one()
     }
 
+    fn is_none(self) -> bool {
+        self.all_bytes == 0
+    }
+
     pub(crate) fn is_one(self) -> bool {
         self.first_bytes == Some(self.all_bytes)
     }
@@ -103,8 +107,8 @@ struct OpenStream {
     stream: ResponseReader,
     /// What was read before the caller got the response.
     read_ahead: VecDeque<Piece>,
-    /// The caller has taken data.
-    has_begun: bool,
+    /// What the caller has read.
+    delivered: MessageCount,
     /// The peer [may be a proxy](unavailable_of_possible_proxy).
     may_be_proxy: bool,
     /// The response is gRPC's, and its head had no status.
@@ -131,7 +135,7 @@ impl AnswerBody {
         let open = OpenStream {
             stream,
             read_ahead: VecDeque::new(),
-            has_begun: false,
+            delivered: MessageCount::default(),
             may_be_proxy: false,
             awaits_status: false,
             deadline,
@@ -221,7 +225,25 @@ impl OpenStream {
     }
 
     fn unavailable_before_message(&self, trailers: &HeaderMap) -> Option<Status> {
-        if self.may_be_proxy && !self.has_begun { unavailable_of_possible_proxy(trailers) } else { None }
+        if self.may_be_proxy && self.delivered.is_none() { unavailable_of_possible_proxy(trailers) } else { None }
+    }
+
+    /// Returns true if the whole response has arrived, and has no second message. A channel does not know which methods are unary.
+    fn is_complete_unary_reply(&mut self, cx: &mut Context<'_>) -> bool {
+        if !self.stream.has_arrived() {
+            return false;
+        }
+        while !matches!(self.read_ahead.back(), Some(Piece::End(_))) {
+            let Poll::Ready(Ok(piece)) = self.stream.poll_body(cx) else { return false };
+            self.read_ahead.push_back(piece);
+        }
+        let mut whole = self.delivered;
+        for piece in &self.read_ahead {
+            if let Piece::Data(data) = piece {
+                whole.count(data);
+            }
+        }
+        whole.is_none() || whole.is_one()
     }
 
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
@@ -231,7 +253,11 @@ impl OpenStream {
             None => self.deadline.is_some_and(|deadline| deadline <= Instant::now()),
         };
         if has_expired {
-            return Poll::Ready(Some(Err(deadline_exceeded(false))));
+            if !self.is_complete_unary_reply(cx) {
+                return Poll::Ready(Some(Err(deadline_exceeded(false))));
+            }
+            // The server and the network have been in time. Only the caller is late, as it is in `buffer_unordered`.
+            (self.timer, self.deadline) = (None, None);
         }
         let piece =
             self.read_ahead.pop_front().map_or_else(|| self.stream.poll_body(cx), |piece| Poll::Ready(Ok(piece)));
@@ -239,9 +265,10 @@ impl OpenStream {
             Poll::Ready(Ok(Piece::Data(mut data))) => {
                 // A full frame usually begins a larger message. The decoder sizes its buffer when it sees the prefix, and would copy again
                 // whatever has come with the prefix.
-                if !std::mem::replace(&mut self.has_begun, true) && data.len() >= PAYLOAD_BYTES_MAX {
+                if self.delivered.is_none() && data.len() >= PAYLOAD_BYTES_MAX {
                     self.read_ahead.push_front(Piece::Data(data.split_off(PREFIX_BYTES)));
                 }
+                self.delivered.count(&data);
                 Some(Ok(Frame::data(data)))
             }
             Poll::Ready(Ok(Piece::End(trailers))) if self.lacks_status(trailers.as_ref()) => {

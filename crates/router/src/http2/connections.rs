@@ -151,7 +151,7 @@ impl Connections {
     fn dial(self: &Arc<Self>) -> Dial {
         let (tell, told) = oneshot::channel();
         let this = Arc::clone(self);
-        proconsul_budget::standby::spawn(async move {
+        self.pool.spawn_dial(async move {
             let (began, limit) = (now(), this.settings.connect_timeout);
             let result = match timeout(limit, this.pool.open_for_calls(&this.peer, Route::InternalGrpc)).await {
                 Ok(Ok(io)) => {
@@ -181,13 +181,13 @@ impl Connections {
         Cause::Dial(Arc::new(DialError { server: self.server.to_string(), step: Step::Connect, cause }))
     }
 
-    /// Drops the connections that are over, and all of them after `idle_max` without a call.
-    pub(crate) fn reap(&self, idle_max: Duration) {
+    /// Drops the connections that are over, and all of them after `idle_max` without a call, unless the server `is_kept`.
+    pub(crate) fn reap(&self, idle_max: Duration, is_kept: bool) {
         let mut state = self.state.lock();
         state.open.retain(|connection| !connection.is_over());
         if self.settings.keepalive_while_idle || state.open.iter().any(|connection| Arc::strong_count(connection) > 1) {
             state.idle_since = None;
-        } else if now().saturating_duration_since(*state.idle_since.get_or_insert_with(now)) >= idle_max {
+        } else if now().saturating_duration_since(*state.idle_since.get_or_insert_with(now)) >= idle_max && !is_kept {
             state.open.clear();
         }
     }
@@ -199,6 +199,10 @@ impl Connections {
 
     pub(crate) fn is_connected(&self) -> bool {
         !self.state.lock().open.is_empty()
+    }
+
+    pub(crate) fn has_calls(&self) -> bool {
+        self.state.lock().open.iter().any(|connection| Arc::strong_count(connection) > 1)
     }
 
     /// Returns true if streams wait on a connection that is suspected.

@@ -44,14 +44,24 @@ pub(crate) struct Capacity {
 /// The priorities' shares lie side by side, and `point` is a place among them, as a fraction of 2^64. If all priorities together are
 /// worth less than 100 %, each gets proportionally more.
 pub(crate) fn choose(priorities: impl Iterator<Item = Capacity> + Clone, point: u64) -> Option<usize> {
-    let mut ends = priorities.scan(0, |end, Capacity { usable, all }| {
+    let mut ends = ends_of_shares(priorities);
+    let place = (u128::from(point) * ends.clone().last()? as u128) >> 64;
+    ends.position(|end| place < end as u128)
+}
+
+/// Returns for each priority whether it gets calls.
+pub(crate) fn have_shares(priorities: impl Iterator<Item = Capacity> + Clone) -> impl Iterator<Item = bool> {
+    ends_of_shares(priorities).scan(0, |start, end| Some(std::mem::replace(start, end) < end))
+}
+
+/// Returns the percentage at which each priority's share ends, and the next one begins.
+fn ends_of_shares(priorities: impl Iterator<Item = Capacity> + Clone) -> impl Iterator<Item = usize> + Clone {
+    priorities.scan(0, |end, Capacity { usable, all }| {
         // One usable server among very many still gets calls.
         let percent = (OVERPROVISIONING_PERCENT * usable / all.max(1)).max(usable.min(1));
         *end = (*end + percent).min(100);
         Some(*end)
-    });
-    let place = (u128::from(point) * ends.clone().last()? as u128) >> 64;
-    ends.position(|end| place < end as u128)
+    })
 }
 
 #[cfg(test)]

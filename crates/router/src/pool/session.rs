@@ -111,6 +111,7 @@ impl RpcSession {
                 _ = abandoned => tokio::join!(&mut driver, closes.abandon()).0,
                 never = watch_silence(&watched, &closes, timing, handshake) => match never {},
             };
+            watched.closed();
             // Every receiver may have been dropped.
             let _ = ended.send(Some(end.map_err(Arc::new)));
         });

@@ -68,7 +68,7 @@ impl ErrorType for Cause {
             Self::Frozen(_) | Self::TimedOut(_) => "timeout",
             Self::Busy(_) | Self::TooManyCalls(_) | Self::TooManyConnections(_) => "busy",
             Self::CutOff => "no_leader",
-            Self::NoRoute(_) | Self::NoInstance(_) | Self::EmptySplit(_) => "no_server",
+            Self::NoRoute(_) | Self::NoInstance(_) | Self::Unresolved(_) | Self::EmptySplit(_) => "no_server",
             Self::Unlisted | Self::Avoided => "cancelled",
             #[cfg(feature = "grpc")]
             Self::Grpc(..) => "_OTHER",

@@ -266,10 +266,15 @@ impl Table {
     }
 
     /// Takes sessions out of use that nobody uses, or that are over. Returns them, to be dropped without the table's lock.
-    pub(super) fn reap(&mut self, now: Instant, idle_max: Duration) -> Vec<Arc<Pooled>> {
+    pub(super) fn reap(
+        &mut self,
+        now: Instant,
+        idle_max: Duration,
+        is_kept: impl Fn(&Peer) -> bool,
+    ) -> Vec<Arc<Pooled>> {
         let mut reaped = Vec::new();
-        self.slots.retain(|_, slot| {
-            let is_idle = slot.is_idle(now, idle_max);
+        self.slots.retain(|server, slot| {
+            let is_idle = slot.is_idle(now, idle_max) && !is_kept(server);
             reaped.extend(slot.settle_predecessor());
             reaped.extend(if is_idle { slot.retire() } else { slot.retire_if_over() });
             !is_idle

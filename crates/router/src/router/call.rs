@@ -1,11 +1,9 @@
 //! One call of a router. It joins the driver, which decides when there is an attempt, with the directory, which decides where.
 use std::{
+    borrow::Cow,
     future::poll_fn,
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, AtomicU16, AtomicUsize, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -29,7 +27,7 @@ use crate::{
     picker::Fitness,
     policy::{Affinity, CallKind, CallPlan, Dialling, WaitForReady},
     pool::INSECURE_METHODS,
-    request::{RpcRequest, Target},
+    request::{FaultyServers, RpcRequest, Target},
 };
 
 /// The value of [`RoutedCall::split`] while the call has none.
@@ -122,8 +120,11 @@ impl<'c> RoutedCall<'c> {
         })
         .await;
         result.map_err(|mut error| {
-            if let (Cause::NoRoute(_), Some(name)) = (&error.cause, &self.router.directory.lock().service_name) {
-                error.cause = Cause::NoInstance(Arc::clone(name));
+            if let Cause::NoRoute(_) = error.cause {
+                let directory = self.router.directory.lock();
+                let unresolved = directory.why_empty().map(Cause::Unresolved);
+                error.cause =
+                    unresolved.or(directory.service_name.clone().map(Cause::NoInstance)).unwrap_or(error.cause);
             }
             let code = if error.is_timeout { Code::DeadlineExceeded } else { error.code };
             self.finish(Some(FinalStatus::new(self.method(), code)), now());
@@ -151,7 +152,10 @@ impl<'c> RoutedCall<'c> {
     /// Lends what the call asks of its next server.
     pub(super) fn with_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
         let plan = self.plan();
+        let faulty = self.request.faulty_servers.map_or_else(Vec::new, FaultyServers::to_vec);
         let first = Choice {
+            is_watch: plan.kind == CallKind::Watch,
+            avoid: &faulty,
             any_server: plan.is_repeatable(),
             is_sticky: matches!(plan.affinity, Affinity::Sticky | Affinity::StickyWatch),
             ignores_suspicion: plan.affinity == Affinity::StickyWatch && other_than.is_empty(),
@@ -168,10 +172,12 @@ impl<'c> RoutedCall<'c> {
         };
         let Some(attempts) = self.driver.earlier_attempts() else { return choose(first) };
         let exclude = attempts.servers.excluded_with(other_than);
+        let tried = &attempts.servers.tried;
+        let avoid = if faulty.is_empty() { Cow::Borrowed(&tried[..]) } else { [&faulty[..], tried].concat().into() };
         choose(Choice {
             ignores_suspicion: first.ignores_suspicion && exclude.is_empty(),
             is_new: false,
-            avoid: &attempts.servers.tried,
+            avoid: &avoid,
             answered: &attempts.servers.answered,
             exclude: &exclude,
             waits_since: attempts.servers.waits_since,

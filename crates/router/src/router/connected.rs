@@ -44,6 +44,7 @@ impl Router {
         limit: Duration,
     ) -> Result<(), Unconnected> {
         let router = &*self.0;
+        router.activity.note();
         let deadline = now().checked_add(limit);
         // One connection is enough, and no call is waiting for it.
         let pace = Pace { at_first: 1, limit, patience: router.dial_patience(None) };
@@ -51,7 +52,8 @@ impl Router {
         loop {
             let changed = router.servers_changed.notified();
             let (scope, servers) = {
-                let directory = router.directory.lock();
+                let mut directory = router.directory.lock();
+                directory.expect_calls(connector.protocol, now());
                 let scope = directory.scope_of_all(datacenter);
                 let servers = directory.in_scope(datacenter, &scope).into_iter().flatten();
                 if servers.clone().any(|listed| listed.is_ready(connector.protocol)) {

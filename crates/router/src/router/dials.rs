@@ -6,6 +6,7 @@
 //! | by [`Connector::dial`] | the turn of an idle server comes, and a ready server takes the call | that server |
 //! | by a [`Race`] | calls or `wait_for_connection` wait, because no server is ready | the idle servers of their scope |
 //! | by the maintenance | a server has lost its connection, or is left out and due for a trial | that server |
+//! | by the maintenance | the client balances its calls | the idle ones of its kept servers (`directory/kept.rs`) |
 use std::{
     sync::{Arc, Weak},
     time::{Duration, Instant},
@@ -19,9 +20,10 @@ use tokio::{task::AbortHandle, time::timeout};
 use super::{HOLD, Inner, record::log_breaker_change};
 use crate::{
     Cause, Outcome, Peer, ServerId,
-    directory::{DialNumber, DialScope, FailedDial, IsOpen, Protocol},
+    directory::{DialNumber, DialScope, FailedDial, IsOpen, KeptServer, Protocol},
     liveness::{PING_TIMEOUT, SILENCE, now, sleep_until},
     policy::ServerEffect,
+    pool::REAP_INTERVAL,
 };
 
 /// Time without a result after which a race dials one more server, as in gRFC A61.
@@ -43,9 +45,13 @@ pub(crate) struct Connector {
 impl Connector {
     pub(super) fn net_rpc(router: Weak<Inner>) -> Self {
         let connect = |router: &Arc<Inner>, server| {
-            let pool = router.pool.clone();
+            let (pool, activity) = (router.pool.clone(), Arc::downgrade(&router.activity));
             Box::pin(async move {
-                let session = Arc::downgrade(&pool.connect(&server).await?);
+                let pooled = pool.connect(&server).await?;
+                if let Some(session) = pooled.session.as_rpc_session() {
+                    session.liveness().on_close(activity);
+                }
+                let session = Arc::downgrade(&pooled);
                 Ok(Box::new(move || matches!(session.upgrade(), Some(it) if !it.session.is_over())) as IsOpen)
             }) as _
         };
@@ -56,8 +62,11 @@ impl Connector {
     pub(crate) fn http2(router: &Arc<Inner>, settings: Arc<crate::http2::settings::Http2Settings>) -> Self {
         let connect = move |router: &Arc<Inner>, server| {
             let connections = router.grpc.connections(&server, router, &settings);
+            let activity = Arc::downgrade(&router.activity);
             Box::pin(async move {
-                let shared = Arc::downgrade(&connections.get(&()).await?.shared);
+                let connection = connections.get(&()).await?;
+                connection.shared.liveness.on_close(activity);
+                let shared = Arc::downgrade(&connection.shared);
                 Ok(Box::new(move || matches!(shared.upgrade(), Some(it) if it.takes_calls())) as IsOpen)
             }) as _
         };
@@ -93,7 +102,7 @@ impl Connector {
         if let Some(result) = (&mut connecting).now_or_never() {
             return dial.end(result);
         }
-        spawn(async move {
+        router.pool.spawn_dial(async move {
             let result = match timeout(patience, &mut connecting).await {
                 Ok(result) => result,
                 Err(_) => {
@@ -142,8 +151,8 @@ impl Dial {
         });
         drop(directory);
         log_breaker_change(&self.server, change.filter(|_| has_breaker), failure.as_ref());
+        router.activity.note();
         if failure.is_some() {
-            router.activity.note();
             router.unreachable.notify_one();
             router.dial_events.signal(self.id);
             router.dials_due.notify_waiters();
@@ -241,10 +250,14 @@ impl Inner {
         race
     }
 
-    /// Dials the servers that have [lost their connection](crate::Directory::lost_connections).
-    pub(super) fn reconnect(&self) {
-        let lost = self.directory.lock().lost_connections(self.options.pool.idle_max, now());
-        for (server, id, protocol) in lost {
+    /// Dials the servers that have [lost their connection](crate::Directory::lost_connections), and the `kept` servers that have none.
+    pub(super) fn reconnect(&self, kept: &[KeptServer]) {
+        // The pool counts the idle time from the last tick that has seen a call, and so can close a connection one tick early.
+        let idle_max = Some(self.options.pool.idle_max).filter(|idle_max| *idle_max != Duration::MAX);
+        let closed_after = idle_max.map(|idle_max| idle_max.saturating_sub(REAP_INTERVAL));
+        let lost = self.directory.lock().lost_connections(closed_after, now());
+        let kept = kept.iter().filter(|it| it.needs_dial).map(|it| (Arc::clone(&it.peer), it.id, it.protocol));
+        for (server, id, protocol) in lost.into_iter().chain(kept) {
             if let Some(connector) = self.connectors[protocol as usize].get() {
                 connector.dial(&server.datacenter, id, self.dial_patience(None), None);
             }

@@ -4,7 +4,10 @@ use std::{net::SocketAddr, sync::Arc};
 use bytes::Bytes;
 use proconsul_members::{Coordinate, ServerMeta};
 use proconsul_mux::Route;
-use tokio::{runtime::Handle, sync::watch};
+use tokio::{
+    runtime::{EnterGuard, Handle},
+    sync::watch,
+};
 
 use super::{
     NetRpc, Observe, RoutedCall, Router,
@@ -45,8 +48,17 @@ pub trait RouterExt {
     /// Runs `work` in the context of the runtime that the router [is bound to](Self::bind_to_runtime).
     fn in_runtime<T>(&self, work: impl FnOnce() -> T) -> T;
 
+    /// Enters the context of that runtime, unless it is the current one or has shut down.
+    fn enter_runtime(&self) -> Option<EnterGuard<'_>>;
+
     /// Resolves if a server could not be reached, or a call has found none, since this last resolved. The list may then be out of date.
     fn until_unreachable(&self) -> impl Future<Output = ()> + Send;
+
+    /// Gives the calls that find an empty list this reason for it: the look-up of a server's name has failed.
+    fn explain_empty_list(&self, lookup_failure: Arc<str>);
+
+    /// Returns that reason, if the list is empty.
+    fn why_empty(&self) -> Option<Arc<str>>;
 
     /// Returns a value that is true while subscriptions have been waiting at a suspected server or connection for seconds. They stay
     /// there, but their readers may also query another server.
@@ -99,12 +111,24 @@ impl RouterExt for Router {
     }
 
     fn in_runtime<T>(&self, work: impl FnOnce() -> T) -> T {
-        let _entered = self.0.runtime_to_enter().map(Handle::enter);
+        let _entered = self.enter_runtime();
         work()
+    }
+
+    fn enter_runtime(&self) -> Option<EnterGuard<'_>> {
+        self.0.runtime_to_enter().map(Handle::enter)
     }
 
     async fn until_unreachable(&self) {
         self.0.unreachable.notified().await;
+    }
+
+    fn explain_empty_list(&self, lookup_failure: Arc<str>) {
+        self.0.directory.lock().lookup_failure = Some(lookup_failure);
+    }
+
+    fn why_empty(&self) -> Option<Arc<str>> {
+        self.0.directory.lock().why_empty()
     }
 
     fn stalls(&self) -> watch::Receiver<bool> {

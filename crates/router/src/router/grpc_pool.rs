@@ -33,16 +33,20 @@ impl GrpcPool {
         connections.into_iter().for_each(|connections| connections.retire());
     }
 
-    /// Closes idle connections, and forgets the servers that have left or changed their address.
-    pub(crate) fn reap(&self, idle_max: Duration, is_listed: impl Fn(&Peer) -> bool) {
+    /// Closes the idle connections of servers that are not kept, and forgets the servers that have left or changed their address.
+    pub(crate) fn reap(&self, idle_max: Duration, is_kept: impl Fn(&Peer) -> bool, is_listed: impl Fn(&Peer) -> bool) {
         self.0.lock().retain(|server, connections| {
-            connections.reap(idle_max);
+            connections.reap(idle_max, is_kept(server));
             is_listed(server)
         });
     }
 
     pub(crate) fn is_connected(&self) -> bool {
         self.0.lock().values().any(|connections| connections.is_connected())
+    }
+
+    pub(crate) fn has_calls(&self) -> bool {
+        self.0.lock().values().any(|connections| connections.has_calls())
     }
 
     /// Returns true if streams wait on a silent connection. Their server may respond on others, as after a NAT has forgotten this one.

@@ -1,6 +1,5 @@
 //! Work beside the calls: pings of servers that are left out, lost connections, leader checks, rebalances, idle sessions.
 use std::{
-    collections::BTreeMap,
     sync::atomic::{
         AtomicBool,
         Ordering::{Relaxed, SeqCst},
@@ -20,10 +19,15 @@ use super::{
     exchange::{OpenRoute, PING},
     now,
 };
-use crate::{Cause, Outcome, Pick, Rebalance, Route, policy::NOT_SERVING_KEY, pool::REAP_INTERVAL};
+use crate::{
+    Outcome, Peer, Pick, Rebalance, Route,
+    directory::{KeptServer, Protocol},
+    liveness::CloseObserver,
+    pool::REAP_INTERVAL,
+};
 
-/// Size of the largest reply to a ping that is read for the health of services.
-const PING_REPLY_BYTES_MAX: usize = 8 * 1024;
+/// Age from which a client connects to servers ahead of its calls. A command that makes a few calls and exits would not use the connections.
+const CONNECT_AHEAD_AFTER: Duration = Duration::from_secs(1);
 
 /// Number of successive ticks at which a server must be suspected before its streams count as stalled.
 const STALL_TICKS: u32 = 2;
@@ -34,7 +38,7 @@ const IDLE_TICKS: u32 = 30;
 /// Interval at which an idle router still forgets the connections that their servers have closed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Tells the maintenance of attempts and health reports, which resume its ticks.
+/// Tells the maintenance of attempts, health reports, new lists and closed connections, which resume its ticks.
 #[derive(Default)]
 pub(super) struct Activity {
     /// There has been one since the last tick. Further ones only read this, so that busy threads share no written memory.
@@ -58,10 +62,18 @@ impl Activity {
     }
 }
 
+impl CloseObserver for Activity {
+    fn connection_closed(&self) {
+        self.note();
+    }
+}
+
 /// Does what is due until dropped.
 pub(super) async fn run(inner: &Inner) {
     // The directory bounds them: each server has one trial and one leader check at a time, and each list is rebalanced once in two minutes.
     let mut jobs: FuturesUnordered<BoxFuture<'_, ()>> = FuturesUnordered::new();
+    let connects_ahead_from = now() + CONNECT_AHEAD_AFTER;
+    let kept_servers = || if now() < connects_ahead_from { Vec::new() } else { kept_servers(inner) };
     let mut ticks = interval(REAP_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stalled_ticks = 0_u32;
@@ -73,16 +85,14 @@ pub(super) async fn run(inner: &Inner) {
         tokio::select! {
             biased;
             Some(()) = jobs.next() => {}
+            () = inner.listed.notified() => inner.reconnect(&kept_servers()),
             _ = ticks.tick() => {
                 idle_ticks = if jobs.is_empty() && is_idle(inner) { idle_ticks.saturating_add(1) } else { 0 };
-                inner.pool.reap();
+                let kept = kept_servers();
+                close_idle_connections(inner, &kept);
                 inner.cut_offs.prune();
                 inner.dial_events.prune();
-                inner.reconnect();
-                #[cfg(feature = "grpc")]
-                inner.grpc.reap(inner.options.pool.idle_max, |server| {
-                    inner.directory.lock().server_at(&server.datacenter, server.address).is_some()
-                });
+                inner.reconnect(&kept);
                 let has_stall = inner.directory.lock().has_stalled_streams();
                 #[cfg(feature = "grpc")]
                 let has_stall = has_stall || inner.grpc.has_stalled_streams();
@@ -114,6 +124,31 @@ pub(super) async fn run(inner: &Inner) {
     }
 }
 
+/// Returns the servers that stay connected, unless the whole client has become idle.
+fn kept_servers(inner: &Inner) -> Vec<KeptServer> {
+    let idle_max = inner.options.pool.idle_max;
+    if inner.policy.upkeep().checks_health && idle_max != Duration::MAX {
+        let has_calls = inner.pool.sessions().iter().any(|session| session.calls > 0);
+        #[cfg(feature = "grpc")]
+        let has_calls = has_calls || inner.grpc.has_calls();
+        if has_calls {
+            inner.directory.lock().note_calls_in_flight(now());
+        }
+    }
+    inner.directory.lock().kept_servers(idle_max, now())
+}
+
+fn close_idle_connections(inner: &Inner, kept: &[KeptServer]) {
+    let is_kept = |server: &Peer, protocol| kept.iter().any(|kept| kept.protocol == protocol && *kept.peer == *server);
+    inner.pool.reap_except(|server| is_kept(server, Protocol::NetRpc));
+    #[cfg(feature = "grpc")]
+    inner.grpc.reap(
+        inner.options.pool.idle_max,
+        |server| is_kept(server, Protocol::Http2),
+        |server| inner.directory.lock().server_at(&server.datacenter, server.address).is_some(),
+    );
+}
+
 /// Returns true if nothing has happened since the last tick, and nothing will become due before the next call.
 fn is_idle(inner: &Inner) -> bool {
     if !inner.policy.upkeep().checks_health || inner.activity.take() {
@@ -137,27 +172,16 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
         let dial = OpenRoute { route: Route::RpcSingle, pings: false };
         return inner.probe(&pick, PING, &dial).await.is_ok();
     }
-    let listed = inner.directory.lock().listed(&pick).map(|listed| listed.not_serving.clone());
-    let (of_grpc, of_netrpc): (Vec<_>, Vec<_>) =
-        listed.into_iter().flatten().map(|(name, _)| name).partition(|name| name.starts_with('/'));
-    let set_not_serving = |names: Vec<String>| {
-        let ended = of_netrpc.iter().filter(|earlier| !names.iter().any(|name| **name == ***earlier));
-        ended.for_each(|name| inner.set_serving(&pick.server, name, true));
-        // Names with a slash are gRPC's.
-        names
-            .iter()
-            .filter(|name| !name.starts_with('/'))
-            .for_each(|name| inner.set_serving(&pick.server, name, false));
-    };
     // The server may speak nothing but gRPC.
     #[cfg(feature = "grpc")]
     if inner.policy.upkeep().checks_health
         && let has_session = inner.pool.has_session(&pick.server)
+        && let of_grpc = not_serving_grpc(inner, &pick)
         && (!has_session || !of_grpc.is_empty())
         && let Some(probe) = inner.grpc.probe(&pick.server, of_grpc)
     {
         if !has_session {
-            set_not_serving(Vec::new());
+            inner.set_not_serving(&pick.server, &[]);
             return inner.probe(&pick, super::CONNECT, &probe).await.is_ok();
         }
         let mut second = inner.directory.lock().pick_server(&pick.server.datacenter, pick.id, now());
@@ -166,24 +190,17 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
             let _the_ping_decides = inner.probe(second, super::CONNECT, &probe).await;
         }
     }
-    #[cfg(not(feature = "grpc"))]
-    drop(of_grpc);
     let result = inner.probe(&pick, PING, &NetRpc).await;
-    match &result {
-        Ok(reply) => set_not_serving(services_not_serving(reply).unwrap_or_default()),
-        Err(cause) if cause.is_not_serving() => set_not_serving(vec![String::new()]),
-        Err(Cause::Answered(_) | Cause::Refused(_)) => set_not_serving(Vec::new()),
-        // Without a response, the last report holds.
-        Err(_) => {}
-    }
+    inner.record_ping(&pick.server, &result);
     result.is_ok()
 }
 
-fn services_not_serving(reply: &[u8]) -> Option<Vec<String>> {
-    if reply.len() > PING_REPLY_BYTES_MAX {
-        return None;
-    }
-    proconsul_msgpack::from_slice::<BTreeMap<String, _>>(reply).ok()?.remove(NOT_SERVING_KEY)
+/// Returns the names for which a server's gRPC health service has reported `NOT_SERVING`.
+#[cfg(feature = "grpc")]
+fn not_serving_grpc(inner: &Inner, pick: &Pick) -> Vec<Box<str>> {
+    let mut names = inner.directory.lock().not_serving(&pick.server);
+    names.retain(|name| super::health_checks::is_of_grpc(name));
+    names
 }
 
 /// Pings the servers of a list in their new order until one answers. That one comes first.

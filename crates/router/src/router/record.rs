@@ -59,7 +59,11 @@ impl Attempt<'_> {
         let breaker_change = self.record_outcome(cause, class, outcome, now);
         let is_answer = self.is_judged(cause, outcome) && {
             let finished = Finished { status, latency: None, origin: self.origin_of(cause, class) };
-            !router.judge(&self.pick, finished, now) && class.fact.is_response()
+            let is_fault = router.judge(&self.pick, finished, now);
+            if is_fault && class.fact.is_response() {
+                self.move_watch();
+            }
+            !is_fault && class.fact.is_response()
         };
         let refusing = if is_answer && !class.is_refusal { self.refusing_servers() } else { Vec::new() };
         if let Some(list) = router.directory.lock().list_of(&self.pick) {
@@ -69,6 +73,15 @@ impl Attempt<'_> {
         self.record_connection(breaker_change, (outcome == Outcome::Failed).then_some(cause), now);
         self.report(&status, latency);
         is_answer
+    }
+
+    /// Sends the next queries of a watch to another server, unless the watch has a key, or the servers have a fixed order.
+    fn move_watch(&self) {
+        if let Some(faulty) = self.call.request.faulty_servers
+            && !self.call.has_fixed_server()
+        {
+            faulty.add(self.pick.id);
+        }
     }
 
     /// Tells the server's breaker of a failure, and sends the caller's next calls elsewhere if the failure demands that.

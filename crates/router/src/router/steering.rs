@@ -9,7 +9,8 @@
 //! | is unsent | its server has left the list, or reports that it is not serving | it goes to another server | `check_listed`, `leave_unless_none_serves` |
 //! | is sent, and repeatable | its connection is silent | it goes on, and a hedged request starts beside it | `check`, `can_hedge` |
 //! | is a read or a watch | its server is cut off from its leader | it is cancelled, and retried | `supervise` |
-//! | is a watch | its server has left the list | the same | `check` |
+//! | is a watch | its server has left the list, or is not serving while another server is | the same | `check` |
+//! | is a watch | its server responds with a fault | its next queries prefer other servers | `request/faulty_servers.rs` |
 //! | is a stale read or a watch | its reply is older than what the caller has seen | it is repeated elsewhere | `consul/stale_reads.rs` |
 //! | has failed | `attempts/state.rs` allows a retry | the retry prefers a server that the call has not tried | `remaining` |
 //!
@@ -42,6 +43,9 @@ use crate::{
 
 /// Longest pause between dials that an attempt waits out. During a longer one, it fails at once with the error of the last dial.
 const DIAL_PAUSE_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Interval at which a watch at a server that is not serving looks for a healthy server.
+const ALTERNATIVE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Attempt<'_> {
     /// Returns the pause after the server's failed dial, as it applies to this attempt. Probes have their own pauses.
@@ -104,6 +108,8 @@ impl Attempt<'_> {
             let stage = self.stage.lock().clone();
             let standing_changed = OptionFuture::from(stage.liveness().map(|liveness| liveness.changed()));
             let moved = router.cut_offs.wait(self.pick.id);
+            let is_watch = driver.plan().kind == CallKind::Watch;
+            let stopped_serving = OptionFuture::from(is_watch.then(|| router.stopped_serving.notified()));
             let (is_suspected, next_check) = match self.check(&stage) {
                 Ok(checked) => checked,
                 Err(cause) => return cause,
@@ -128,6 +134,7 @@ impl Attempt<'_> {
                     return Cause::CutOff;
                 },
                 Some(()) = standing_changed => {}
+                Some(()) = stopped_serving => {}
                 () = advanced => {}
                 () = tokio::time::sleep(QUERY_ACCEPTED_AFTER), if is_moved_query && matches!(stage, Stage::Sent(_)) => {
                     is_moved_query = false;
@@ -163,7 +170,15 @@ impl Attempt<'_> {
                 if plan.waits && plan.is_repeatable() && !self.is_listed() && can_leave() {
                     return Err(Cause::Unlisted);
                 }
-                Ok((liveness.as_ref().is_some_and(|liveness| liveness.standing() != Standing::Responsive), None))
+                let is_suspected =
+                    liveness.as_ref().is_some_and(|liveness| liveness.standing() != Standing::Responsive);
+                if plan.kind != CallKind::Watch || self.is_serving() {
+                    Ok((is_suspected, None))
+                } else if self.call.best_other_than(&[self.pick.id]).is_usable() {
+                    Err(Cause::Unlisted)
+                } else {
+                    Ok((is_suspected, Some(now + ALTERNATIVE_CHECK_INTERVAL)))
+                }
             }
         }
     }
@@ -235,6 +250,10 @@ impl Attempt<'_> {
 
     fn is_listed(&self) -> bool {
         self.call.router.directory.lock().listed(&self.pick).is_some()
+    }
+
+    fn is_serving(&self) -> bool {
+        self.call.router.directory.lock().listed(&self.pick).is_none_or(|listed| listed.is_serving(self.call.method()))
     }
 
     /// Ends an unsent attempt whose server has left its list.

@@ -381,6 +381,7 @@ impl ClientBuilder {
     }
 
     /// Closes a connection that has had no calls for this time. By default, an idle connection stays open while its server is listed.
+    /// The connections over which the client balances close only when all of them are idle.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().idle_timeout(std::time::Duration::from_secs(120));
@@ -541,7 +542,6 @@ impl ClientBuilder {
             given: self.given,
             #[cfg(feature = "http-proxy")]
             dialler,
-            runtime: tokio::runtime::Handle::current(),
         });
         let dispatching = Arc::clone(&servers);
         let layers = self.layers.around(move |call: Outgoing| call.dispatch(Arc::clone(&dispatching)));

@@ -2,18 +2,19 @@
 use std::{
     fmt,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
 use futures_util::{Stream, StreamExt, stream::BoxStream};
 use proconsul_netrpc::internal::Form;
-use proconsul_router::internal::CALL_BACKOFF;
+use proconsul_router::internal::{CALL_BACKOFF, RouterExt as _};
 use proconsul_trace::Span;
 use tokio::{task::yield_now, time::sleep};
 
 use super::{
-    Client,
+    CallOptions, Client,
     body::{EncodedForms, form_of},
     netrpc::{Head, QueryKind},
 };
@@ -31,7 +32,7 @@ const UNCHANGED_REPLY_PAUSE: Duration = Duration::from_millis(250);
 /// The client's side of a watch: a stream that yields the current value of a [`Watched`](crate::Watched), and then its changes. A slow
 /// reader skips intermediate values.
 ///
-/// If its server is lost, the watch continues on another server. An error does not end the stream: the next poll retries after a backoff,
+/// The watch continues on another server if its server is lost, fails its queries, or reports `NOT_SERVING`. An error does not end the stream: the next poll retries after a backoff,
 /// and yields the current value even if that is unchanged. Dropping the stream cancels the watch.
 ///
 /// A client of [`build_on`](crate::ClientBuilder::build_on) cannot reconnect. When its connection closes, the stream
@@ -56,19 +57,20 @@ impl<V: Message, E: From<CallError>> Changes<V, E> {
         E: FromFailure,
     {
         let query = Query { argument, index: 0, digest: 0, max_query_time: 0 };
+        let client = client.with_options(CallOptions { faulty_servers: Some(Arc::default()), ..CallOptions::new() });
         let follower = Follower { client, head, form, query, failures: 0 };
         // Each change is fetched by a task. A reader that stops polling, as in `select!`, would otherwise leave its query inside the
         // client's layers, with their permits.
         let changes = futures_util::stream::unfold(Some(follower), |follower| async move {
             let mut follower = follower?;
-            let runtime = follower.client.0.servers.runtime.clone();
-            OwnedTask(runtime.spawn(Span::current().instrument(async move {
+            let router = follower.client.0.servers.router.clone();
+            let fetching = Span::current().instrument(async move {
                 let change = follower.next_change().await;
                 follower.failures = if change.is_ok() { 0 } else { follower.failures.saturating_add(1) };
                 let is_last = change.is_err() && follower.client.0.servers.check_given().is_err();
                 (change, (!is_last).then_some(follower))
-            })))
-            .await
+            });
+            OwnedTask(router.in_runtime(|| tokio::spawn(fetching))).await
         });
         Self(changes.fuse().boxed())
     }

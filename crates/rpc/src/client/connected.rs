@@ -1,11 +1,11 @@
 //! The wait for a client's first connection.
-use std::{error::Error, fmt, io, time::Duration};
+use std::{error::Error, fmt, io, sync::Arc, time::Duration};
 
 #[cfg(feature = "grpc")]
 use proconsul_router::internal::GrpcChannelExt;
 use proconsul_router::{
     Cause, DialCause, DialStep, ErrorChain,
-    internal::{Unconnected, wait_for_session},
+    internal::{RouterExt as _, Unconnected, wait_for_session},
 };
 
 use super::{Client, dial::is_wrong_certificate};
@@ -17,6 +17,8 @@ pub struct ConnectError {
     protocol: Protocol,
     timeout: Duration,
     servers: Unconnected,
+    /// The failed look-up that has left the client without servers.
+    why_empty: Option<Arc<str>>,
     /// The proxy of a server that has stayed silent. The user may not know of a proxy that comes from the environment.
     #[cfg(feature = "http-proxy")]
     proxy: Option<String>,
@@ -81,12 +83,12 @@ impl super::Channel {
 }
 
 impl ConnectError {
-    #[cfg_attr(not(feature = "http-proxy"), expect(unused_variables, reason = "the client only knows the proxy"))]
     fn new(client: &Client, protocol: Protocol, timeout: Duration, servers: Unconnected) -> Self {
         Self {
             #[cfg(feature = "http-proxy")]
             proxy: (servers.iter().filter(|(_, cause)| is_silent(cause.as_ref())))
                 .find_map(|(server, _)| client.0.servers.dialler.proxy_of(server)),
+            why_empty: client.0.servers.router.why_empty(),
             protocol,
             timeout,
             servers,
@@ -109,6 +111,9 @@ impl fmt::Display for ConnectError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let protocol = if self.protocol == Protocol::NetRpc { "net/rpc" } else { "gRPC" };
         write!(f, "no {protocol} connection within {:?}:", self.timeout)?;
+        if let Some(why) = &self.why_empty {
+            return write!(f, " {why}");
+        }
         if self.servers.is_empty() {
             return f
                 .write_str(" no server is known; check that its name resolves, or that `discover` yields a server");

@@ -136,10 +136,16 @@ impl Discovery {
 
     /// Looks up the name in this position, and returns true if its addresses have changed. The router does not have them yet.
     async fn look_up(&self, source: usize) -> io::Result<bool> {
-        let addresses =
-            addresses_of(self.looks_up[source].then_some(self.resolve), &self.names[source], source).await?;
+        let name = &self.names[source];
+        let addresses = addresses_of(self.looks_up[source].then_some(self.resolve), name, source).await;
+        if let Err(error) = &addresses
+            && self.is_empty()
+        {
+            let remedy = "check that name in `servers`, or raise `hold` if it is published late";
+            self.router.explain_empty_list(format!("the name {name:?} does not resolve: {error}; {remedy}").into());
+        }
         let known = &mut self.found.lock().by_source[source];
-        Ok(std::mem::replace(known, addresses) != *known)
+        Ok(std::mem::replace(known, addresses?) != *known)
     }
 
     fn is_empty(&self) -> bool {

@@ -187,6 +187,7 @@ impl Servers {
             header: CallHeader { token: token.as_ref(), metadata: &options.metadata, ..CallHeader::new(method) },
             content: Content::Typed(argument),
             seen_index: head.seen_index,
+            faulty_servers: options.faulty_servers.as_deref(),
             ..RpcRequest::new(Target::Datacenter(&self.datacenter), call, sending)
         };
         let result = if head.has_streams {

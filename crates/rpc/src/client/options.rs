@@ -6,6 +6,7 @@ use std::{
 };
 
 use proconsul_netrpc::internal::Metadata;
+use proconsul_router::internal::FaultyServers;
 use proconsul_types::Secret;
 use tokio::time::Instant;
 
@@ -29,6 +30,8 @@ pub struct CallOptions {
     pub(super) token: Option<Arc<Secret>>,
     pub(super) key: Option<u64>,
     pub(super) metadata: Metadata,
+    /// A watch keeps this record in the options of its queries, because those pass through the layers with each query.
+    pub(super) faulty_servers: Option<Arc<FaultyServers>>,
 }
 
 /// How a handler's deadline propagates to the calls that the handler awaits. See
@@ -125,6 +128,7 @@ impl CallOptions {
         self.limits.shorten(&later.limits);
         self.token = later.token.or(self.token.take());
         self.key = later.key.or(self.key);
+        self.faulty_servers = later.faulty_servers.or(self.faulty_servers.take());
         for (key, value) in later.metadata.entries() {
             self.set_metadata(key, value);
         }

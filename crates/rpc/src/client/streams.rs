@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 use proconsul_router::{
     Code,
-    internal::{OpenCall, OpenedStream, RpcStream},
+    internal::{OpenCall, OpenedStream, RouterExt as _, RpcStream},
 };
 use proconsul_trace::Span;
 use tokio::{
@@ -149,7 +149,7 @@ impl Replies {
         };
         let codec = head.codec.agreed(io.compact_version());
         let (reader, writer) = tokio::io::split(io);
-        let _runtime = client.0.servers.runtime.enter();
+        let _runtime = client.0.servers.router.enter_runtime();
         let uploading = upload.0.map(|encode| {
             let (sender, replies_ended) = oneshot::channel();
             let uploading =

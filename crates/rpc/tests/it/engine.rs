@@ -2,6 +2,7 @@
 mod attempt_limit; // requests that harm their servers, and calls that fail at once
 mod balance; // policies, lists and health
 mod balancing_simulation; // seeded traffic, judged by round robin
+mod burst_simulation; // seeded bursts after idle times and scale-outs
 mod connecting_simulation; // seeded lists with servers that cannot be reached yet
 mod connectivity; // calls go to connected servers, and dials go on without them
 mod consul; // the policies of Consul's callers
@@ -13,6 +14,7 @@ mod faults; // server faults, and answers that are none
 mod frozen; // writes that a frozen server has not got
 mod http2; // the gRPC transport
 mod keepalives; // when each side gives a silent peer up
+mod kept_connections; // the connections of a client that balances
 pub(crate) mod link; // a network that delays, throttles, freezes and cuts
 mod long_lists; // subsets, and the cost of many servers
 mod outcomes; // what errors say about a call

@@ -124,9 +124,11 @@ impl Driver {
             () = poll_fn(|cx| self.poll_turn(cx)) => {}
             never = release_resets(&shared) => match never {},
             () = shared.liveness.watch(timing, handshake, || shared.state.lock().last_input, probe) => {
-                return self.end(|session| session.abort(&Failure::Silent));
+                self.end(|session| session.abort(&Failure::Silent));
+                return shared.liveness.closed();
             }
         }
+        shared.liveness.closed();
         let _closed_anyway = timeout(CLOSE_TIMEOUT, poll_fn(|cx| self.poll_close(cx))).await;
     }
 

@@ -20,6 +20,7 @@ use http_body::{Body as _, Frame};
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
 use proconsul_budget::standby;
+use proconsul_router::internal::RouterExt as _;
 use proconsul_router::internal::may_have_run;
 use tokio::io::{DuplexStream, duplex};
 use tonic::{Status, body::Body, transport::Endpoint};
@@ -52,9 +53,9 @@ impl Channel {
     /// # }
     /// ```
     pub fn into_tonic(self) -> tonic::transport::Channel {
-        let runtime = self.client.0.servers.runtime.clone();
+        let router = self.client.0.servers.router.clone();
         // tonic spawns its tasks on the current runtime, and they spawn the bridge's tasks.
-        let _entered = runtime.enter();
+        let _entered = router.enter_runtime();
         let connect = tower::service_fn(move |_: Uri| {
             let (near, far) = duplex(PIPE_BYTES);
             standby::spawn(serve(self.clone(), far).map(drop));

@@ -76,6 +76,14 @@ async fn a_deadline_ends_a_stream_that_always_has_a_message() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_deadline_ends_a_complete_stream_whose_messages_are_unread() {
+    let (_server, client) = serve(|| endless().take(2).boxed()).await;
+    let mut items = open(&client, |request| request.set_timeout(SECOND)).await.into_inner();
+    sleep(SECOND * 2).await;
+    assert!(CallError::from(items.message().await.unwrap_err()).is_timeout());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stream_that_passes_on_a_refusal_has_run() {
     let back = World::new(1).await;
     back.machines[0].state.lock().refuses = true;

@@ -6,6 +6,7 @@ use std::{
     thread::{self, Thread},
 };
 
+use futures_util::{FutureExt, TryStreamExt};
 use proconsul_rpc::Client;
 use tokio::{
     runtime::{Builder, Runtime},
@@ -81,6 +82,31 @@ async fn a_client_outlives_the_runtime_that_built_it() {
     let client: Client = on_a_thread(|| small_runtime().block_on(builder.build()).unwrap()).await;
     for system in SYSTEMS {
         Job::write(0).send(&client, system).await.unwrap();
+    }
+    let with_deadline = client.with_options(proconsul_rpc::CallOptions::new().timeout(SECOND * 60));
+    for client in [client, with_deadline] {
+        let echoed = async { Job::write(0).echo(&client, vec![1, 2]).await?.try_collect::<Vec<_>>().await };
+        assert_eq!(tokio::time::timeout(SECOND * 60, echoed).await.unwrap().unwrap(), [1, 2]);
+        assert_eq!(watch_value(&client).changed().await.unwrap(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_that_has_arrived_in_time_is_returned_however_late_it_is_polled() {
+    for (system, reply_bytes) in [(System::NetRpc, 1), (System::Grpc, 1), (System::Grpc, 200_000)] {
+        // The first polls end before the reply, or between its headers and its end.
+        for polled_for in [MS, MS * 150] {
+            let world = World::new(1).await;
+            let client = world.client().await.with_options(proconsul_rpc::CallOptions::new().timeout(SECOND * 2));
+            Job::write(0).send(&client, system).await.unwrap();
+            world.set_links(|link| link.bytes_per_second = Some(1_000_000));
+            let mut call = Box::pin(Job { reply_bytes, ..Job::write(100) }.send(&client, system));
+            let result = match tokio::time::timeout(polled_for, &mut call).await {
+                Ok(result) => result,
+                Err(_) => sleep(SECOND * 10).then(|()| call).await,
+            };
+            assert_eq!(result.unwrap(), 0);
+        }
     }
 }
 

@@ -91,3 +91,60 @@ async fn more_watches_than_the_budget_move_within_a_second() {
         assert_eq!(world.machines[1].state.lock().queries, 100, "{fault}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_watch_leaves_a_server_that_is_not_serving_once_another_serves() {
+    for service in ["", "Jobs"] {
+        let world = differing().await;
+        let mut changes = watch_value(&world.client().await);
+        let first = changes.changed().await.unwrap() as usize;
+        let (own, other) = (&world.machines[first], &world.machines[1 - first]);
+        own.set_serving("Echo", false).await;
+        timeout(SECOND * 100, changes.changed()).await.expect_err("another service's health moves no watch");
+        own.set_serving(service, false).await;
+        assert_eq!(timeout(SECOND * 3, changes.changed()).await.unwrap().unwrap() as usize, 1 - first);
+
+        other.set_serving(service, false).await;
+        timeout(SECOND * 100, changes.changed()).await.expect_err("no server is healthy, so the watch waits");
+        assert!(other.state.lock().queries <= 2);
+        own.set_serving(service, true).await;
+        assert_eq!(timeout(SECOND * 3, changes.changed()).await.unwrap().unwrap() as usize, first);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_fault_moves_a_watch_and_it_moves_no_fixed_watch_and_no_sticky_write() {
+    use proconsul_rpc::{Balance, CallOptions};
+    for (balance, options, error, moves) in [
+        (Balance::StickyWrites, CallOptions::new(), "no database", true),
+        (Balance::StickyWrites, CallOptions::new(), "no such key", false),
+        (Balance::StickyWrites, CallOptions::new().key("k"), "no database", false),
+        (Balance::FirstListed, CallOptions::new(), "no database", false),
+    ] {
+        let world = differing().await;
+        let builder = world.builder().balance(balance).server_faults(|status| status.message == "no database");
+        let client = builder.build().await.unwrap().with_options(options);
+        let mut changes = watch_value(&client);
+        let first = changes.changed().await.unwrap();
+        world.machines[first as usize].state.lock().watch_error = Some(error);
+        changes.changed().await.unwrap_err();
+        let next = timeout(SECOND * 2, changes.changed()).await.unwrap();
+        assert_eq!(next.ok(), moves.then_some(1 - first), "{balance:?}, {error}");
+        assert_eq!(Job::write(0).send(&client, System::NetRpc).await.unwrap() as u64, first);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_that_has_failed_everywhere_finds_whichever_server_recovers() {
+    for recovering in 0..3 {
+        let world = World::new(3).await;
+        world.machines.iter().for_each(|machine| machine.state.lock().watch_error = Some("no database"));
+        let mut changes = watch_value(&world.client().await);
+        for _ in 0..7 {
+            changes.changed().await.unwrap_err();
+        }
+        world.machines[recovering].state.lock().watch_error = None;
+        let recovered = async { while changes.changed().await.is_err() {} };
+        timeout(SECOND * 10, recovered).await.unwrap();
+    }
+}

@@ -17,7 +17,7 @@ use proconsul_proto_public::pbdns::{
 };
 use proconsul_rpc::{
     Balance, CallError, Changes, Channel, Client, ClientBuilder, GrpcServerSettings, Incoming, Method, Route, Server,
-    Streaming, Watched, internal::ServerExt,
+    ServingStatus, Streaming, Watched, internal::ServerExt,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -161,6 +161,8 @@ pub(crate) struct State {
     pub(crate) hangs: bool,
     /// Every handler fails at once.
     pub(crate) fails: bool,
+    /// The error of every query of a watch.
+    pub(crate) watch_error: Option<&'static str>,
     /// So many further handlers take longer by [`COLD_DELAY`].
     pub(crate) cold_calls: u32,
     /// The age at which the next server closes its gRPC connections.
@@ -198,7 +200,8 @@ impl Machine {
                 if watches.state.lock().crashes {
                     watches.cut();
                 }
-                ready(Ok(watches.value.clone()))
+                let error = watches.state.lock().watch_error;
+                ready(error.map_or(Ok(watches.value.clone()), |text| Err(text.into())))
             }))
             .service(Method::once("Jobs.Read", move |_, query: Query| {
                 let State { index, limits_reads, forwards_to, .. } = *reads.state.lock();
@@ -240,6 +243,13 @@ impl Machine {
             state.stopped_since = Some(Instant::now() + STOP_HEARD_AFTER);
             tokio::spawn(server.stop(SECOND * 10));
         }
+    }
+
+    /// Sets the health of a service, or with "" of the server.
+    pub(crate) async fn set_serving(&self, service: &str, is_serving: bool) {
+        let reporter = self.state.lock().server.as_ref().unwrap().health().clone();
+        let status = if is_serving { ServingStatus::Serving } else { ServingStatus::NotServing };
+        reporter.set_service_status(service, status).await;
     }
 
     pub(crate) fn cut(&self) {
@@ -397,6 +407,11 @@ impl World {
         self.runs().len() + self.machines.iter().map(|machine| machine.state.lock().refusals).sum::<usize>()
     }
 
+    /// Returns the number of dials that each server has got.
+    pub(crate) fn dials(&self) -> Vec<usize> {
+        self.machines.iter().map(|machine| machine.state.lock().dials).collect()
+    }
+
     pub(crate) fn running(&self) -> usize {
         self.machines.iter().map(|machine| Arc::strong_count(&machine.running) - 1).sum()
     }
@@ -449,4 +464,18 @@ pub(crate) fn check_seeds<I: std::fmt::Debug>(quick: u64, run: impl Fn(u64) -> R
         |seed| run(seed).err().map(|(invariant, seen)| format!("seed {seed} breaks {invariant:?}: {seen}\n\n"));
     let violations: String = seeds.filter_map(report).take(5).collect();
     assert!(violations.is_empty(), "{violations}repeat one with `cargo xtask sim rpc --seeds 1 --from SEED`");
+}
+
+/// Waits for a connection of this RPC system.
+pub(crate) async fn wait_for_connection(client: &Client, system: System) {
+    match system {
+        System::NetRpc => client.wait_for_connection(SECOND * 10).await.unwrap(),
+        System::Grpc => client.channel().wait_for_connection(SECOND * 10).await.unwrap(),
+    }
+}
+
+/// Begins so many calls at once, each of which takes a second.
+pub(crate) async fn burst(client: &Client, system: System, calls: usize) {
+    let calls = (0..calls).map(|_| Box::pin(Job::write(1000).send(client, system)));
+    futures_util::future::try_join_all(calls).await.unwrap();
 }

@@ -1,0 +1,112 @@
+//! The servers to which a client that balances stays connected.
+//!
+//! A call goes to a server that is connected. If servers were dialled only at their turn, a burst of calls would be placed before those
+//! dials end, and land on the few servers that earlier calls have used. gRPC's round robin therefore connects to all its servers. Here the
+//! number is limited, so that many clients of a long list do not each connect to every server.
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use super::{Choice, Directory, Listed, Peer, Protocol, SERVERS_MAX, ServerId, ServerList, connectivity::Connectivity};
+use crate::picker::{balancer::mix, priority};
+
+/// Number of servers that a client keeps connected for each protocol. Further servers are dialled at their turn.
+const KEPT_SERVERS_MAX: usize = 32;
+
+/// What a client's calls have shown about the connections that it will need.
+#[derive(Debug)]
+pub(crate) struct Demand {
+    /// For each protocol: the client has balanced a call, or waited for a connection, since it was last idle.
+    is_balancing: [bool; Protocol::ALL.len()],
+    /// The latest time at which a call of any kind was in flight.
+    used_at: Option<Instant>,
+    /// Chooses the kept servers of a long list.
+    seed: u64,
+}
+
+/// A server that stays connected for a protocol.
+#[derive(Debug)]
+pub(crate) struct KeptServer {
+    pub(crate) peer: Arc<Peer>,
+    pub(crate) id: ServerId,
+    pub(crate) protocol: Protocol,
+    pub(crate) needs_dial: bool,
+}
+
+impl Demand {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { is_balancing: Default::default(), used_at: None, seed: mix(seed) }
+    }
+
+    /// Notes that a call is in flight. `balanced` is its protocol, if the call may go to any server.
+    pub(super) fn note_call(&mut self, balanced: Option<Protocol>, now: Instant) {
+        self.used_at = Some(now);
+        if let Some(protocol) = balanced {
+            self.is_balancing[protocol as usize] = true;
+        }
+    }
+}
+
+impl Directory {
+    /// Notes that the program waits for a connection, and so expects to make calls with this protocol.
+    pub(crate) fn expect_calls(&mut self, protocol: Protocol, now: Instant) {
+        self.demand.note_call((!self.has_fixed_order()).then_some(protocol), now);
+    }
+
+    /// Notes that calls or streams are still in flight, so that the client is not idle.
+    pub(crate) fn note_calls_in_flight(&mut self, now: Instant) {
+        self.demand.note_call(None, now);
+    }
+
+    /// Returns the servers that stay connected. There are none once the whole client has been idle for `idle_max`.
+    ///
+    /// They are chosen by rendezvous hashing. So the choice stays when the list changes, and an added server has the same chance as any other.
+    pub(crate) fn kept_servers(&mut self, idle_max: Duration, now: Instant) -> Vec<KeptServer> {
+        if self.demand.used_at.is_some_and(|used_at| now.saturating_duration_since(used_at) >= idle_max) {
+            self.demand.is_balancing = Default::default();
+        }
+        let lists = self.datacenters.get(&self.datacenter).map_or(&[][..], Vec::as_slice);
+        let mut kept = Vec::new();
+        // With one server, there is nothing to balance.
+        if lists.iter().map(|list| list.servers.len()).sum::<usize>() < 2 {
+            return kept;
+        }
+        for protocol in Protocol::ALL.into_iter().filter(|protocol| self.demand.is_balancing[*protocol as usize]) {
+            let rank = |listed: &Listed| mix(self.demand.seed ^ listed.identity);
+            let lists = self.lists_with_calls(lists, protocol, now);
+            let servers = lists.iter().flat_map(|list| list.servers.iter().take(SERVERS_MAX));
+            let mut servers: Vec<_> = servers.filter(|listed| listed.turn.weight > 0).collect();
+            servers.sort_by_key(|listed| rank(listed));
+            // A server has a record in each of its priorities, and those share a connection.
+            let records = servers.chunk_by(|one, next| rank(one) == rank(next)).take(KEPT_SERVERS_MAX).flatten();
+            kept.extend(records.map(|listed| KeptServer {
+                peer: Arc::clone(&listed.peer),
+                id: listed.id,
+                protocol,
+                // Trials dial a server that is left out.
+                needs_dial: !listed.health.is_left_out() && listed.connectivity(protocol, now) == Connectivity::Idle,
+            }));
+        }
+        kept
+    }
+
+    /// Returns the priorities that have a share of the balanced calls.
+    fn lists_with_calls<'l>(&self, lists: &'l [ServerList], protocol: Protocol, now: Instant) -> Vec<&'l ServerList> {
+        if self.splits.all.is_empty() {
+            return lists.iter().collect();
+        }
+        // A method without a service is served unless the whole server reports `NOT_SERVING`.
+        let method = if protocol == Protocol::NetRpc { "" } else { "/" };
+        let choice = Choice { any_server: true, method, protocol: Some(protocol), ..Choice::default() };
+        let choice = self.with_settings(&self.datacenter, choice);
+        let mut with_calls = Vec::new();
+        for priorities in lists.chunk_by(|one, next| one.split == next.split) {
+            if self.splits.all.get(priorities[0].split).is_some_and(|split| split.gets_calls()) {
+                let have_shares = priority::have_shares(priorities.iter().map(|list| list.capacity(choice, now)));
+                with_calls.extend(priorities.iter().zip(have_shares).filter(|(_, has)| *has).map(|(list, _)| list));
+            }
+        }
+        with_calls
+    }
+}

@@ -1,0 +1,31 @@
+//! The servers that have failed the queries of one watch.
+use parking_lot::Mutex;
+
+use crate::ServerId;
+
+/// Number of servers that one watch remembers. A further server replaces the oldest.
+const SERVERS_MAX: usize = 256;
+
+/// The servers that have responded to a watch's queries with a fault. Its next queries prefer other servers.
+///
+/// Each watch has its own record. All sticky calls of a client share one server, and a watch that fails everywhere, as with a bad
+/// argument, must not drag the others from server to server.
+#[derive(Debug, Default)]
+pub struct FaultyServers(Mutex<Vec<ServerId>>);
+
+impl FaultyServers {
+    pub(crate) fn add(&self, server: ServerId) {
+        let mut servers = self.0.lock();
+        // The watch has come back for want of a better server. A new round begins, because the others may have recovered.
+        if servers.contains(&server) {
+            servers.clear();
+        } else if servers.len() == SERVERS_MAX {
+            servers.remove(0);
+        }
+        servers.push(server);
+    }
+
+    pub(crate) fn to_vec(&self) -> Vec<ServerId> {
+        self.0.lock().clone()
+    }
+}
