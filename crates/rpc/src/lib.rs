@@ -119,7 +119,7 @@ pub use proconsul_trace as trace;
 pub use proconsul_yamux::Config as YamuxConfig;
 pub use schema::{Schema, SchemaError, ServiceClient};
 pub use server::guard;
-pub use server::{Incoming, Listener, OwnConnection, Server, ServerBuilder};
+pub use server::{HealthReporter, Incoming, Listener, OwnConnection, Server, ServerBuilder, ServingStatus};
 pub use stream::{ItemSender, SenderDropped, Streaming};
 #[cfg(feature = "opentelemetry")]
 pub use telemetry::join_opentelemetry;
@@ -132,7 +132,6 @@ pub use {futures_util::Stream, tower_layer, tower_service};
 pub use {
     proconsul_grpc_server::{GrpcServerSettings, Handler as GrpcHandler, HttpRoute},
     server::GrpcRoutes,
-    tonic_health::{ServingStatus, server::HealthReporter},
 };
 
 /// For the code that [`service`] writes, and the helper traits of public bounds; not part of the interface.

@@ -6,6 +6,8 @@ mod given; // a connection that the program already has
 #[cfg(feature = "grpc")]
 mod grpc; // tonic's services, with health and reflection
 pub mod guard; // a permission check in front of every way in
+#[cfg(not(feature = "grpc"))]
+mod health; // health statuses without tonic
 mod incoming; // a call as layers see it
 mod inline; // the calls that stay in their connection's task
 mod keepalive; // the keepalive of net/rpc, on both sides
@@ -19,11 +21,15 @@ use std::{fmt, future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
 use proconsul_mux::driver::Registry;
 use proconsul_types::Stop;
+#[cfg(feature = "grpc")]
+pub use tonic_health::{ServingStatus, server::HealthReporter};
 
 #[cfg(feature = "grpc")]
 pub use self::grpc::GrpcRoutes;
 #[cfg(feature = "grpc")]
 pub(crate) use self::grpc::{TOKEN_KEY, status_of};
+#[cfg(not(feature = "grpc"))]
+pub use self::health::{HealthReporter, ServingStatus};
 pub use self::netrpc::Requests;
 pub use self::{
     builder::{ServerBuilder, ServerBuilderExt},
@@ -56,6 +62,7 @@ pub struct Server {
     address: SocketAddr,
     external_address: Option<SocketAddr>,
     registry: Arc<Registry>,
+    health: HealthReporter,
     listeners: Vec<listener::SharedArrivals>,
     without_standby: bool,
 }
@@ -82,11 +89,12 @@ impl Server {
         &self.registry
     }
 
-    /// Returns the reporter that sets the statuses of the built-in gRPC health service. By default, the server and each gRPC service start
-    /// as `SERVING`. They all report `NOT_SERVING` once the server begins to stop.
-    #[cfg(feature = "grpc")]
-    pub fn health(&self) -> &tonic_health::server::HealthReporter {
-        &self.port.grpc.health
+    /// Returns the reporter that sets the health statuses of the server and its services. Clients prefer other servers while a status is
+    /// `NOT_SERVING`. net/rpc reports the statuses in `Status.Ping`, and gRPC in its health service.
+    ///
+    /// By default, the server and each service start as `SERVING`. gRPC reports `NOT_SERVING` once the server begins to stop.
+    pub fn health(&self) -> &HealthReporter {
+        &self.health
     }
 
     /// Returns a client with the default settings that is [connected to this server in memory](crate::ClientBuilder::in_memory), for tests.

@@ -20,8 +20,12 @@ use proconsul_types::Stop;
 use tokio::sync::watch;
 use tower_layer::Layer;
 
+#[cfg(feature = "grpc")]
+use super::grpc::overall_health;
+#[cfg(not(feature = "grpc"))]
+use super::health::overall_health;
 use super::{
-    Incoming, Listener, OwnConnection, Port, Server,
+    HealthReporter, Incoming, Listener, OwnConnection, Port, Server,
     guard::Guard,
     keepalive::{KEEPALIVE_TIME, Keepalive},
     listener::{NO_ADDRESS, SharedArrivals},
@@ -50,6 +54,7 @@ pub struct ServerBuilder {
     without_standby: bool,
     protocols: Vec<(OwnProtocol, OwnHandler)>,
     external_address: Option<String>,
+    health: HealthReporter,
     #[cfg(feature = "grpc")]
     grpc: super::grpc::Services,
     #[cfg(feature = "tls")]
@@ -121,6 +126,22 @@ impl ServerBuilder {
         self.grpc.is_guarded = true;
         self.guards.insert(0, guard);
         self
+    }
+
+    /// Makes the server report the [health statuses](Server::health) of `reporter`. Keep a clone to set statuses before the server starts, or
+    /// from handlers. A service without a status starts as `SERVING`.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() {
+    /// use proconsul_rpc::{HealthReporter, Server, ServingStatus};
+    ///
+    /// let health = HealthReporter::new();
+    /// health.set_service_status("", ServingStatus::NotServing).await;
+    /// let builder = Server::builder().health(health.clone());
+    /// # }
+    /// ```
+    pub fn health(self, reporter: HealthReporter) -> Self {
+        Self { health: reporter, ..self }
     }
 
     /// Serves a custom protocol on the main listener. A client selects it by an ALPN name, or by a *type byte*, the first byte of its
@@ -301,7 +322,8 @@ impl ServerBuilder {
     ///
     /// `0.0.0.0` listens on IPv4 alone, and `[::]` on IPv4 and IPv6.
     ///
-    /// Port 0 selects a free port. The file of a Unix socket must not exist yet, and is removed when the server stops.
+    /// Port 0 selects a free port. The file of a Unix socket is removed when the server stops. If a killed server has left its
+    /// socket behind, it is replaced. A socket on which a server still listens is an error, and so is any other file.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -406,10 +428,7 @@ impl ServerBuilder {
         }
         let layers = self.layers.around(Incoming::dispatch);
         let stop = watch::Sender::new(Stop::No);
-        #[cfg(feature = "grpc")]
-        let is_serving = Box::new(super::grpc::overall_health(&self.grpc.health));
-        #[cfg(not(feature = "grpc"))]
-        let is_serving = Box::new(|_: &str| true);
+        let is_serving = Box::new(overall_health(&self.health));
         let yamux = &self.limits.yamux;
         let has_explicit_keepalive =
             self.keepalive.is_some() || yamux.keepalive_interval != Some(proconsul_yamux::KEEPALIVE_INTERVAL);
@@ -418,7 +437,8 @@ impl ServerBuilder {
         let limits = Limits { yamux, ..self.limits };
         let port = Arc::new(Port {
             #[cfg(feature = "grpc")]
-            grpc: super::grpc::Grpc::new(self.grpc, layers.clone(), &self.netrpc, stop.subscribe()).await?,
+            grpc: super::grpc::Grpc::new(self.grpc, &self.health, layers.clone(), &self.netrpc, stop.subscribe())
+                .await?,
             netrpc: NetRpc::new(self.methods, layers, limits, self.netrpc, is_serving, stop.subscribe())?,
             has_explicit_keepalive,
             open: Default::default(),
@@ -440,6 +460,7 @@ impl ServerBuilder {
             address: NO_ADDRESS,
             external_address: None,
             registry: Registry::without_advice(),
+            health: self.health,
             listeners: Vec::new(),
             without_standby: self.without_standby,
         })

@@ -76,7 +76,6 @@ pub(super) struct Services {
     #[cfg(feature = "tls")]
     pub(super) lacks_peer_certs: bool,
     pub(super) settings: GrpcServerSettings,
-    pub(super) health: HealthReporter,
     pub(super) is_guarded: bool,
 }
 
@@ -94,7 +93,6 @@ pub(crate) struct Grpc {
     pub(super) plain_http: Option<Arc<dyn Handler>>,
     http1_idle_timeout: Option<Duration>,
     pub(super) open: OpenConnections<Connection>,
-    pub(super) health: HealthReporter,
     /// The task of each call holds a receiver.
     pub(super) tasks: watch::Sender<()>,
     #[cfg(feature = "tls")]
@@ -104,6 +102,7 @@ pub(crate) struct Grpc {
 /// What the listeners of a server share while their surfaces are built.
 struct Shared<'b> {
     services: &'b Services,
+    health: &'b HealthReporter,
     layers: Option<Next<Incoming>>,
     http_layers: Option<GrpcRoutes>,
     common: &'b super::netrpc::Settings,
@@ -115,14 +114,16 @@ impl Grpc {
     /// `common` has the settings for both RPC systems.
     pub(super) async fn new(
         mut services: Services,
+        health: &HealthReporter,
         layers: Option<Next<Incoming>>,
         common: &super::netrpc::Settings,
         stop: watch::Receiver<Stop>,
     ) -> Result<Self, BuildError> {
         crate::heap::keep_working_memory();
-        health::start_serving(&services.health.clone(), &services.names()).await;
+        health::start_serving(health, &services.names()).await;
         let http_layers = GrpcRoutes::around_services(std::mem::take(&mut services.http_layers));
-        let shared = Shared { services: &services, layers, http_layers, common, stop, tasks: Default::default() };
+        let shared =
+            Shared { services: &services, health, layers, http_layers, common, stop, tasks: Default::default() };
         let internal = shared.application(GrpcListener::Internal)?;
         let external = shared.application(GrpcListener::External)?;
         Ok(Self {
@@ -131,7 +132,6 @@ impl Grpc {
             internal: Arc::new(Surface::for_application(GrpcListener::Internal, internal)),
             external: Arc::new(Surface::for_application(GrpcListener::External, external)),
             open: OpenConnections::default(),
-            health: services.health.clone(),
             tasks: shared.tasks,
             #[cfg(feature = "tls")]
             has_peer_certs: !services.lacks_peer_certs,
@@ -201,7 +201,7 @@ impl Shared<'_> {
         let mut names = names_of(named)?;
         let health = (!names.contains(&HEALTH)).then(|| {
             let hidden = self.services.names().into_iter().filter(|name| !names.contains(name)).collect();
-            let health = ListenerHealth::new(&self.services.health, hidden, self.stop.clone());
+            let health = ListenerHealth::new(self.health, hidden, self.stop.clone());
             Arc::new(ListingHealth::new(health, &names)) as Arc<dyn Handler>
         });
         names.extend(health.as_ref().map(|_| HEALTH));

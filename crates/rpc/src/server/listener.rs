@@ -106,7 +106,7 @@ impl Listener {
         let bound = async {
             #[cfg(unix)]
             if let Some(path) = unix_path(&address) {
-                let listener = UnixListener::bind(path)?;
+                let listener = bind_unix(path).await?;
                 return Ok(Self::unix(listener, Some(SocketFile::at(path)?)));
             }
             let found = tokio::net::lookup_host(&address).await?.next();
@@ -193,6 +193,28 @@ pub(crate) fn unix_path(address: &str) -> Option<&str> {
     // `unix:8300` is a host with its port.
     let path = address.strip_prefix("unix:").filter(|rest| rest.parse::<u16>().is_err())?;
     Some(path.strip_prefix("//").unwrap_or(path))
+}
+
+/// Binds a Unix socket. A server that was killed leaves its socket behind, so a socket that refuses connections is replaced.
+#[cfg(unix)]
+async fn bind_unix(path: &str) -> io::Result<UnixListener> {
+    use std::os::unix::fs::FileTypeExt;
+
+    let in_use = match UnixListener::bind(path) {
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => error,
+        result => return result,
+    };
+    // Any other file refuses connections too.
+    if !std::fs::symlink_metadata(path)?.file_type().is_socket() {
+        return Err(io::Error::new(io::ErrorKind::AddrInUse, "the path exists, and is not a socket"));
+    }
+    match tokio::net::UnixStream::connect(path).await {
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            std::fs::remove_file(path)?;
+            UnixListener::bind(path)
+        }
+        _ => Err(in_use),
+    }
 }
 
 /// The file of a socket that the server has created. A drop removes it, unless another server has replaced it.

@@ -39,6 +39,7 @@ mod shared_bytes; // large fields that are not copied
 mod standard; // standard MessagePack, and Python
 #[cfg(target_os = "linux")]
 mod standby; // the setting of the standby thread
+mod starting; // socket files that are left over, and names that do not resolve
 mod stream_ends; // when a stream is complete, and how long its halves live
 mod streams; // streams and typed errors
 mod tap; // a connection that records its writes
@@ -50,5 +51,5 @@ mod typed_services; // `typed_error` for a whole service
 mod values; // a value arrives as it was sent
 mod versions; // old and new programs together
 mod wake_ups; // the threads that a call after a pause wakes
-mod watches;
-mod without_compact_form; // connections that use MessagePack // blocking queries
+mod watches; // blocking queries
+mod without_compact_form; // connections that use MessagePack

@@ -8,7 +8,7 @@ use tower_layer::Layer;
 use tower_service::Service;
 
 use super::ServerBuilder;
-use crate::{BoxError, GrpcRoutes, GrpcServerSettings, HealthReporter};
+use crate::{BoxError, GrpcRoutes, GrpcServerSettings};
 
 impl ServerBuilder {
     /// Adds a gRPC service to the main listener, like tonic's `add_service`. It takes a server that tonic has generated, which may be
@@ -148,23 +148,6 @@ impl ServerBuilder {
         self
     }
 
-    /// Makes the built-in health service report the statuses of `reporter`. Keep a clone to set statuses before the server starts, or from
-    /// handlers. A service without a status starts as `SERVING`.
-    ///
-    /// ```
-    /// # #[tokio::main] async fn main() {
-    /// use proconsul_rpc::{HealthReporter, Server, ServingStatus};
-    ///
-    /// let health = HealthReporter::new();
-    /// health.set_service_status("", ServingStatus::NotServing).await;
-    /// let builder = Server::builder().health(health.clone());
-    /// # }
-    /// ```
-    pub fn health(mut self, reporter: HealthReporter) -> Self {
-        self.grpc.health = reporter;
-        self
-    }
-
     /// Serves plain HTTP on the main listener with a tower service, such as an axum router. The server's TLS settings apply, and each
     /// request has a [`Context`](crate::Context) in its extensions.
     ///
@@ -175,9 +158,12 @@ impl ServerBuilder {
     /// If the service panics, the caller gets the status 500. If a response's body fails, panics or differs from its
     /// `Content-Length`, the caller gets an error while it reads. The service need not read a request's body.
     ///
-    /// The service also gets gRPC and gRPC-Web calls to services that the server does not know. A browser's preflight of a gRPC-Web
-    /// call has no token, so the service may answer it before the layers, with CORS headers only. Other preflights pass the layers, so
-    /// for a REST API that browsers call, add the CORS layer and then the token check with `grpc_layer`.
+    /// The service also gets gRPC and gRPC-Web calls to services that the server does not know.
+    ///
+    /// A browser's CORS preflight has no token. If it is for a service that you have added with [`grpc`](Self::grpc), the server offers it
+    /// to `service` before the layers, under the path `/package.Service/Method`, and returns only the CORS headers. Every other preflight
+    /// passes the layers. So if browsers call a REST API or a gRPC-Web service inside `service`, add the CORS layer and then the token
+    /// check with `grpc_layer`.
     ///
     /// The metrics and spans of an `axum::Router` have its routes. Any other service reports them through
     /// [`HttpRoute`](crate::HttpRoute), and so does a router that you have wrapped in another type.

@@ -2,7 +2,7 @@
 use std::{collections::BTreeMap, future::ready, sync::Arc};
 
 use futures_util::FutureExt;
-use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header, uri::PathAndQuery};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version, header, uri::PathAndQuery};
 use proconsul_grpc_server::{Handler, internal::split_path};
 use tonic::body::Body;
 
@@ -81,7 +81,8 @@ pub(super) fn restore_version(request: &mut Request<Body>) {
 /// Offers a browser's preflight of a gRPC-Web call to the service for plain HTTP first. A preflight has no token, so a CORS layer in that
 /// service could not respond from behind the server's layers.
 ///
-/// Anybody can send such a request. So only the path of a gRPC method is offered, and only the CORS headers of the response are returned.
+/// Anybody can send such a request. So only a method of a gRPC service that the server knows is offered, and only the CORS headers of the
+/// response are returned.
 pub(super) struct Preflights {
     pub(super) router: Arc<dyn Handler>,
     pub(super) service_names: Vec<&'static str>,
@@ -89,22 +90,21 @@ pub(super) struct Preflights {
 }
 
 impl Preflights {
-    /// The router may have gRPC services too, whose names the server does not know. Protobuf's style guide capitalizes them.
-    fn is_method(&self, path: &str) -> bool {
-        let (prefixed, _) = split_path(path).unwrap_or_default();
-        let service = prefixed.rsplit('/').next().unwrap_or_default();
-        let unqualified = service.rsplit('.').next().unwrap_or_default();
-        self.service_names.contains(&service) || unqualified.starts_with(|first: char| first.is_ascii_uppercase())
+    /// Returns the path of the known service's method that `path` ends with. A prefix is left out, because it could select a REST handler.
+    fn method_in(&self, path: &str) -> Option<Uri> {
+        let (prefixed, method) = split_path(path)?;
+        let service = prefixed.rsplit('/').next().filter(|service| self.service_names.contains(service))?;
+        format!("/{service}/{method}").parse().ok()
     }
 }
 
 impl Handler for Preflights {
     fn call(&self, request: Request<Body>) -> Responding {
-        if request.method() != Method::OPTIONS || !self.is_method(request.uri().path()) {
-            return self.services.call(request);
-        }
+        let method = (request.method() == Method::OPTIONS).then(|| self.method_in(request.uri().path()));
+        let Some(method) = method.flatten() else { return self.services.call(request) };
         let (head, body) = request.into_parts();
         let mut offer = Request::from_parts(head.clone(), Body::empty());
+        *offer.uri_mut() = method;
         // A generated server in the router serves its paths whatever the HTTP method. But before any handler, it rejects a compression
         // that it does not know.
         offer.headers_mut().insert("grpc-encoding", HeaderValue::from_static("not-a-grpc-request"));

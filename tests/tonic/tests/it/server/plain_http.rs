@@ -82,12 +82,14 @@ async fn pages_over_http1_pass_the_layer_for_grpc_web() {
 async fn a_preflight_of_grpc_web_gets_no_page_and_runs_no_rest_handler() {
     const ANNOUNCED: &str = "access-control-request-headers: x-grpc-web\r\n";
     let (runs, count) = tokio::sync::watch::channel(0);
-    let router = orders().route("/v1.0/orders", any(async move || runs.send_modify(|count| *count += 1)));
+    let counting = any(async move || runs.send_modify(|count| *count += 1));
+    let paths = ["/v1.0/orders", "/Orders/{id}", "/files/{*path}"];
+    let router = paths.into_iter().fold(orders(), |router, path| router.route(path, counting.clone()));
     let piped = Piped::start(with_token_layer().http(router)).await;
-    for target in ["/orders", "/v1.0/orders", "/echo.Echo/Say"] {
+    for target in ["/orders", "/v1.0/orders", "/Orders/x", "/files/echo.Echo/Say", "/echo.Echo/Say"] {
         let response = piped.http1(&format!("OPTIONS {target}"), ANNOUNCED, b"").await;
         assert!(!response.contains("the orders") && *count.borrow() == 0, "{target}: {response}");
-        assert_eq!(response.contains("access-control-allow-origin"), target == "/echo.Echo/Say", "{response}");
+        assert_eq!(response.contains("access-control-allow-origin"), target.ends_with("/echo.Echo/Say"), "{response}");
     }
 }
 
