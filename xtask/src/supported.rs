@@ -1,5 +1,5 @@
-//! CI's checks of the supported crates: they compile with the oldest supported Rust, also with each feature alone, and their
-//! documentation has no broken link.
+//! CI's checks of the supported crates: they compile with the oldest supported Rust, also with each feature alone and with the lowest
+//! versions of their direct dependencies, and their documentation has no broken link.
 //!
 //! All checks use that one compiler and one target folder, so rustdoc reuses what the first check has compiled.
 mod links; // relative links in rustdoc's pages
@@ -86,6 +86,23 @@ pub(crate) fn selection() -> Result<Vec<String>> {
 /// Type-checks the [`selection`].
 pub(crate) fn check_oldest() -> Result<()> {
     succeed(OldestRust::find()?.cargo(&["check", "--locked"]).args(selection()?))
+}
+
+/// Type-checks the [`selection`] with the lowest version that the manifests allow for each direct dependency, which a user's lock file
+/// may hold.
+pub(crate) fn check_lowest_versions() -> Result<()> {
+    let rust = OldestRust::find()?;
+    let lock_file = rust.target_directory.join("lowest-versions/Cargo.lock");
+    let cargo = |args| {
+        let mut cargo = rust.cargo(args);
+        cargo.env("CARGO_RESOLVER_LOCKFILE_PATH", &lock_file);
+        cargo
+    };
+    // Cargo has this resolution only as an unstable flag. The check itself is a stable one.
+    succeed(cargo(&["generate-lockfile", "-Zdirect-minimal-versions"]).env("RUSTC_BOOTSTRAP", "1"))
+        .context("a dependency needs a newer version than our manifests require: raise that requirement")?;
+    succeed(cargo(&["check", "--locked", "--keep-going"]).args(selection()?))
+        .context("the code needs a newer version than the manifests require: raise that requirement")
 }
 
 /// Documents the [`selection`] with warnings as errors, and follows the links that rustdoc does not check.

@@ -86,6 +86,10 @@ pub(super) const STEPS: &[Step] = &[
         .needs("oldest_rust")
         .lint()
         .full(),
+    ours("lowest", "cargo check with the lowest versions of the direct dependencies", supported::check_lowest_versions)
+        .needs("oldest_rust")
+        .lint()
+        .full(),
     ours("docs", "cargo doc for the supported crates, and their links", supported::check_docs)
         .needs("oldest_rust")
         .lint()
