@@ -10,7 +10,8 @@ use tempfile::TempDir;
 use crate::support::{Running, code, err, out, run};
 
 /// Folders of `tests/released`.
-const RELEASES: &[&str] = &["0.1.0", "0.1.1", "0.1.2", "0.1.3", "0.1.4", "0.1.5", "0.1.6", "0.1.7", "0.1.8", "0.1.9"];
+const RELEASES: &[&str] =
+    &["0.1.0", "0.1.1", "0.1.2", "0.1.3", "0.1.4", "0.1.5", "0.1.6", "0.1.7", "0.1.8", "0.1.9", "0.2.0"];
 
 /// The releases that have the HTTP API and client agents.
 const AGENT_RELEASES: &[&str] = RELEASES.split_at(2).1;
