@@ -1,22 +1,17 @@
-//! Finds the parts of a policy that Consul accepts and then ignores. Such a part may be a denial, so a new policy must have none.
-use std::collections::HashSet;
+//! Finds the denials that Consul accepts and then ignores, so that a new policy has none.
+//!
+//! Any other ignored part is accepted. Consul's Helm chart, for example, writes the unknown key `intention`, and blocks of namespaces.
+use std::collections::HashMap;
 
-use proconsul_hcl::{Form, Item, Name, Value};
+use proconsul_hcl::{Form, Item, Name, Value, Written};
 use proconsul_types::internal::GoQuoted;
 
 use crate::{
-    Resource, RulesError,
+    Level, Resource, RulesError,
     language::{Labelled, block_name},
 };
 
-/// Blocks of Consul Enterprise and of other versions of Consul. They have no effect here, but one text may be written for both.
-const FOREIGN_BLOCKS: [&str; 7] =
-    ["namespace", "namespace_prefix", "partition", "partition_prefix", "identity", "identity_prefix", SENTINEL];
-
-/// The block of Consul Enterprise that stands inside a rule.
-const SENTINEL: &str = "sentinel";
-
-/// Checks that the whole text is read. In JSON, a missing comma silently ends the object.
+/// Checks that the whole text is read. In JSON, a missing comma silently ends the object, and the rest may have a denial.
 pub(crate) fn check_syntax(text: &str) -> Result<(), RulesError> {
     proconsul_hcl::strict_items(text).map(drop).map_err(|error| RulesError::Ignored(format!("At {error}")))
 }
@@ -27,14 +22,16 @@ pub(crate) fn check_resources(items: &[Item]) -> Result<(), RulesError> {
     let with_blocks = named.into_iter().filter(|resource: &Resource| *resource != Resource::Intention);
     let blocks: Vec<_> = with_blocks.flat_map(|it| [block_name(it, false), block_name(it, true)]).collect();
     let keys: Vec<_> = plain.into_iter().map(Resource::as_str).collect();
-    let is_block =
-        |name: &Name| blocks.iter().map(String::as_str).chain(FOREIGN_BLOCKS).any(|block| is_named(name, block));
+    let is_block = |name: &Name| blocks.iter().any(|block| is_named(name, block));
     let remedy = format!("use one of {}, {}", blocks.join(", "), keys.join(", "));
     check_keys(items.iter().filter(|item| !is_block(&item.name)), &keys, &remedy)
 }
 
 /// Checks the labels and the body of one rule.
 pub(crate) fn check_rule(resource: Resource, (label, more, value): Labelled<'_>) -> Result<(), RulesError> {
+    if !has_denial(value) {
+        return Ok(());
+    }
     if let Some(extra) = more.first() {
         return Err(ignored(extra, "is a second label: write one rule for each name"));
     }
@@ -43,30 +40,42 @@ pub(crate) fn check_rule(resource: Resource, (label, more, value): Labelled<'_>)
     };
     let keys: &[&str] = if resource == Resource::Service { &["policy", "intentions"] } else { &["policy"] };
     let remedy = format!("this rule takes only {}", keys.join(" and "));
-    check_keys(body.iter().filter(|item| !is_named(&item.name, SENTINEL)), keys, &remedy)
+    check_keys(body.iter(), keys, &remedy)
 }
 
-/// Checks that each item is one of `keys`, is set only once, and has its level in lower case.
-fn check_keys<'a>(items: impl Iterator<Item = &'a Item>, keys: &[&str], remedy: &str) -> Result<(), RulesError> {
-    let mut seen = HashSet::new();
-    for Item { name, value, .. } in items {
-        let Some(key) = keys.iter().find(|key| is_named(name, key)) else {
-            return Err(ignored(name, &format!("is unknown: {remedy}")));
+/// Checks that each item with a denial is one of `keys`, is not overridden, and has its level in lower case.
+fn check_keys<'a>(
+    items: impl DoubleEndedIterator<Item = &'a Item>,
+    keys: &[&str],
+    remedy: &str,
+) -> Result<(), RulesError> {
+    let deny = Level::Deny.as_str();
+    // The last value of a key counts, so the items are read backwards.
+    let mut denies_in_the_end = HashMap::new();
+    for Item { name, value, .. } in items.rev() {
+        let (key, denies) = (keys.iter().find(|key| is_named(name, key)), has_denial(value));
+        let problem = match (key.map(|key| *denies_in_the_end.entry(key).or_insert(denies)), &value.form) {
+            _ if !denies => continue,
+            (None, _) => format!("is unknown, so its denial has no effect: {remedy}"),
+            (Some(false), _) => "is set twice, and only the last value counts: remove one".to_owned(),
+            (Some(true), Form::Scalar(Value::Text(level))) if level != deny => {
+                format!("is {level:?}, which loses against every other level in Consul: write {deny:?}")
+            }
+            (Some(true), _) => continue,
         };
-        if !seen.insert(key) {
-            return Err(ignored(name, "is set twice, and only the last value counts: remove one"));
-        }
-        if let Form::Scalar(Value::Text(level)) = &value.form
-            && level.bytes().any(|byte| byte.is_ascii_uppercase())
-        {
-            let lower = level.to_ascii_lowercase();
-            return Err(ignored(
-                name,
-                &format!("is {level:?}, which loses against every other level: write {lower:?}"),
-            ));
-        }
+        return Err(ignored(name, &problem));
     }
     Ok(())
+}
+
+/// Returns true if a value has the level `deny` in any letter case, at any depth. The parser limits that depth.
+fn has_denial(value: &Written) -> bool {
+    match &value.form {
+        Form::Scalar(Value::Text(level)) => level.eq_ignore_ascii_case(Level::Deny.as_str()),
+        Form::Scalar(_) => false,
+        Form::List(elements) => elements.iter().any(has_denial),
+        Form::Items(items) => items.iter().any(|item| has_denial(&item.value)),
+    }
 }
 
 fn is_named(name: &Name, word: &str) -> bool {

@@ -21,7 +21,7 @@ pub enum RulesError {
         /// The rule, as Go prints it.
         rule: String,
     },
-    /// A part of a new policy would have no effect, such as a misspelt block or a level in capitals. Consul accepts such a text.
+    /// A denial in a new policy would have no effect, as in a misspelt block, or a part of the text cannot be read. Consul accepts such a text.
     #[error("Failed to parse ACL rules: a part of them would be ignored. {0}")]
     Ignored(String),
 }
@@ -30,7 +30,7 @@ pub enum RulesError {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     New,
-    /// A server has accepted the text before, so it must keep the meaning that Consul gives it.
+    /// A server has accepted the text before, so its ignored parts are no errors.
     Stored,
 }
 
@@ -107,15 +107,15 @@ impl Stated<'_> {
                 word => self.rule(Resource::Intention, word).ok_or_else(|| self.invalid(" intentions"))?,
             });
         }
-        // For a resource without names, a level in capitals loses even against no rule.
-        rules.extend(Some(rule).filter(|rule| rule.resource.has_names() || rule.rank.is_lowercase));
+        // For a resource without names, a grant in capitals loses even against no rule.
+        rules.extend(Some(rule).filter(|rule| rule.resource.has_names() || rule.rank.competes));
         Ok(())
     }
 
     fn rule(&self, resource: Resource, word: &str) -> Option<Rule> {
         let level =
             *resource.levels().iter().chain(&[Level::Deny]).find(|level| word.eq_ignore_ascii_case(level.as_str()))?;
-        let rank = Rank { is_lowercase: word == level.as_str(), ..Rank::of(level) };
+        let rank = Rank { competes: level == Level::Deny || word == level.as_str(), ..Rank::of(level) };
         Some(Rule { resource, is_prefix: self.is_prefix, name: self.name.into(), level, line: self.line, rank })
     }
 

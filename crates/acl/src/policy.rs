@@ -15,10 +15,10 @@ pub const RULES_BYTES_MAX: usize = 2 << 20;
 pub struct Policy(pub(crate) Index);
 
 impl Policy {
-    /// Reads the rules of a new policy: HCL 1, or JSON. The blocks of Consul Enterprise are accepted, and have no effect.
+    /// Reads the rules of a new policy: HCL 1, or JSON. Unknown keys and blocks, such as those of Consul Enterprise, have no effect.
     ///
     /// # Errors
-    /// The text is too long or malformed, sets a key twice, names a level that its resource does not have, or has a part that
+    /// The text is too long or malformed, sets a key twice, names a level that its resource does not have, or has a denial that
     /// [would be ignored](RulesError::Ignored).
     pub fn parse(rules: &[u8]) -> Result<Self, RulesError> {
         if rules.len() > RULES_BYTES_MAX {
@@ -29,7 +29,7 @@ impl Policy {
     }
 
     /// Reads rules that a server has accepted before. They may have any length. As in Consul, unknown keys and blocks have no effect, and
-    /// of a key that is set twice the last value counts.
+    /// of a key that is set twice the last value counts. Unlike in Consul, a denial holds in any letter case.
     ///
     /// # Errors
     /// The text is malformed, or names a level that its resource does not have.

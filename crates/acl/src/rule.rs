@@ -121,20 +121,20 @@ impl Level {
 pub(crate) struct Rank {
     /// False for a rule on intentions that only follows from the level of its service.
     pub(crate) is_explicit: bool,
-    /// Consul accepts a level in capitals, and lets it lose against any other.
-    pub(crate) is_lowercase: bool,
+    /// False for a grant in capitals, such as `Write`, which loses against any other level, as in Consul. A denial holds in any letter case.
+    pub(crate) competes: bool,
     pub(crate) denies: bool,
     pub(crate) written: Level,
 }
 
 impl Rank {
     pub(crate) fn of(written: Level) -> Self {
-        Self { is_explicit: true, is_lowercase: true, denies: written == Level::Deny, written }
+        Self { is_explicit: true, competes: true, denies: written == Level::Deny, written }
     }
 
     /// True if a rule of this rank replaces an earlier one.
     pub(crate) fn beats(self, earlier: Self) -> bool {
-        self.is_lowercase && self > earlier
+        self.competes && self > earlier
     }
 }
 
@@ -157,7 +157,7 @@ pub struct Rule {
 impl Rule {
     /// Rule on the intentions of a service whose rule does not mention intentions.
     pub(crate) fn implied_intentions(&self) -> Self {
-        let level = if self.rank.is_lowercase { self.level.min(Level::Read) } else { Level::Deny };
+        let level = if self.rank.competes { self.level.min(Level::Read) } else { Level::Deny };
         Self { resource: Resource::Intention, level, rank: Rank { is_explicit: false, ..self.rank }, ..self.clone() }
     }
 }

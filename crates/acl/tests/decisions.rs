@@ -67,49 +67,63 @@ fn decisions(set: &PolicySet) -> String {
 }
 
 #[test]
-fn decisions_and_errors_are_consuls() {
+fn decisions_and_errors_are_consuls_except_for_denials_in_capitals() {
     let differs = |line| {
         let case: Value = serde_json::from_str(line).unwrap();
-        let policies = case["policies"].as_array().unwrap().iter().map(|rules| rules.as_str().unwrap());
-        let ours = set_of_consul(policies).map_or_else(|error| error, |set| decisions(&set));
-        (case["answer"] != ours).then(|| format!("{}\n  ours {ours:?}\nConsul {}", case["policies"], case["answer"]))
+        let policies: Vec<_> = case["policies"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()).collect();
+        let ours = set_of_consul(policies.iter().copied()).map(|set| decisions(&set));
+        let lowered: Vec<_> = policies.iter().map(|rules| rules.replace("DENY", "deny")).collect();
+        let expected = match &ours {
+            Ok(_) if lowered != policies => decisions(&set_of_consul(lowered.iter().map(String::as_str)).unwrap()),
+            _ => case["answer"].as_str().unwrap().to_owned(),
+        };
+        let ours = ours.unwrap_or_else(|error| error);
+        (expected != ours).then(|| format!("{policies:?}\n    ours {ours:?}\nexpected {expected:?}"))
     };
     let differing: Vec<_> = include_str!("recorded.jsonl").lines().filter_map(differs).collect();
     assert!(differing.is_empty(), "{} differ:\n{}", differing.len(), differing.join("\n"));
 }
 
 #[test]
-fn of_the_recorded_policies_only_these_and_levels_in_capitals_are_refused_as_ignored() {
+fn of_the_recorded_policies_only_unreadable_ones_and_denials_in_capitals_are_refused_as_ignored() {
     let cases = include_str!("recorded.jsonl").lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let policies = cases.flat_map(|case| case["policies"].as_array().unwrap().clone());
-    let has_capitals = |rules: &str| ["DENY", "READ", "LIST", "WRITE", "Write"].iter().any(|it| rules.contains(it));
     let refused: Vec<_> = policies
         .map(|rules| rules.as_str().unwrap().to_owned())
-        .filter(|rules| matches!(Policy::parse(rules.as_bytes()), Err(RulesError::Ignored(_))) && !has_capitals(rules))
+        .filter(|rules| matches!(Policy::parse(rules.as_bytes()), Err(RulesError::Ignored(_))))
+        .filter(|rules| !rules.contains("DENY"))
         .collect();
-    let expected = [
-        r#"key "a" "b" "c" { policy = "read" }"#,
-        r#"key { policy = "read" }"#,
-        "key \"a\" { policy = \"read\"\nPolicy = \"write\" }",
-        r#"intention "a" { policy = "write" }"#,
-        r#"policy "self" { policy = "self" }"#,
-        "acl =",
-        "{",
-        r#"{"acl": "read", "acl": "write"}"#,
-        r#"{"acl": "read""#,
-        r#"{"acl": "read"} x"#,
-    ];
-    assert_eq!(refused, expected);
+    assert_eq!(refused, ["acl =", "{", r#"{"acl": "read""#, r#"{"acl": "read"} x"#]);
 }
 
 #[test]
-fn a_new_policy_with_an_ignored_part_is_refused_with_its_place_and_remedy() {
+fn a_stored_denial_holds_in_any_letter_case() {
+    for rule in [
+        r#"key_prefix "a" { policy = "@" }"#,
+        r#"service "a" { policy = "@" }"#,
+        r#"service "a" { policy = "read" intentions = "@" }"#,
+        r#"operator = "@""#,
+    ] {
+        let [grant, denial, capital] = ["write", "deny", "Deny"].map(|level| rule.replace('@', level));
+        for policies in [vec![&capital], vec![&grant, &capital], vec![&capital, &grant]] {
+            let stored = set_by(Policy::parse_stored, policies.iter().map(|rules| rules.as_str())).unwrap();
+            assert_eq!(decisions(&stored), decisions(&set([&*denial]).unwrap()), "{policies:?}");
+        }
+    }
+}
+
+#[test]
+fn a_new_policy_with_an_ignored_denial_is_refused_with_its_place_and_remedy() {
     for (rules, expected) in [
         ("key_prefix \"a\" {\n  policy = \"Deny\"\n}", r#"At 2:3: "policy" is "Deny", which loses"#),
         (r#"service "a" { policy = "write" intentions = "DENY" }"#, r#"write "deny""#),
         (r#"operator = "Deny""#, r#"write "deny""#),
         (r#"{"node": [{"a": [{"policy": "Deny"}]}]}"#, r#"write "deny""#),
-        (r#"key_prefx "a" { policy = "deny" }"#, r#""key_prefx" is unknown: use one of agent, agent_prefix, key,"#),
+        (r#"key_prefx "a" { policy = "deny" }"#, "no effect: use one of agent, agent_prefix, key,"),
+        (r#"namespace "default" { key_prefix "a" { policy = "deny" } }"#, r#""namespace" is unknown"#),
+        (r#"partition "a" { namespace_prefix "" { acl = "Deny" } }"#, r#""partition" is unknown"#),
+        (r#"{"namespace": [{"a": [{"key": {"b": {"policy": "deny"}}}]}]}"#, r#""namespace" is unknown"#),
+        (r#"identity "a" { policy = "read" intentions = "deny" }"#, r#""identity" is unknown"#),
         (r#"{"services": {"a": {"policy": "deny"}}}"#, r#""services" is unknown"#),
         (r#"mesh_prefix "" { policy = "deny" }"#, r#""mesh_prefix" is unknown"#),
         (r#"service "a" { policy = "write" intention = "deny" }"#, "takes only policy and intentions"),
@@ -130,8 +144,11 @@ fn a_new_policy_with_an_ignored_part_is_refused_with_its_place_and_remedy() {
 }
 
 #[test]
-fn a_new_policy_may_have_the_blocks_of_other_editions_and_empty_levels() {
+fn a_new_policy_may_have_ignored_parts_that_deny_nothing() {
     for rules in [
+        r#"service "a" { policy = "write" intention = "read" } node "a" { policy = "deny" intentions = "read" }"#,
+        r#"key "a" { policy = "Write" } operator = "READ" key_prefx "deny" { policy = "read" }"#,
+        r#"{"acl": "read", "acl": "deny", "mesh": "deny", "mesh": "deny"}"#,
         r#"partition_prefix "" { namespace_prefix "" { policy = "write" acl = "write" } }"#,
         r#"partition "a" { mesh = "write" } namespace "a" { key "a" { policy = "read" } }"#,
         r#"identity "a" { policy = "write" } identity_prefix "" { policy = "read" intentions = "read" }"#,
