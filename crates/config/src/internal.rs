@@ -32,6 +32,8 @@ pub struct Parts {
     pub restore: Option<Snapshot>,
     /// The files and flags that the configuration was read from.
     pub source: Source,
+    /// The configuration was read for a reload that nobody has asked for.
+    pub is_automatic_reload: bool,
 }
 
 /// Access to the [`Parts`] of a configuration.

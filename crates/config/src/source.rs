@@ -185,6 +185,7 @@ pub(crate) fn examine_over(
                 dns: settings.dns,
                 added_keys: settings.added_keys,
                 restore: None,
+                is_automatic_reload: false,
                 source: Source { paths: paths.to_vec(), flags: flags.clone(), received: Arc::default() },
             },
         },

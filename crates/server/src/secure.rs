@@ -1,6 +1,6 @@
 //! TLS of a server: settings, certificate files, and a generated certificate if no file is configured.
 use proconsul_mux::alpn_names;
-use proconsul_tls::{Automatic, Settings, Tls};
+use proconsul_tls::{Automatic, Settings, Tls, internal::TlsExt as _};
 
 use crate::{Config, PortAt, StartError};
 
@@ -15,7 +15,7 @@ pub(crate) fn load(config: &Config) -> Result<Tls, StartError> {
     Ok(tls)
 }
 
-/// Applies the `tls` stanza of another configuration. Names keep their values from the start, as the catalog has them.
+/// Applies the `tls` stanza of another configuration to new connections. Names keep their values from the start, as the catalog has them.
 pub(crate) fn update(tls: &Tls, config: &Config) -> Result<(), StartError> {
     let before = tls.settings();
     let Settings { internal_rpc, grpc, .. } = settings(config);
@@ -24,7 +24,7 @@ pub(crate) fn update(tls: &Tls, config: &Config) -> Result<(), StartError> {
         // Set before the update, so that there is always a certificate to present.
         tls.set_automatic(automatic(&now)?)?;
     }
-    Ok(tls.update(now)?)
+    Ok(tls.update_for_new_connections(now)?)
 }
 
 /// Returns true if a port that presents a certificate has no certificate file.

@@ -350,9 +350,16 @@ pub trait ServerInternals {
 
     /// The state store.
     fn store(&self) -> &Arc<Store>;
+
+    /// As [`Server::reconfigure`], but it closes no connection.
+    fn reconfigure_for_new_connections(&self, config: Config) -> impl Future<Output = Result<(), StartError>> + Send;
 }
 
 impl ServerInternals for Server {
+    fn reconfigure_for_new_connections(&self, config: Config) -> impl Future<Output = Result<(), StartError>> + Send {
+        self.apply_settings(config)
+    }
+
     fn services(&self) -> &Arc<Services> {
         &self.services
     }

@@ -3,7 +3,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, Ordering::SeqCst},
     },
     time::SystemTime,
 };
@@ -41,6 +41,17 @@ struct Inner {
     expiry_thresholds: Mutex<crate::ExpiryThresholds>,
     #[cfg(feature = "tokio")]
     reloads: tokio::sync::watch::Sender<()>,
+    #[cfg(feature = "tokio")]
+    connection_checks: ConnectionChecks,
+}
+
+/// Requests to check the open connections against the current configurations.
+#[cfg(feature = "tokio")]
+#[derive(Debug, Default)]
+struct ConnectionChecks {
+    /// The settings or the files have changed since the last request.
+    is_due: AtomicBool,
+    requests: tokio::sync::watch::Sender<()>,
 }
 
 impl Tls {
@@ -67,6 +78,8 @@ impl Tls {
             expiry_thresholds: Mutex::default(),
             #[cfg(feature = "tokio")]
             reloads: tokio::sync::watch::Sender::new(()),
+            #[cfg(feature = "tokio")]
+            connection_checks: ConnectionChecks::default(),
         })))
     }
 
@@ -75,13 +88,15 @@ impl Tls {
     ///
     /// A valid certificate is not replaced by one that has expired or has not begun. The watch takes an early one once it begins.
     ///
+    /// The ports and dials of `proconsul-mux` then close the connections that these files would refuse, also if the watch has loaded them before.
+    ///
     /// # Errors
     /// As [`Tls::load`]; the old configurations stay in use then.
     pub fn reload(&self) -> Result<(), LoadError> {
-        self.renew().map(drop)
+        self.renew().map(|_| self.check_connections())
     }
 
-    /// As [`Tls::reload`]. Returns true if something was swapped.
+    /// As [`Tls::reload`], but open connections are not checked. Returns true if something was swapped.
     pub(crate) fn renew(&self) -> Result<bool, LoadError> {
         let swapped = self.make(|configs| (configs.source.settings.clone(), configs.source.automatic.clone()))?;
         self.log_concerns(swapped);
@@ -95,12 +110,12 @@ impl Tls {
         }
     }
 
-    /// Replaces the settings, and reads their files.
+    /// Replaces the settings, and reads their files. Open connections are checked as by [`Tls::reload`].
     ///
     /// # Errors
     /// As [`Tls::load`]; the old configurations stay in use then.
     pub fn update(&self, settings: Settings) -> Result<(), LoadError> {
-        self.make(|configs| (settings, configs.source.automatic.clone())).map(|swapped| self.log_concerns(swapped))
+        self.update_for_new_connections(settings).map(|()| self.check_connections())
     }
 
     /// Replaces the automatic certificate and CAs, which are used in addition to the configured files.
@@ -180,7 +195,7 @@ impl Tls {
     }
 
     pub(crate) fn is_of_service(&self) -> bool {
-        self.0.is_of_service.load(Relaxed)
+        self.0.is_of_service.load(SeqCst)
     }
 
     #[cfg_attr(not(feature = "tokio"), expect(unused_variables, reason = "only tokio has receivers"))]
@@ -188,6 +203,7 @@ impl Tls {
         let before = self.0.current.swap(Arc::new(configs));
         #[cfg(feature = "tokio")]
         if !before.source.is_configured_like(&self.current().source) {
+            self.0.connection_checks.is_due.store(true, SeqCst);
             self.0.reloads.send_replace(());
         }
     }
@@ -305,6 +321,20 @@ pub trait TlsExt {
 
     /// Returns each CA of `tls.internal_rpc`'s files, as PEM.
     fn manual_ca_pems(&self) -> Vec<String>;
+
+    /// As [`Tls::update`], but open connections are not checked.
+    ///
+    /// # Errors
+    /// As [`Tls::update`].
+    fn update_for_new_connections(&self, settings: Settings) -> Result<(), LoadError>;
+
+    /// Notifies the [`connection_checks`](Self::connection_checks), if the settings or the files have changed since the last call.
+    fn check_connections(&self);
+
+    /// Returns a receiver that is notified after a reload that was asked for. Unlike [`Tls::reloads`], it does not report a mere change of
+    /// the files: a new CA that is copied to all servers would otherwise close Raft's connections on all of them at once.
+    #[cfg(feature = "tokio")]
+    fn connection_checks(&self) -> tokio::sync::watch::Receiver<()>;
 }
 
 impl TlsExt for Tls {
@@ -321,7 +351,7 @@ impl TlsExt for Tls {
     }
 
     fn belong_to_service(&self) {
-        self.0.is_of_service.store(true, Relaxed);
+        self.0.is_of_service.store(true, SeqCst);
     }
 
     fn incoming_peering(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>> {
@@ -330,5 +360,21 @@ impl TlsExt for Tls {
 
     fn manual_ca_pems(&self) -> Vec<String> {
         self.0.current.load().source.internal_rpc.cas.iter().flatten().map(|der| pem(CERTIFICATE, der)).collect()
+    }
+
+    fn update_for_new_connections(&self, settings: Settings) -> Result<(), LoadError> {
+        self.make(|configs| (settings, configs.source.automatic.clone())).map(|swapped| self.log_concerns(swapped))
+    }
+
+    fn check_connections(&self) {
+        #[cfg(feature = "tokio")]
+        if self.0.connection_checks.is_due.swap(false, SeqCst) {
+            self.0.connection_checks.requests.send_replace(());
+        }
+    }
+
+    #[cfg(feature = "tokio")]
+    fn connection_checks(&self) -> tokio::sync::watch::Receiver<()> {
+        self.0.connection_checks.requests.subscribe()
     }
 }

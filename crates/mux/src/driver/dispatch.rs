@@ -131,7 +131,7 @@ impl<R: PortRules> Dispatcher<R> {
     async fn find_route(self: Arc<Self>, transport: Transport, entry: Arc<Entry>) -> Result<Accepted, Reason> {
         let entry = &entry;
         #[cfg(feature = "tls")]
-        let reloads = self.rules.settings().tls.as_ref().map(|tls| tls.reloads());
+        let reloads = self.rules.settings().tls.as_ref().map(proconsul_tls::internal::TlsExt::connection_checks);
         let set_route = |row| {
             self.registry.set_route(entry, row);
             // A reload checks only the connections that have a route, and this one has begun with the earlier settings.

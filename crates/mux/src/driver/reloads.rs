@@ -1,10 +1,13 @@
 //! Closes the connections of a listener that its reloaded TLS settings would refuse.
 //!
-//! An expiry alone closes none, also not at a reload. A cluster whose certificates have expired keeps running on its open
+//! Only a reload that was asked for closes connections, and not the watch of the files. An expiry alone closes none, also not at a reload. A cluster whose certificates have expired keeps running on its open
 //! connections, as Consul's does.
 use std::sync::Arc;
 
-use proconsul_tls::{in_words, internal::RecheckExt as _};
+use proconsul_tls::{
+    in_words,
+    internal::{RecheckExt as _, TlsExt as _},
+};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use super::{Entry, dispatch::Dispatcher, rules::PortRules};
@@ -16,7 +19,7 @@ impl<R: PortRules> Dispatcher<R> {
     pub(super) fn follow_reloads(self: &Arc<Self>) -> JoinSet<()> {
         let mut task = JoinSet::new();
         if let Some(tls) = &self.rules.settings().tls {
-            let (mut reloads, dispatcher) = (tls.reloads(), Arc::downgrade(self));
+            let (mut reloads, dispatcher) = (tls.connection_checks(), Arc::downgrade(self));
             task.spawn(async move {
                 while reloads.changed().await.is_ok()
                     && let Some(dispatcher) = dispatcher.upgrade()

@@ -49,10 +49,10 @@ impl Certificates {
         self.issuer.lock().https = Some(https);
     }
 
-    /// Applies the `tls` stanza of a reloaded configuration.
+    /// Applies the `tls` stanza of a reloaded configuration to new connections.
     pub(super) fn update(&self, config: &Config) -> Result<(), LoadError> {
         let issuer = self.issuer.lock();
-        self.tls.update(issuer.complete(settings(config), self.is_enrolled))
+        self.tls.update_for_new_connections(issuer.complete(settings(config), self.is_enrolled))
     }
 
     /// Applies what the servers have sent. The mesh's roots verify only clients, because any service can get a leaf with a server's name.
@@ -68,7 +68,9 @@ impl Certificates {
         self.tls.set_mesh_roots(roots.clone()).map_err(unusable)?;
         issuer.has_replied = true;
         issuer.verifies_hostname |= credentials.verifies_hostname;
-        self.tls.update(issuer.complete(self.tls.settings(), self.is_enrolled)).map_err(unusable)?;
+        self.tls
+            .update_for_new_connections(issuer.complete(self.tls.settings(), self.is_enrolled))
+            .map_err(unusable)?;
         Ok(issuer.https.as_ref().map_or(Ok(()), |https| https.set(automatic, roots))?)
     }
 }

@@ -73,8 +73,9 @@ impl Node {
     }
 
     /// Resets the `tls` stanza of `config` to the policy in effect, except for the names of certificate and key files. Call it before a
-    /// reload that nobody asked for, so that a half-edited file cannot turn verification off.
+    /// reload that nobody asked for, so that a half-edited file cannot turn verification off. That reload then closes no connection.
     pub fn keep_tls_policy(&self, config: &mut Loaded) {
+        config.parts_mut().is_automatic_reload = true;
         let current = self.config();
         let mut differs = false;
         let mut keep = |new: &mut Policy, old: &Policy| {

@@ -10,6 +10,7 @@ use proconsul_server::{
     internal::{LocalNode, ServerInternals},
 };
 use proconsul_services::acl::Resolver;
+use proconsul_tls::internal::TlsExt as _;
 use proconsul_xds::Xds;
 
 use super::{Event, Observability};
@@ -137,10 +138,14 @@ impl Role {
                     raft.set_snapshot_policy(cluster.config.snapshot_threshold, cluster.config.snapshot_interval);
                     raft.set_trailing_logs(cluster.config.trailing_logs);
                 }
-                server.reconfigure(settings).await.map_err(text)
+                server.reconfigure_for_new_connections(settings).await.map_err(text)?;
             }
-            Self::Client(role) => role.reload(settings, config).await,
+            Self::Client(role) => role.reload(settings, config).await?,
         }
+        if !config.parts().is_automatic_reload {
+            self.local().tls().check_connections();
+        }
+        Ok(())
     }
 
     /// Waits until the node has left, or cannot continue.

@@ -9,7 +9,7 @@ use proconsul_structs::{
     query::WriteRequest,
     raft::RaftIndex,
 };
-use proconsul_tls::LoadError;
+use proconsul_tls::{LoadError, internal::TlsExt as _};
 use tokio::task::spawn_blocking;
 
 use super::Server;
@@ -18,11 +18,15 @@ use crate::{Config, StartError, founding, secure};
 impl Server {
     /// Applies the parts of a configuration that may change at run time: the `tls` stanza with its certificates, the rate limits
     /// of calls, `limits.rpc_client_timeout`, `limits.rpc_max_conns_per_client` and `node_meta`. They hold for new
-    /// handshakes and calls.
+    /// handshakes and calls. The connections that the TLS settings would refuse are closed.
     ///
     /// # Errors
     /// The certificates cannot be loaded. Nothing changes then.
     pub async fn reconfigure(&self, config: Config) -> Result<(), StartError> {
+        self.apply_settings(config).await.map(|()| self.tls.check_connections())
+    }
+
+    pub(super) async fn apply_settings(&self, config: Config) -> Result<(), StartError> {
         let tls = self.tls.clone();
         let (rates, call_timeout) = (config.request_limits, config.rpc_client_timeout);
         let connections_max = config.rpc_max_conns_per_client;
@@ -61,7 +65,11 @@ impl Server {
                     entry: entry.clone(),
                     write_request: WriteRequest::default(),
                 };
-                if let Err(fault) = self.services.apply(Entry::ConfigEntry(Box::new(request))).await {
+                let created = match proconsul_services::check_new_routes(&entry, None) {
+                    Ok(()) => self.services.apply(Entry::ConfigEntry(Box::new(request))).await.map(drop),
+                    Err(text) => Err(text.into()),
+                };
+                if let Err(fault) = created {
                     let (kind, name) = (entry.kind(), entry.name());
                     refusal = Some(format!("Failed to apply configuration entry \"{kind}\" / \"{name}\": {fault}"));
                     missing.push(entry);

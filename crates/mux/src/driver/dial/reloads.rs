@@ -8,14 +8,14 @@ use std::{
 
 use proconsul_tls::{
     Tls, in_words,
-    internal::{RecheckExt as _, VerifiedPeer},
+    internal::{RecheckExt as _, TlsExt as _, VerifiedPeer},
 };
 use tokio::sync::watch;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::{Dialled, Io, Via};
 
-/// Checks one connection after each reload. As on a listener, an expiry alone fails nothing.
+/// Checks one connection after each reload that was asked for. As on a listener, an expiry alone fails nothing.
 pub(super) struct ReloadCheck {
     tls: Tls,
     /// `None`: the connection is in clear.
@@ -53,7 +53,7 @@ impl DialledExt for Dialled {
                     DialledServer { name: dial.name.clone(), by_alpn: matches!(via, Via::Native(_)), verified }
                 }),
             };
-        let mut reloads = tls.reloads();
+        let mut reloads = tls.connection_checks();
         let next_reload = next_reload(tls);
         // The settings may have changed during the dial.
         reloads.mark_changed();
@@ -71,7 +71,7 @@ impl DialledExt for Dialled {
 }
 
 fn next_reload(tls: &Tls) -> NextReload {
-    let mut reloads = tls.reloads();
+    let mut reloads = tls.connection_checks();
     Box::pin(async move { drop(reloads.changed().await) })
 }
 

@@ -10,6 +10,7 @@ use proconsul_mux::{
 use proconsul_tls::{
     MinVersion, Policy, Tls,
     create::{self, CaRequest},
+    watch::{Look, Watch},
 };
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_rustls::{
@@ -114,6 +115,28 @@ async fn a_removed_ca_closes_its_clients_connections() {
     reload(&tls, |policy| policy.ca_file = Some(file.path().into()));
     ends(&mut io).await;
     eventually(async || (closed_by_reloads(&port) == 1).then_some(())).await;
+}
+
+#[tokio::test]
+async fn a_changed_ca_file_closes_connections_only_at_a_reload_that_was_asked_for() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let (port, tls) = start(|policy| {
+        std::fs::copy(policy.ca_file.replace(file.path().into()).unwrap(), &file).unwrap();
+        policy.verify_incoming = true;
+    });
+    let via = lab().type_byte(Holder::Client);
+    let mut io = open(&port, Route::RpcMulti, &via).await;
+    let mut dialled = open(&port, Route::RpcMulti, &via).await.following_reloads(&tls, &via);
+    echoes(&mut dialled).await;
+
+    std::fs::write(&file, create::ca(&CaRequest::default()).unwrap().cert_pem).unwrap();
+    assert!(matches!(Watch::new(tls.clone()).look(), Look::Reloaded));
+    echoes(&mut dialled).await;
+    echoes(&mut io).await;
+
+    tls.reload().unwrap();
+    dialled.write_all(b"a secret").await.unwrap_err();
+    ends(&mut io).await;
 }
 
 #[tokio::test]
