@@ -40,6 +40,9 @@ const IDLE_TIME_MAX: Duration = Duration::from_millis(500);
 /// Largest body that is read into memory: an export of a whole KV store.
 const BODY_BYTES_MAX: usize = 2 << 30;
 
+/// Largest response to the probe for plaintext that is read, so that its connection can be used again.
+const PROBE_BODY_BYTES_MAX: u64 = 4096;
+
 /// Most redirects of a request. An agent redirects a path with `//` or `..` to its clean form.
 const REDIRECTS_MAX: usize = 3;
 
@@ -168,25 +171,40 @@ impl Client {
         Ok(Download { status: head.status.as_u16(), headers: head.headers, body, connection, request })
     }
 
-    /// Sends a request without secrets, in case the address is an HTTPS port. Such a port closes the connection, or responds with 400 as
-    /// Go and nginx do. Any other status will do, so the request needs no permission and no leader.
+    /// Sends a request without secrets, in case the address requires HTTPS. Such a port closes the connection, responds with 400 as Go and
+    /// nginx do, or redirects to HTTPS. Any other status will do, so the request needs no permission. An agent answers it without its servers.
     async fn confirm_plaintext(&self) -> Result<(), String> {
         const REMEDY: &str = "if the port requires TLS, write https:// or set CONSUL_HTTP_SSL=true";
-        let endpoint = &self.settings.endpoint;
-        let message = hyper::Request::options(format!("{}/v1/status/leader", endpoint.prefix))
-            .header(header::HOST, &endpoint.authority)
-            .body(Full::default().map_err(|never| match never {}).boxed_unsync())
-            .map_err(|error| error.to_string())?;
+        let target = format!("{}/v1/agent/version", self.settings.endpoint.prefix);
+        let body = Full::default().map_err(|never| match never {}).boxed_unsync();
+        let message = self.head(&Method::GET, &target).body(body).map_err(|error| error.to_string())?;
         let mut connection = self.connection().await?;
         let response = connection.send(message).await.map_err(|error| format!("{} ({REMEDY})", cause(&error)))?;
         if response.status() == StatusCode::BAD_REQUEST {
             return Err(format!("the port rejects a request in plaintext with status 400 ({REMEDY})"));
         }
+        let scheme = response.headers().get(header::LOCATION).and_then(|to| to.as_bytes().get(.."https:".len()));
+        if response.status().is_redirection() && scheme.is_some_and(|it| it.eq_ignore_ascii_case(b"https:")) {
+            return Err("the port redirects to HTTPS (give the address of the HTTPS port, with https://)".to_owned());
+        }
         self.may_require_tls.store(false, Ordering::Relaxed);
-        if response.body().is_end_stream() {
+        let body = response.into_body();
+        let is_short = body.size_hint().exact().is_some_and(|bytes| bytes <= PROBE_BODY_BYTES_MAX);
+        if is_short && connection.during(body.collect()).await.is_ok() {
             *self.idle.lock() = Some((connection, Instant::now()));
         }
         Ok(())
+    }
+
+    /// Begins a request with the header fields that have no secrets.
+    fn head(&self, verb: &Method, target: &str) -> hyper::http::request::Builder {
+        hyper::Request::builder()
+            .method(verb)
+            .uri(target)
+            .header(header::HOST, &self.settings.endpoint.authority)
+            .header(header::USER_AGENT, concat!("proconsul/", env!("CARGO_PKG_VERSION")))
+            // Without this field, a gateway before the agent may choose any coding.
+            .header(header::ACCEPT_ENCODING, "identity")
     }
 
     fn message(
@@ -196,11 +214,8 @@ impl Client {
         headers: &[(String, String)],
         body: Body,
     ) -> Option<hyper::Request<Body>> {
-        let Settings { endpoint, token, basic_auth, .. } = &self.settings;
-        let mut builder = hyper::Request::builder().method(verb).uri(target).header(header::HOST, &endpoint.authority);
-        builder = builder.header(header::USER_AGENT, concat!("proconsul/", env!("CARGO_PKG_VERSION")));
-        // Without this field, a gateway before the agent may choose any coding.
-        builder = builder.header(header::ACCEPT_ENCODING, "identity");
+        let Settings { token, basic_auth, .. } = &self.settings;
+        let mut builder = self.head(verb, target);
         for (name, value) in headers {
             builder = builder.header(name, value.as_bytes());
         }

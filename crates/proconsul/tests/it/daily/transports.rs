@@ -110,12 +110,14 @@ fn https_verifies_the_agent_and_presents_a_certificate() {
     shell.prints(&format!("{variables} CONSUL_HTTP_SSL_VERIFY=false {list} -ca-file other-agent-ca.pem"));
 }
 
-/// Accepts a request, and returns its connection and its head. It answers the `OPTIONS` by which a command tries plaintext first.
+const PROBE: &str = "/v1/agent/version ";
+
+/// Accepts a request, and returns its connection and its head. It answers the probe by which a command tries plaintext first.
 pub(super) fn next_request(listener: &TcpListener) -> (BufReader<TcpStream>, Vec<String>) {
     loop {
         let mut reader = BufReader::new(listener.accept().unwrap().0);
         let head: Vec<_> = (&mut reader).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
-        if !head[0].starts_with("OPTIONS ") {
+        if !head[0].contains(PROBE) {
             return (reader, head);
         }
         reader.get_mut().write_all(b"HTTP/1.1 405 x\r\nConnection: close\r\n\r\n").unwrap();
@@ -145,6 +147,36 @@ fn credentials_go_to_the_given_address_and_follow_no_redirect() {
     let head = proxy.join().unwrap();
     for line in ["GET /consul/v1/kv/a HTTP/1.1", "x-consul-token: secret", "authorization: Basic bWU6cHc="] {
         assert!(head.iter().any(|sent| sent == line), "{line}: {head:?}");
+    }
+}
+
+#[test]
+fn the_probe_is_a_get_that_stops_a_command_only_where_tls_may_be_required() {
+    for (response, error) in [
+        ("HTTP/1.1 400 x\r\n", Some("status 400")),
+        ("HTTP/1.1 308 x\r\nLocation: https://localhost/\r\n", Some("redirects to HTTPS")),
+        ("HTTP/1.1 301 x\r\nLocation: HTTPS://localhost/\r\n", Some("redirects to HTTPS")),
+        ("", Some("if the port requires TLS")),
+        ("HTTP/1.1 302 x\r\nLocation: /login\r\n", None),
+        ("HTTP/1.1 401 x\r\n", None),
+        ("HTTP/1.1 503 x\r\n", None),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let proxy = thread::spawn(move || {
+            let mut reader = BufReader::new(listener.accept().unwrap().0);
+            let head: Vec<_> = (&mut reader).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+            write!(reader.into_inner(), "{response}Connection: close\r\n\r\n").unwrap();
+            if error.is_none() {
+                next_request(&listener).0.get_mut().write_all(b"HTTP/1.1 200 x\r\n\r\ntrue").unwrap();
+            }
+            head.join("\n")
+        });
+        let output = run(&["kv", "delete", "-token", "secret", "-http-addr", &address, "a"]);
+        assert_eq!(output.status.success(), error.is_none(), "{response}: {output:?}");
+        assert!(err(&output).contains(error.unwrap_or_default()), "{response}: {output:?}");
+        let probe = proxy.join().unwrap();
+        assert!(probe.starts_with(&format!("GET {PROBE}")) && !probe.contains("secret"), "{probe}");
     }
 }
 
