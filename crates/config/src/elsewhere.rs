@@ -6,7 +6,7 @@ use std::{
     path::{Path, absolute},
 };
 
-use proconsul_tls::{Expiry, Fault, Place as Listener, Settings as TlsSettings, Tls};
+use proconsul_tls::{Expiry, Fault, Place as Listener, Policy, Settings as TlsSettings, Tls};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
 use super::{ConfigError, Loaded, Mode, PlacedProblem, Warning};
@@ -20,24 +20,40 @@ pub fn check_certificates_here(loaded: &mut Loaded) -> Result<Vec<Expiry>, Confi
     let mut here = loaded.server.tls.clone();
     let mut problems: Vec<PlacedProblem> = Vec::new();
     for (listener, policy) in [("internal_rpc", &mut here.internal_rpc), ("grpc", &mut here.grpc)] {
+        problems.extend(loaded.without_files_elsewhere(listener, policy));
+    }
+    problems.dedup();
+    if !problems.is_empty() {
+        return Err(ConfigError::Together { problems });
+    }
+    loaded.without_unmet_switches(&mut here);
+    loaded.check_https(Mode::Validate)?;
+    loaded.check(here)
+}
+
+impl Loaded {
+    /// Removes the files that cannot be opened on this machine from a listener's policy, each with a warning, and the switches that need
+    /// them. Returns the problem with a certificate or key that is here without its counterpart.
+    pub(super) fn without_files_elsewhere(&mut self, listener: &str, policy: &mut Policy) -> Option<PlacedProblem> {
+        let mut problem = None;
         let cas = match (&policy.ca_file, &policy.ca_path) {
-            (Some(file), _) => loaded.is_elsewhere(listener, "ca_file", file),
-            (None, Some(folder)) => loaded.is_elsewhere(listener, "ca_path", folder),
+            (Some(file), _) => self.is_elsewhere(listener, "ca_file", file),
+            (None, Some(folder)) => self.is_elsewhere(listener, "ca_path", folder),
             (None, None) => false,
         };
         let pair = match (&policy.cert_file, &policy.key_file) {
             (Some(cert), Some(key)) => {
                 let elsewhere =
-                    [loaded.is_elsewhere(listener, "cert_file", cert), loaded.is_elsewhere(listener, "key_file", key)];
-                problems.extend(match elsewhere {
+                    [self.is_elsewhere(listener, "cert_file", cert), self.is_elsewhere(listener, "key_file", key)];
+                problem = match elsewhere {
                     [false, true] if CertificateDer::from_pem_file(cert).is_err() => {
-                        loaded.unpaired(listener, "cert_file", "has no certificate in it")
+                        self.unpaired(listener, "cert_file", "has no certificate in it")
                     }
                     [true, false] if PrivateKeyDer::from_pem_file(key).is_err() => {
-                        loaded.unpaired(listener, "key_file", "has no key in it, or one with a password")
+                        self.unpaired(listener, "key_file", "has no key in it, or one with a password")
                     }
                     _ => None,
-                });
+                };
                 elsewhere.contains(&true)
             }
             _ => false,
@@ -50,17 +66,9 @@ pub fn check_certificates_here(loaded: &mut Loaded) -> Result<Vec<Expiry>, Confi
             (policy.cert_file, policy.key_file) = (None, None);
         }
         policy.verify_incoming &= !cas && !pair;
+        problem
     }
-    problems.dedup();
-    if !problems.is_empty() {
-        return Err(ConfigError::Together { problems });
-    }
-    loaded.without_unmet_switches(&mut here);
-    loaded.check_https(Mode::Validate)?;
-    loaded.check(here)
-}
 
-impl Loaded {
     /// Turns off the switches that need a CA or certificate which no file names, each with a warning. Consul's `validate` accepts
     /// them, and another file, which is not checked now, may name it.
     fn without_unmet_switches(&mut self, here: &mut TlsSettings) {

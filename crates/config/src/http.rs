@@ -106,13 +106,15 @@ impl Loaded {
             return Ok(());
         }
         let mut alone = TlsSettings { grpc: self.parts.http.tls.clone(), ..TlsSettings::default() };
+        if mode == Mode::Validate
+            && let Some(problem) = self.without_files_elsewhere("https", &mut alone.grpc)
+        {
+            return Err(ConfigError::Together { problems: vec![problem] });
+        }
         alone.internal_rpc.use_auto_cert = alone.grpc.use_auto_cert;
         let Err(error) = Tls::load(self.named(alone)) else { return Ok(()) };
         let problem = self.tls.problem_of("https", &error.fault, &self.parts.http.tls, "cannot be used for HTTPS");
-        let may_be_elsewhere = matches!(
-            error.fault,
-            Fault::Unreadable { .. } | Fault::IncomingWithoutCa | Fault::IncomingWithoutCertificate
-        );
+        let may_be_elsewhere = matches!(error.fault, Fault::IncomingWithoutCa | Fault::IncomingWithoutCertificate);
         match mode {
             Mode::Validate if may_be_elsewhere => self.warnings.push(problem.into()),
             _ => return Err(ConfigError::Together { problems: vec![problem] }),

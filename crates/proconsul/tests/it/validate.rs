@@ -193,3 +193,19 @@ fn files_that_start_no_agent_are_invalid_unless_another_file_could_complete_them
         assert!(err(&output).contains(fault), "{text}: {}", err(&output));
     }
 }
+
+#[test]
+fn an_absent_certificate_or_key_of_https_is_a_warning_and_an_invalid_one_is_an_error() {
+    for (listener, cert, key, expected) in [
+        ("defaults", "absent.pem", "absent-key.pem", 0),
+        ("https", "absent.pem", "absent-key.pem", 0),
+        ("https", "invalid.pem", "absent-key.pem", 1),
+        ("https", "invalid.pem", "invalid.pem", 1),
+    ] {
+        let files = json!({"ca_file": "absent-ca.pem", "cert_file": cert, "key_file": key, "verify_incoming": true});
+        let config = json!({"ports": {"https": 8501}, "tls": {listener: files}}).to_string();
+        let (_folder, output) = validate(&[("a.json", &config), ("invalid.pem", "no PEM")], &["a.json"]);
+        assert_eq!(code(&output), Some(expected), "{config}: {}", err(&output));
+        assert!(expected != 0 || out(&output).contains("absent-key.pem, which cannot be read"), "{}", out(&output));
+    }
+}
