@@ -119,7 +119,7 @@ pub(crate) struct Registrations {
     pub(crate) services: BTreeMap<GoStr, Arc<ServiceEntry>>,
     pub(crate) checks: BTreeMap<GoStr, Arc<CheckEntry>>,
     /// Saved checks that cannot run: scripts are disabled, or their service could not be loaded. Their files are kept until the
-    /// check or its service is registered anew or deregistered.
+    /// check or its service is registered anew or deregistered. If its service exists, `checks` has a critical placeholder with the same ID.
     dormant: BTreeMap<GoStr, Arc<CheckEntry>>,
 }
 
@@ -176,7 +176,7 @@ impl Registrations {
 
     /// Returns the check with this ID if it has a file in `data_dir`.
     pub(crate) fn saved_check(&self, id: &GoStr) -> Option<&Arc<CheckEntry>> {
-        self.checks.get(id).filter(|entry| entry.source.is_saved()).or_else(|| self.dormant.get(id))
+        self.dormant.get(id).or_else(|| self.checks.get(id).filter(|entry| entry.source.is_saved()))
     }
 }
 

@@ -34,7 +34,7 @@ impl Registrations {
         self.require_service(&definition.service_id)
     }
 
-    fn require_service(&self, id: &GoStr) -> Result<(), RegistrationError> {
+    pub(super) fn require_service(&self, id: &GoStr) -> Result<(), RegistrationError> {
         if id.is_empty() || self.services.contains_key(id) {
             return Ok(());
         }
@@ -100,6 +100,7 @@ impl Registrations {
 
     pub(crate) fn remove_check(&mut self, id: &GoStr) {
         self.checks.remove(id);
+        self.dormant.remove(id);
     }
 
     /// Enables the maintenance mode of a service, or of the node if `service_id` is empty; `None` disables it. A mode that is enabled
@@ -140,6 +141,15 @@ impl Registrations {
             Ok(()) => tracing::error!(check = ?id, "a damaged check is critical until it is registered again"),
             Err(error) => tracing::error!(check = ?id, %error, "a damaged check is left out"),
         }
+    }
+
+    /// Adds a critical check without a definition, in the place of a saved check that may not run and becomes dormant. Without it, a dead
+    /// service would pass.
+    pub(super) fn add_placeholder(&mut self, saved: &CheckEntry, cause: &RegistrationError) {
+        let output = format!("This check is not run. {cause}. Or deregister the check.").into();
+        let check = HealthCheck { status: CRITICAL.into(), output, ..saved.check.clone() };
+        let entry = CheckEntry::new(check, None, saved.token.clone(), saved.source);
+        self.checks.insert(saved.check.check_id.clone(), Arc::new(entry));
     }
 
     fn add_maintenance_check(

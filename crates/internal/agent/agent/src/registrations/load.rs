@@ -64,7 +64,8 @@ impl Registrations {
     /// Returns what a reload takes over from the running agent.
     pub(crate) fn saved(&self) -> Saved {
         let services = self.services.values().filter(|entry| entry.source.is_saved());
-        let checks = self.checks.values().chain(self.dormant.values()).filter(|entry| entry.source.is_saved());
+        let running = self.checks.iter().filter(|(id, _)| !self.dormant.contains_key(*id));
+        let checks = running.chain(&self.dormant).map(|(_, entry)| entry).filter(|entry| entry.source.is_saved());
         Saved {
             services: services.map(|entry| ServiceEntry::clone(entry)).collect(),
             checks: checks.map(|entry| CheckEntry::clone(entry)).collect(),
@@ -127,6 +128,9 @@ impl Registrations {
             }
             Err(error) => {
                 tracing::warn!(check = ?id, error = ?error.to_string(), "a saved check is not run; its file is kept");
+                if self.require_service(&entry.check.service_id).is_ok() {
+                    self.add_placeholder(&entry, &error);
+                }
                 self.dormant.insert(id, Arc::new(entry));
             }
         }

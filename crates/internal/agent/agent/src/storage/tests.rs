@@ -156,15 +156,24 @@ fn a_damaged_file_is_kept_and_its_checks_return_with_it() {
 }
 
 #[test]
-fn a_saved_script_does_not_run_once_scripts_are_disabled() {
+fn a_saved_script_is_critical_while_scripts_are_disabled() {
     let enabled = Settings { enable_script_checks: true, ..Settings::default() };
     let mut directory = Directory::new();
     directory.restart(&enabled);
-    directory.change(|all| {
-        all.register(&json!({"Name": "web", "Check": {"ScriptArgs": ["true"], "Interval": "1s"}})).unwrap()
-    });
-    directory.restart(&Settings { enable_local_script_checks: true, ..Settings::default() });
-    assert_eq!((directory.all.checks.len(), directory.file_counts()), (0, [1, 0, 1, 0]));
+    let script = json!({"ScriptArgs": ["true"], "Interval": "1s", "Status": "passing"});
+    directory.change(|all| all.register(&json!({"Name": "web", "Checks": [script, script]})).unwrap());
+    let disabled = Settings { enable_local_script_checks: true, ..Settings::default() };
+    for (settings, runs) in [(&disabled, false), (&disabled, false), (&enabled, true), (&disabled, false)] {
+        directory.restart(settings);
+        directory.change(|all| *all = all.loaded(settings, all.saved()).0);
+        let first = &directory.all.checks[&GoStr::from("service:web:1")];
+        let is_placeholder = first.check.status == "critical" && first.check.output.to_string().contains("is not run");
+        assert_eq!((first.definition.is_some(), is_placeholder), (runs, !runs));
+        assert_eq!(directory.file_counts(), [1, 0, 2, 0]);
+    }
+    directory.change(|all| all.remove_check(&"service:web:1".into()));
+    directory.restart(&disabled);
+    assert_eq!(directory.all.check_ids(), ["service:web:2"]);
     directory.change(|all| all.remove_service(&"web".into()));
     assert_eq!(directory.file_counts(), [0; 4]);
 }
