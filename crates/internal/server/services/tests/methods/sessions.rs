@@ -151,7 +151,7 @@ fn deletion_step(session: &str) -> Value {
 }
 
 #[tokio::test]
-async fn a_transaction_deletes_no_session_whose_keys_would_stay_locked() {
+async fn a_transaction_deletes_no_session_beside_other_steps() {
     let server = server().await;
     let (id, next) = (create(&server, &[]).await, create(&server, &[]).await);
     assert!(kvs(&server, "lock", "k", &id).await);
@@ -159,14 +159,15 @@ async fn a_transaction_deletes_no_session_whose_keys_would_stay_locked() {
     for steps in [
         &[key_step("set", "other", ""), deletion_step(&id)][..],
         &[deletion_step(&id.to_uppercase()), deletion_step(&next)],
-        &[key_step("unlock", "k", &id), key_step("lock", "l", &id), deletion_step(&id)],
+        &[key_step("unlock", "k", &id), deletion_step(&id)],
+        &[deletion_step(&next), key_step("get", "k", "")],
     ] {
         let reply = transaction(&server, steps).await;
         assert!(reply.contains("would leave its keys locked"), "{reply}");
     }
     assert_eq!(server.store().snapshot().index, before);
 
-    transaction(&server, &[key_step("unlock", "k", &id), deletion_step(&id)]).await;
+    transaction(&server, &[deletion_step(&id)]).await;
     assert_eq!(sessions(&server, "Session.Get", &id).await, 0);
     assert!(kvs(&server, "lock", "k", &next).await);
 }
@@ -181,9 +182,9 @@ async fn a_transaction_deletes_no_session_whose_queries_or_checks_would_outlive_
     let (with_check, with_query) = (create(&server, &[("Name", "watched".into())]).await, create(&server, &[]).await);
     let query = map(&[("Session", (&*with_query).into()), ("Service", map(&[("Service", "web".into())]))]);
     server.send("PreparedQuery.Apply", &map(&[("Op", "create".into()), ("Query", query)])).await.replied();
-    for (id, remnant) in [(with_check, "its session checks"), (with_query, "its prepared queries")] {
+    for id in [with_check, with_query] {
         let reply = transaction(&server, &[key_step("set", "other", ""), deletion_step(&id)]).await;
-        assert!(reply.contains(remnant), "{reply}");
+        assert!(reply.contains("in a transaction of its own"), "{reply}");
         transaction(&server, &[deletion_step(&id)]).await;
         assert_eq!(sessions(&server, "Session.Get", &id).await, 0);
     }

@@ -7,7 +7,6 @@
 
 mod catalog; // steps on nodes, services and checks
 mod keys; // steps on keys
-mod orphans; // records that a step on a session would leave behind
 mod read; // read-only transactions, and the size of a transaction's results
 
 use super::transaction::Transaction;

@@ -76,11 +76,6 @@ pub fn check_template_limits(query: &Arc<PreparedQuery>) -> Result<(), String> {
 }
 
 impl Tables {
-    /// True if a query ends with this session.
-    pub(in crate::tables) fn has_queries_of_session(&self, session: &GoStr) -> bool {
-        self.queries.by_session.values_below(&compose(&[session])).next().is_some()
-    }
-
     /// One prepared query by its id. Watches it. The index is the table's.
     ///
     /// # Errors
