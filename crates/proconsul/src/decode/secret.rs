@@ -3,16 +3,19 @@
 //! The definition of a field says whether it is a secret: a structure's field by its type, and a protobuf message's field by its
 //! option `debug_redact`. So the JSON of a body is walked together with its type. A body of an unknown type shows only the texts that the
 //! known types vouch for, so the secret of a new structure is hidden too.
+mod configured; // the values of configured headers, and the passwords in URLs
 mod known_types; // the fields of all structures and messages
 #[cfg(test)]
 mod tests;
 
-use proconsul_decode::is_secret_header;
 use proconsul_msgpack::{Shape, StructShape};
 use prost_reflect::MessageDescriptor;
 use serde_json::{Map, Value};
 
-use self::known_types::{KNOWN, is_redacted};
+use self::{
+    configured::hide_configured,
+    known_types::{KNOWN, is_redacted},
+};
 use super::protobuf::{WELL_KNOWN, contained, pool};
 
 /// Replacement for a secret.
@@ -27,22 +30,7 @@ pub(super) fn hide_in_body(shape: Shape, body: &mut Value) {
         hide_unknown_texts(body);
     }
     hide(shape, body);
-    hide_headers(body);
-}
-
-/// Hides the credentials in maps of HTTP headers, as checks and routes have them. A block of settings with such a name stays.
-fn hide_headers(value: &mut Value) {
-    match value {
-        Value::Array(items) => items.iter_mut().for_each(hide_headers),
-        Value::Object(fields) => {
-            for (key, value) in fields {
-                // Protobuf wraps a header's list of values in a message with one field.
-                let is_header = is_secret_header(key) && value.as_object().is_none_or(|it| it.contains_key("Value"));
-                if is_header { replace(value) } else { hide_headers(value) }
-            }
-        }
-        _ => {}
-    }
+    hide_configured(body);
 }
 
 /// Hides each text of a value, unless it is a field of an object that fits known types, none of which has a secret there.

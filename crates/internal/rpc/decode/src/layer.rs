@@ -15,7 +15,6 @@ mod yamux; // yamux: frames and streams
 
 use std::{collections::VecDeque, time::Duration};
 
-pub use grpc::is_secret_header;
 pub use http2::HEADER_BLOCK_BYTES_MAX;
 pub use raft_messages::raft_shape;
 pub(crate) use {

@@ -11,5 +11,5 @@ pub use decoder::{CONNECTIONS_MAX, Decoder};
 pub use event::{
     Body, ConnId, Direction, Encoding, Event, EventKind, GrpcEnd, GrpcOutcome, Http2Kind, Message, RaftCall, TlsRecord,
 };
-pub use layer::{HEADER_BLOCK_BYTES_MAX, STREAMS_MAX, WAITING_MAX, is_secret_header, raft_shape};
+pub use layer::{HEADER_BLOCK_BYTES_MAX, STREAMS_MAX, WAITING_MAX, raft_shape};
 pub use values::MESSAGE_BYTES_MAX;

@@ -63,7 +63,7 @@ pub(super) fn is_redacted(field: &FieldDescriptor) -> bool {
 }
 
 /// Returns a name in lower case and without separators between words.
-fn plain(name: &str) -> String {
+pub(super) fn plain(name: &str) -> String {
     name.chars().filter(char::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase()).collect()
 }
 

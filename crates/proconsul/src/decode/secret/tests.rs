@@ -138,17 +138,33 @@ fn protobuf_messages_hide_the_fields_that_are_marked() {
 }
 
 #[test]
-fn the_credentials_in_a_checks_headers_are_hidden() {
-    let headers = |wrap: fn(&str) -> Value| json!({"Authorization": wrap(PLANTED), "Accept": wrap("text/plain")});
-    let request = json!({"Check": {"Definition": {"Header": headers(|value| json!([value]))}}});
-    let message = "hashicorp.consul.internal.service.HealthCheckDefinition";
-    let definition = json!({"Header": headers(|value| json!({"Value": [value]}))});
-    for shown in [
-        printed("structs.RegisterRequest", Encoding::Msgpack, &encoded("structs.RegisterRequest", &request), false),
-        printed(message, Encoding::Protobuf, &Messages.to_bytes(message, &definition).unwrap().unwrap(), false),
+fn the_values_of_configured_headers_and_the_passwords_in_urls_are_hidden() {
+    let entry = |entry| ("structs.ConfigEntryRequest", json!({"Entry": entry}));
+    let route = |route| entry(json!({"Kind": "service-router", "Routes": [route]}));
+    let check = |check| ("structs.RegisterRequest", json!({"Check": check}));
+    let proxy = |proxy| ("structs.RegisterRequest", json!({"Service": {"Proxy": proxy}}));
+    let (url, pair) =
+        (format!("https://shown:{PLANTED}@db/a?b=c&api_key={PLANTED}"), json!({"key": "shown", "value": PLANTED}));
+    let permission = json!({"HTTP": {"Header": [{"Name": "shown", "Exact": PLANTED}]}});
+    for (type_name, value) in [
+        check(json!({"Definition": {"Header": {"shown": [PLANTED], "Key": [PLANTED]}}})),
+        check(json!({"Definition": {"HTTP": url}, "Output": format!("Get \"{url}\": EOF")})),
+        route(json!({"Destination": {"RequestHeaders": {"Set": {"Key": PLANTED}, "Remove": ["shown"]}}})),
+        route(json!({"Match": permission})),
+        entry(json!({"Kind": "service-intentions", "Sources": [{"Permissions": [permission]}]})),
+        entry(json!({"Kind": "http-route", "Rules": [{"Filters": {"Headers": [{"Add": {"shown": PLANTED}}]}}]})),
+        entry(json!({"Kind": "jwt-provider", "JSONWebKeySet": {"Remote": {"URI": url}}})),
+        proxy(json!({"EnvoyExtensions": [{"Arguments": {"InitialMetadata": [pair]}}]})),
+        proxy(json!({"Config": {"envoy_tracing_json": json!({"request_headers_to_add": [pair]}).to_string()}})),
     ] {
-        assert!(shown.contains("text/plain") && !shown.contains(PLANTED), "{shown}");
+        let [shown, whole] =
+            [false, true].map(|secrets| printed(type_name, Encoding::Msgpack, &encoded(type_name, &value), secrets));
+        assert!(whole.contains(PLANTED) && shown.contains("shown") && !shown.contains(PLANTED), "{value}: {shown}");
     }
+    let message = "hashicorp.consul.internal.service.HealthCheckDefinition";
+    let definition = json!({"HTTP": url, "Header": {"X-Vault-Token": {"Value": [PLANTED]}}});
+    let shown = printed(message, Encoding::Protobuf, &Messages.to_bytes(message, &definition).unwrap().unwrap(), false);
+    assert!(shown.contains("X-Vault-Token") && !shown.contains(PLANTED), "{shown}");
 }
 
 #[test]

@@ -19,10 +19,26 @@ const FIELD_BYTES_MAX: usize = 4096;
 const USUAL: &[&str] =
     &[":method", ":scheme", ":authority", "te", "content-type", "accept-encoding", "grpc-accept-encoding"];
 
-/// Returns true for an HTTP header that holds credentials. Headers have no types, so their names have to tell.
-pub fn is_secret_header(name: &str) -> bool {
-    ["x-consul-token", "authorization", "proxy-authorization", "cookie"].iter().any(|it| name.eq_ignore_ascii_case(it))
-}
+/// Headers whose values are shown, apart from gRPC's own: those of HTTP and of traces, and Consul's query options. Any other header may
+/// hold a credential.
+const SHOWN: &[&str] = &[
+    ":path",
+    ":status",
+    "user-agent",
+    "traceparent",
+    "tracestate",
+    "allow-not-modified-response",
+    "allow-stale",
+    "max-age",
+    "max-query-time",
+    "max-stale-duration",
+    "min-query-index",
+    "must-revalidate",
+    "require-consistent",
+    "stale-if-error",
+    "use-cache",
+    "x-consul-consistency-mode",
+];
 
 /// Header of a call.
 #[derive(Clone, Debug)]
@@ -41,8 +57,9 @@ impl Field {
         if USUAL.contains(&name.as_str()) {
             return None;
         }
-        let value =
-            if is_secret_header(&name) { "<hidden>".to_owned() } else { String::from_utf8_lossy(value).into_owned() };
+        let is_own = name.strip_prefix("grpc-").is_some_and(|rest| !rest.starts_with("metadata-"));
+        let is_shown = is_own || SHOWN.contains(&name.as_str());
+        let value = if is_shown { String::from_utf8_lossy(value).into_owned() } else { "<hidden>".to_owned() };
         Some(Self { name, value })
     }
 }
@@ -176,4 +193,16 @@ fn unescaped(text: &str) -> String {
         plain.push(escaped.flatten().unwrap_or(byte));
     }
     String::from_utf8_lossy(&plain).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_values_of_known_headers_are_shown() {
+        let value = |name: &str| Field::of(name.as_bytes(), b"value", &[]).unwrap().value;
+        assert_eq!(["grpc-timeout", "min-query-index"].map(value), ["value"; 2]);
+        assert_eq!(["x-consul-token", "x-api-key", "grpc-metadata-token"].map(value), ["<hidden>"; 3]);
+    }
 }
