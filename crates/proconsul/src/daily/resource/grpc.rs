@@ -78,14 +78,14 @@ pub(crate) struct Port {
     /// gRPC port of an agent: HOST:PORT or https://HOST:PORT. Default: CONSUL_GRPC_ADDR, or 127.0.0.1:8502.
     #[arg(long, value_name = "ADDRESS")]
     grpc_addr: Option<String>,
-    /// Use TLS. Default: CONSUL_GRPC_TLS, or CONSUL_HTTP_SSL. As in Consul, the certificate is verified only with CONSUL_GRPC_TLS_VERIFY=true.
+    /// Use TLS. Default: CONSUL_GRPC_TLS, or CONSUL_HTTP_SSL. CONSUL_GRPC_TLS_VERIFY=false accepts any certificate.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, num_args = 0..=1, default_value = "false",
         default_missing_value = "true", value_parser = boolean)]
     grpc_tls: bool,
-    /// CA certificates (PEM). Default: CONSUL_GRPC_CACERT.
+    /// CA certificates (PEM). Default: CONSUL_GRPC_CACERT, or CONSUL_CACERT.
     #[arg(long, value_name = "FILE")]
     ca_file: Option<String>,
-    /// Directory of CA certificates (PEM). Default: CONSUL_GRPC_CAPATH.
+    /// Directory of CA certificates (PEM). Default: CONSUL_GRPC_CAPATH, or CONSUL_CAPATH.
     #[arg(long, value_name = "DIR")]
     ca_path: Option<String>,
     /// Client certificate (PEM). Default: CONSUL_GRPC_CLIENT_CERT.
@@ -138,19 +138,18 @@ impl Port {
 
     fn tls(&self, host: &str) -> Result<GrpcPort> {
         let path = |flag, name| flag_or_variable(flag, name).map(PathBuf::from);
-        let verifies = switch("CONSUL_GRPC_TLS_VERIFY")?;
-        if verifies.is_none() {
-            eprintln!(
-                "Warning: the agent's certificate is not verified: set CONSUL_GRPC_TLS_VERIFY to true, or to false to accept that"
-            );
-        }
+        let (ca_file, ca_path) =
+            match (path(&self.ca_file, "CONSUL_GRPC_CACERT"), path(&self.ca_path, "CONSUL_GRPC_CAPATH")) {
+                (None, None) => (path(&None, "CONSUL_CACERT"), path(&None, "CONSUL_CAPATH")),
+                own => own,
+            };
         let settings = TlsSettings {
-            ca_file: path(&self.ca_file, "CONSUL_GRPC_CACERT"),
-            ca_path: path(&self.ca_path, "CONSUL_GRPC_CAPATH"),
+            ca_file,
+            ca_path,
             cert_file: path(&self.client_cert, "CONSUL_GRPC_CLIENT_CERT"),
             key_file: path(&self.client_key, "CONSUL_GRPC_CLIENT_KEY"),
-            server_name: None,
-            skip_verify: verifies != Some(true),
+            server_name: variable("CONSUL_TLS_SERVER_NAME"),
+            skip_verify: switch("CONSUL_GRPC_TLS_VERIFY")? == Some(false),
         };
         settings.dial(host, SettingNames::FLAGS).map(GrpcPort::tls)
     }

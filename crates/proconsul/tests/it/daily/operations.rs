@@ -20,20 +20,41 @@ fn usage_resources_debug_and_scripted_flags_print_what_consul_prints() {
 }
 
 #[test]
-fn a_resource_is_read_over_grpc_with_tls_and_a_token() {
-    let shell = Shell::with_acls();
+fn a_resource_is_read_over_grpc_from_a_verified_agent_and_with_a_token() {
+    let shell = Shell::new(|folder| {
+        for line in ["tls ca create", "tls cert create -server", "tls ca create -domain other"] {
+            assert!(
+                crate::support::proconsul()
+                    .args(line.split(' '))
+                    .current_dir(folder)
+                    .output()
+                    .unwrap()
+                    .status
+                    .success()
+            );
+        }
+        let [cert, key] = ["dc1-server-consul-0.pem", "dc1-server-consul-0-key.pem"].map(|name| folder.join(name));
+        serde_json::json!({
+            "acl": {"enabled": true, "default_policy": "deny", "tokens": {"initial_management": "root"}},
+            "tls": {"grpc": {"cert_file": cert, "key_file": key}},
+        })
+    });
     let list = format!("proconsul resource list-grpc festival -grpc-addr https://{}", shell.listening("grpc_tls"));
     shell.prints(r#"echo 'ID { Type = gvk("demo.v2.Festival") Name = "may" } Data {}' | proconsul resource apply -"#);
-    assert!(
-        shell.prints(&format!("eventually '{list} -token root'; CONSUL_GRPC_TOKEN=root {list}")).contains("\"may\"")
-    );
-    shell.fails(&format!("{list} -token wrong"), 1, "is not verified");
-    shell.prints("proconsul tls ca create");
-    shell.fails(
-        &format!("CONSUL_GRPC_TLS_VERIFY=true {list} -token root -ca-file consul-agent-ca.pem"),
-        1,
-        "certificate",
-    );
+    for trust in
+        ["CONSUL_GRPC_CACERT=consul-agent-ca.pem", "CONSUL_CACERT=consul-agent-ca.pem", "CONSUL_GRPC_TLS_VERIFY=false"]
+    {
+        let script = format!("export {trust}; eventually '{list} -token root'; CONSUL_GRPC_TOKEN=root {list}");
+        assert!(shell.prints(&script).contains("\"may\""), "{trust}");
+    }
+    shell.fails(&format!("{list} -token wrong -ca-file consul-agent-ca.pem"), 1, "ACL not found");
+    for trust in [
+        "",
+        "CONSUL_GRPC_CACERT=other-agent-ca.pem",
+        "CONSUL_GRPC_CACERT=consul-agent-ca.pem CONSUL_TLS_SERVER_NAME=server.dc2.consul",
+    ] {
+        shell.fails(&format!("{trust} {list} -token root"), 1, "certificate");
+    }
 }
 
 #[test]
