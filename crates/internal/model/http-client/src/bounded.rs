@@ -1,7 +1,7 @@
 //! The client for outside services: Vault, the services of auth methods, and the clouds' APIs.
 //!
 //! It is the workspace's one wrapper around reqwest. Every request has a time limit, every response a size limit, and certificates are
-//! verified by Go's rules. What a status means, whether to repeat a request, and the wording of errors are up to the caller.
+//! verified by Go's rules. What a status means, whether a request is a read, and the wording of errors are up to the caller.
 mod tls; // accepted certificates, and the client's certificate
 
 use std::{
@@ -110,17 +110,19 @@ pub enum Failure {
 
 impl From<reqwest::Error> for Failure {
     fn from(error: reqwest::Error) -> Self {
-        use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
+        use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset, UnexpectedEof};
         let error = error.without_url();
         let mut cause: &(dyn Error + 'static) = &error;
         while let Some(source) = cause.source() {
             cause = source;
         }
         let text = cause.to_string();
+        let is_closed =
+            |error: &hyper::Error| error.is_incomplete_message() || error.is_canceled() || error.is_closed();
         match cause.downcast_ref().map(io::Error::kind) {
             Some(ConnectionRefused) => Self::Refused(text),
-            Some(BrokenPipe | ConnectionReset | UnexpectedEof) => Self::Interrupted(text),
-            _ if cause.downcast_ref().is_some_and(hyper::Error::is_incomplete_message) => Self::Interrupted(text),
+            Some(BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof) => Self::Interrupted(text),
+            _ if cause.downcast_ref().is_some_and(is_closed) => Self::Interrupted(text),
             _ => Self::Other(text),
         }
     }
@@ -150,7 +152,9 @@ impl Response {
 
 /// HTTP client with a pool of connections.
 pub struct Client {
-    inner: reqwest::Client,
+    pooled: reqwest::Client,
+    /// Dials for each request. The other connections of the pool may be as dead as one that has just failed.
+    unpooled: reqwest::Client,
     alias: Option<Arc<SniAlias>>,
     response_bytes_max: usize,
     in_flight: Option<Arc<Semaphore>>,
@@ -165,23 +169,29 @@ impl Client {
         let Settings { tls, route, server, redirects, response_bytes_max, in_flight } = settings;
         let direct = server.filter(|server| server.scheme() == "https" && route.proxy_for(server).is_none());
         let alias = direct.and_then(|server| SniAlias::new(tls.server_name.as_deref()?, &server)).map(Arc::new);
-        let mut builder = reqwest::Client::builder().user_agent("proconsul").no_proxy();
-        builder = builder.use_preconfigured_tls(tls.into_config().map_err(Failure::Other)?);
-        builder = builder.redirect(match redirects {
-            Redirects::Return => Policy::none(),
-            Redirects::Follow => Policy::default(),
-        });
-        builder = match (route, &alias) {
-            (Route::UnixSocket(path), _) => builder.unix_socket(path),
-            (_, Some(alias)) => builder.dns_resolver(Arc::clone(alias)),
-            (route, None) => builder.proxy(Proxy::custom(move |url| route.proxy_for(url))),
+        let (tls, route) = (tls.into_config().map_err(Failure::Other)?, Arc::new(route));
+        let builder = || {
+            let builder = reqwest::Client::builder().user_agent("proconsul").no_proxy();
+            let builder = builder.use_preconfigured_tls(tls.clone()).redirect(match redirects {
+                Redirects::Return => Policy::none(),
+                Redirects::Follow => Policy::default(),
+            });
+            match (&*route, &alias) {
+                (Route::UnixSocket(path), _) => builder.unix_socket(path.clone()),
+                (_, Some(alias)) => builder.dns_resolver(Arc::clone(alias)),
+                (_, None) => {
+                    let route = Arc::clone(&route);
+                    builder.proxy(Proxy::custom(move |url| route.proxy_for(url)))
+                }
+            }
         };
-        Ok(Self { inner: builder.build()?, alias, response_bytes_max, in_flight })
+        let (pooled, unpooled) = (builder().build()?, builder().pool_max_idle_per_host(0).build()?);
+        Ok(Self { pooled, unpooled, alias, response_bytes_max, in_flight })
     }
 
     /// Begins a request for [`send`](Self::send). A user and password move from the URL into a header field.
     pub fn request(&self, method: Method, url: Url) -> RequestBuilder {
-        self.inner.request(method, url)
+        self.pooled.request(method, url)
     }
 
     /// Sends a request once. `time_max` lasts from the wait for a permit to the end of the response.
@@ -189,10 +199,19 @@ impl Client {
     /// # Errors
     /// No complete response has arrived.
     pub async fn send(&self, request: Request, time_max: Duration) -> Result<Response, Failure> {
-        timeout(time_max, self.exchange(request)).await.unwrap_or(Err(Failure::TimedOut(time_max)))
+        timeout(time_max, self.exchange(request, false)).await.unwrap_or(Err(Failure::TimedOut(time_max)))
     }
 
-    async fn exchange(&self, mut request: Request) -> Result<Response, Failure> {
+    /// As [`send`](Self::send), for a request that changes nothing. If its connection closes before any response, as when the server or a
+    /// load balancer has just closed an idle one, the request is repeated once on a new connection (RFC 9110, section 9.2.2).
+    ///
+    /// # Errors
+    /// No complete response has arrived.
+    pub async fn send_read(&self, request: Request, time_max: Duration) -> Result<Response, Failure> {
+        timeout(time_max, self.exchange(request, true)).await.unwrap_or(Err(Failure::TimedOut(time_max)))
+    }
+
+    async fn exchange(&self, mut request: Request, is_read: bool) -> Result<Response, Failure> {
         let _permit = match &self.in_flight {
             Some(permits) => permits.acquire().await.ok(),
             None => None,
@@ -202,7 +221,11 @@ impl Client {
         }
         // Without this field, a server may choose any coding (RFC 9110, section 12.5.3).
         request.headers_mut().entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static("gzip"));
-        let mut response = self.inner.execute(request).await?;
+        let repetition = if is_read { request.try_clone() } else { None };
+        let mut response = match (self.pooled.execute(request).await.map_err(Failure::from), repetition) {
+            (Err(Failure::Interrupted(_)), Some(request)) => self.unpooled.execute(request).await?,
+            (outcome, _) => outcome?,
+        };
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await? {
             if body.len() + chunk.len() > self.response_bytes_max {

@@ -75,7 +75,7 @@ impl Http {
         }
     }
 
-    /// Sends a GET or a POST. An answer of any status is a success.
+    /// Sends a GET or a POST, which must change nothing: a login only reads, also by a `TokenReview`. An answer of any status is a success.
     pub(crate) async fn send(&self, mut request: Request) -> Result<Answer, String> {
         // The builder moves a user and password from the URL, which errors show, into a header.
         let call =
@@ -83,7 +83,7 @@ impl Http {
         let mut call = call.build().map_err(|error| error.without_url().to_string())?;
         *call.body_mut() = request.body_mut().take();
         let (verb, url) = (if call.method() == Method::GET { "Get" } else { "Post" }, call.url().clone());
-        let cause = match self.client.send(call, CALL_TIME_MAX).await {
+        let cause = match self.client.send_read(call, CALL_TIME_MAX).await {
             Ok(response) => return Ok(Answer::of(response)),
             Err(failure) => cause_text(&failure, &url),
         };

@@ -191,7 +191,10 @@ impl Vault {
     /// Only Vault's policy `default` lets a token read its own capabilities. A token without that policy passes.
     async fn check_may_write(&self, mount: &Mount, path: &str) -> Result<(), Error> {
         let body = Some(json!({"paths": [path]}));
-        let data = match self.send(&Request::new(Method::PUT, &mount.namespace, "sys/capabilities-self", body)).await {
+        let data = match self
+            .send(&Request::new(Method::PUT, &mount.namespace, crate::transport::CAPABILITIES_PATH, body))
+            .await
+        {
             Ok(response) => data_of(&response),
             Err(error) if matches!(error.status(), Some(403 | 404)) => return Ok(()),
             Err(error) => return Err(error),

@@ -17,6 +17,9 @@ use url::Url;
 
 use crate::{Config, Error, config::invalid, tls::Environment};
 
+/// The only read whose method is not `GET`.
+pub(crate) const CAPABILITIES_PATH: &str = "sys/capabilities-self";
+
 /// Longest time for a request, from the wait for its turn to the end of the response.
 pub const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -176,7 +179,11 @@ impl Transport {
         if let Some(body) = &request.body {
             call = call.header(CONTENT_TYPE, "application/json").body(body.to_string());
         }
-        self.client.send(call.build()?, time_max).await
+        if request.method == Method::GET || request.path == CAPABILITIES_PATH {
+            self.client.send_read(call.build()?, time_max).await
+        } else {
+            self.client.send(call.build()?, time_max).await
+        }
     }
 }
 

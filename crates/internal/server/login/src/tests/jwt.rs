@@ -124,6 +124,7 @@ async fn published_keys_rotate_and_outlast_a_failing_issuer() {
 async fn concurrent_unknown_tokens_share_fetches() {
     let service = StandIn::start(None).await;
     let validator = Arc::new(configured("jwt", &json!({ "JWKSURL": service.url })).unwrap());
+    (0..20).for_each(|_| service.answer(503, "later"));
     let logins = std::iter::repeat_n(validator, 20).map(|validator| async move {
         assert_refused(&validator, "e30.e30.", "get keys failed").await;
     });

@@ -54,6 +54,21 @@ async fn a_reviewed_account_has_its_own_name_or_that_of_its_annotation() {
 }
 
 #[tokio::test]
+async fn a_request_is_repeated_once_if_its_connection_closes_before_any_response() {
+    let (api, validator) = cluster().await;
+    for answer in [review("system:serviceaccount:prod:web"), json!({})] {
+        api.hang_up();
+        api.answer(200, answer);
+    }
+    login(&validator, TOKEN).await.unwrap();
+    let requests = std::mem::take(&mut *api.requests.lock());
+    assert!(requests.len() == 4 && requests[0] == requests[1] && requests[2] == requests[3], "{requests:?}");
+
+    assert_refused(&validator, TOKEN, "Post ").await;
+    assert_eq!(api.requests.lock().len(), 2);
+}
+
+#[tokio::test]
 async fn a_wrong_or_vanishing_api_proves_nothing() {
     let (api, validator) = cluster().await;
     for (status, answer, part) in [
@@ -77,7 +92,8 @@ async fn a_wrong_or_vanishing_api_proves_nothing() {
 async fn only_an_api_with_a_trusted_current_certificate_for_its_name_is_asked() {
     let (api, _) = cluster().await;
     assert_refused(&method(&api.url, &authority("other", 2999)), TOKEN, "invalid peer certificate").await;
-    for (name, last_year, requests) in [("127.0.0.1", 2999, 1), ("127.0.0.1", 2000, 0), ("other", 2999, 0)] {
+    // The API hangs up, so a request is repeated.
+    for (name, last_year, requests) in [("127.0.0.1", 2999, 2), ("127.0.0.1", 2000, 0), ("other", 2999, 0)] {
         let own = authority(name, last_year);
         let api = StandIn::start(Some((own.as_ref(), own.key()))).await;
         assert_refused(&method(&api.url, &own), TOKEN, "Post ").await;

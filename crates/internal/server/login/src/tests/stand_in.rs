@@ -55,6 +55,11 @@ impl StandIn {
         self.answers.lock().push_back(format!("HTTP/1.1 {status} X\r\n{headers}{head}\r\n\r\n{body}").into());
     }
 
+    /// Queues the closing of a connection without any response.
+    pub(super) fn hang_up(&self) {
+        self.answers.lock().push_back(Vec::new());
+    }
+
     pub(super) fn answer_in_gzip(&self, body: impl ToString) {
         let mut answer = b"HTTP/1.1 200 X\r\nconnection: close\r\ncontent-encoding: gzip\r\n\r\n".to_vec();
         io::copy(&mut GzEncoder::new(body.to_string().as_bytes(), Compression::fast()), &mut answer).unwrap();
