@@ -42,7 +42,7 @@ struct Trimming {
 impl Trimming {
     fn new(response: &Message) -> Self {
         let mut by_name = HashMap::new();
-        for record in &response.additional {
+        for record in response.additional.iter().filter(|record| !is_options(record)) {
             by_name.entry(record.name.to_lowercase()).or_insert_with(|| record.clone());
         }
         Self { additional: (!by_name.is_empty()).then_some(by_name) }
@@ -102,7 +102,8 @@ impl Trimming {
         fits
     }
 
-    /// Keeps the first `answers` answers, and the additional records that the SRV records among them refer to. Drops the options.
+    /// Keeps the first `answers` answers, and the additional records that the SRV records among them refer to. The options stay too, or
+    /// a resolver would turn EDNS off for this server (RFC 6891, section 7).
     fn keep(&self, response: &mut Message, answers: usize) {
         response.answer.truncate(answers);
         let Some(additional) = &self.additional else { return };
@@ -119,6 +120,11 @@ impl Trimming {
                 }
             }
         }
+        kept.extend(response.additional.drain(..).filter(is_options));
         response.additional = kept;
     }
+}
+
+fn is_options(record: &Record) -> bool {
+    matches!(record.data, Data::Opt { .. })
 }

@@ -283,12 +283,12 @@ fn an_answer_is_as_long_as_its_transport_allows() {
     assert_eq!(count(Udp, A, None, 9), (3, 0, false));
     assert_eq!(count(Udp, SRV, None, 9), (3, 3, false));
     assert_eq!(count(Udp, A, Some(4096), 9), (9, 0, true));
-    assert_eq!(count(Udp, A, Some(100), 9), (3, 0, false), "no more than without options, which are lost");
+    assert_eq!(count(Udp, A, Some(100), 9), (3, 0, true), "no more than without options");
     assert_eq!(count(Tcp, A, None, 9), (9, 0, false));
     assert_eq!(count(Tcp, A, None, 5000), (4092, 0, false));
     assert_eq!(count(Tcp, SRV, None, 2000), (1024, 1024, false));
     let (answers, additionals, has_options) = count(Udp, SRV, Some(1400), 100);
-    assert!((20..30).contains(&answers) && answers == additionals && !has_options, "{answers} {additionals}");
+    assert!((20..30).contains(&answers) && answers == additionals && has_options, "{answers} {additionals}");
     let telling = Settings { enable_truncate: true, a_record_limit: 2, ..settings.clone() };
     assert!(answered(&telling, Udp, SRV, None, 9).truncation);
     assert_eq!(answered(&telling, Udp, A, None, 9).answers.len(), 2);
@@ -369,6 +369,19 @@ fn a_service_with_named_ports_is_found_at_its_default_port_or_by_a_ports_name() 
             lines.iter().filter(|it| it.starts_with('=')).filter_map(|it| it.split(' ').nth(6)).collect();
         ports.sort_unstable();
         assert_eq!((&*lines[0], &*ports), (if expected.is_empty() { NO_NAME } else { OK }, expected), "{name}");
+    }
+}
+
+#[test]
+fn a_shortened_response_keeps_its_options_within_the_size_of_the_request() {
+    let on_own_node = |n| instance(node(&format!("node-{n}"), &Ipv4Addr::from(n).to_string()), "web", "", 80);
+    let (catalog, settings) = (Few((1..200).map(on_own_node).collect()), Settings::default());
+    for (record_type, size) in [(SRV, 512), (SRV, 1232), (A, 512), (A, 1232)] {
+        let request = request("web.service.consul.", record_type, Some(size));
+        let bytes = respond(&settings, &catalog, Transport::Udp, &request, NOW);
+        let read = Read::from_vec(&bytes).unwrap();
+        assert!((1..199).contains(&read.answers.len()) && bytes.len() <= size.into(), "{record_type} {size}");
+        assert!(read.edns.is_some(), "{record_type} {size}");
     }
 }
 
