@@ -4,6 +4,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
 use metrics::Histogram;
+use parking_lot::Mutex;
 use proconsul_netrpc::Fault;
 use proconsul_raft::{Error, Output, Raft};
 use proconsul_router::ErrorChain;
@@ -16,7 +17,7 @@ use super::{
     chunks::{CHUNK_BYTES, split},
     machine::{AppliedCommand, StoreImage},
 };
-use crate::server_log::ServerLog;
+use crate::{server_log::ServerLog, virtual_ips::Repairs};
 
 /// Bytes above which a command of any type is chunked. Consul chunks only the writes of keys, and applies chunks of all types.
 const WHOLE_BYTES_MAX: usize = 8 << 20;
@@ -26,11 +27,14 @@ pub(crate) struct RaftLog {
     pub(super) raft: Raft,
     store: Arc<Store>,
     confirmation_time: Histogram,
+    /// Held until the entry that was noted or repaired for has its place in the log.
+    repairs: Mutex<Repairs>,
 }
 
 impl RaftLog {
     pub(super) fn new(raft: Raft, store: Arc<Store>) -> Self {
-        Self { raft, store, confirmation_time: metrics::histogram!(metric::RPC_CONSISTENT_READ.name) }
+        let confirmation_time = metrics::histogram!(metric::RPC_CONSISTENT_READ.name);
+        Self { raft, store, confirmation_time, repairs: Mutex::default() }
     }
 }
 
@@ -40,24 +44,55 @@ impl Log for RaftLog {
     }
 
     fn propose(&self, entry: Entry) -> Attempt<Outcome> {
-        if entry.may_assign_virtual_ip() {
-            // Consul's servers assign no virtual IP before these flags. Proposals keep their order, and dropping one does not
-            // withdraw it.
-            self.store.snapshot().missing_virtual_ip_flags().into_iter().for_each(|flag| drop(self.propose(flag)));
-        }
         let command = match encode(&entry) {
             Ok(command) => command,
             Err(fault) => return Attempt::failed(fault),
         };
+        let mut may_take_address = false;
+        if entry.may_assign_virtual_ip() {
+            let snapshot = self.store.snapshot();
+            // Consul's servers assign no virtual IP before these flags. Proposals keep their order, and dropping one does not
+            // withdraw it.
+            snapshot.missing_virtual_ip_flags().into_iter().for_each(|flag| drop(self.propose(flag)));
+            may_take_address = snapshot.may_take_virtual_ip(&entry);
+        }
+        let whole_bytes_max = if matches!(entry, Entry::Kvs(_)) { CHUNK_BYTES } else { WHOLE_BYTES_MAX };
+        let removal = entry.may_remove_instance().then(|| Arc::new(entry));
+        if !may_take_address && removal.is_none() {
+            return self.propose_command(command, whole_bytes_max, None);
+        }
+        let mut repairs = self.repairs.lock();
+        if may_take_address && let Some(Ok(repair)) = repairs.due(&self.store).as_ref().map(encode) {
+            drop(self.propose_command(repair, WHOLE_BYTES_MAX, None));
+        }
+        removal.iter().for_each(|removal| repairs.note_removal(removal));
+        self.propose_command(command, whole_bytes_max, removal)
+    }
+}
+
+impl RaftLog {
+    /// Proposes a command, in chunks if it is longer than `whole_bytes_max`. `in_flight` is held until the command has been applied.
+    fn propose_command(
+        &self,
+        command: Bytes,
+        whole_bytes_max: usize,
+        in_flight: Option<Arc<Entry>>,
+    ) -> Attempt<Outcome> {
         let trace = WriteTrace::begin();
-        if command.len() <= if matches!(entry, Entry::Kvs(_)) { CHUNK_BYTES } else { WHOLE_BYTES_MAX } {
+        if command.len() <= whole_bytes_max {
             let proposed = self.raft.propose(command, Bytes::new());
-            return Attempt::pending(async move { outcome(Some(proposed.await.map_err(failure)?.1), trace) });
+            return Attempt::pending(async move {
+                let _in_flight = in_flight;
+                outcome(Some(proposed.await.map_err(failure)?.1), trace)
+            });
         }
         // A command of which one chunk is refused never takes effect.
         let chunks = split(&command, fastrand::u64(..)).map(|(data, extensions)| self.raft.propose(data, extensions));
         let proposed = try_join_all(chunks);
-        Attempt::pending(async move { outcome(proposed.await.map_err(failure)?.pop().map(|last| last.1), trace) })
+        Attempt::pending(async move {
+            let _in_flight = in_flight;
+            outcome(proposed.await.map_err(failure)?.pop().map(|last| last.1), trace)
+        })
     }
 }
 

@@ -160,9 +160,19 @@ async fn a_proxy_that_outlasts_its_service_does_not_share_its_virtual_ip_with_th
         let found = call(server, "Catalog.ServiceNodes", json!({"ServiceName": name, "Connect": true})).await.unwrap();
         found["ServiceNodes"][0]["ServiceTaggedAddresses"]["consul-virtual"]["Address"].as_str().unwrap().to_owned()
     };
-    register(json!({"Service": "web"})).await;
-    register(proxy("web")).await;
-    call(server, "Catalog.Deregister", json!({"Node": "n", "ServiceID": "web"})).await.unwrap();
-    register(proxy("db")).await;
-    until("two addresses", async || shown("web").await != shown("db").await).await;
+    let deregister =
+        async |id| call(server, "Catalog.Deregister", json!({"Node": "n", "ServiceID": id})).await.unwrap();
+    for (old, new, is_concurrent) in [("web", "db", false), ("shop", "cart", true)] {
+        register(json!({"Service": old})).await;
+        register(proxy(old)).await;
+        let before = shown(old).await;
+        if is_concurrent {
+            tokio::join!(deregister(old), register(proxy(new)));
+        } else {
+            deregister(old).await;
+            register(proxy(new)).await;
+        }
+        assert_ne!(shown(new).await, before);
+        assert_eq!(shown(old).await, before);
+    }
 }

@@ -25,6 +25,7 @@ use proconsul_structs::service::{NodeService, ServiceAddress, ServiceKind};
 pub(super) use read::registered;
 pub use read::{InstanceSelector, NodeServicesRead, NodeWithServices};
 pub use row::StoredInstance;
+pub(super) use row::destination_of;
 use std::sync::Arc;
 pub use summary::merged_tags;
 
@@ -262,7 +263,7 @@ impl Transaction<'_> {
     }
 
     fn add_virtual_ip(&mut self, service: &mut NodeService) -> Result<(), String> {
-        let destination = row::destination_of(&service.service, service);
+        let destination = destination_of(&service.service, service);
         let Some(destination) = destination.filter(|_| self.tables.assigns_virtual_ips()) else { return Ok(()) };
         let address = self
             .assign_virtual_ip(Peer::named(&service.peer_name), destination)

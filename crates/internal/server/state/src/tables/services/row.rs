@@ -76,7 +76,7 @@ fn makes_sense(weights: &Weights) -> bool {
 }
 
 /// Name that the mesh reaches through an instance of the service `name`: a proxy's destination, or the service itself if it is native.
-pub(super) fn destination_of<'a>(name: &'a GoStr, service: &'a NodeService) -> Option<&'a GoStr> {
+pub(in crate::tables) fn destination_of<'a>(name: &'a GoStr, service: &'a NodeService) -> Option<&'a GoStr> {
     let name = match service.kind {
         ServiceKind::ConnectProxy => &service.proxy.destination_service_name,
         _ if service.connect.native => name,

@@ -194,6 +194,26 @@ fn a_proxy_that_outlasts_its_service_gets_an_address_of_its_own() {
 }
 
 #[test]
+fn a_repair_ahead_of_the_next_service_gives_the_address_back_also_after_a_removal_in_flight() {
+    let removals = [deregister("n", "web", ""), deregister("n", "web-proxy", "")].map(std::sync::Arc::new);
+    for (applied, in_flight, db) in [(0, 0, 2), (1, 1, 2), (0, 1, 2), (1, 2, 1), (2, 2, 1)] {
+        let mut world = after(flags().into_iter().chain([proxy_for("web"), instance("web")]));
+        assert!(
+            world.tables.may_take_virtual_ip(&proxy_for("db")) && !world.tables.may_take_virtual_ip(&proxy_for("web"))
+        );
+        removals[..applied].iter().for_each(|removal| drop(world.apply(removal)));
+        let repair = world.tables.virtual_ip_repair(&removals[applied..in_flight]);
+        assert_eq!(repair.is_some(), in_flight == 1, "{applied} {in_flight}");
+        for entry in removals[applied..in_flight].iter().map(|removal| &**removal).chain(&repair) {
+            world.apply(entry);
+        }
+        world.apply(&proxy_for("db"));
+        assert_eq!(shown(&world, "", "db"), [db], "{applied} {in_flight}");
+        assert_eq!(refresh(&mut world), 0);
+    }
+}
+
+#[test]
 fn a_refresh_does_not_bring_a_deregistered_proxy_back() {
     let mut world = after(flags().into_iter().chain([proxy_for("web"), instance("web"), deregister("n", "web", "")]));
     let [proxy] = &world.tables.proxies_with_stale_virtual_ip()[..] else { panic!("one proxy is stale") };
