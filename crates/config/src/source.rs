@@ -109,7 +109,7 @@ pub(crate) fn examine_over(
     if let Some(Received { file, json }) = received {
         errors.extend(apply(file, Format::Json, json, &mut settings, &mut warnings).err());
         settings.tls.take(&mut settings.current_file);
-        // The servers send their `acl.default_policy`, but not the `default_intention_policy` that overrides it.
+        // The servers' `acl.default_policy` may have changed since they sent it, so the agent goes on following them.
         settings.node.sets_default_policy = false;
     }
     let mut invalid_paths = Vec::new();

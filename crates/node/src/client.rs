@@ -1,5 +1,6 @@
 //! A client agent: a member of the LAN pool that calls the servers which it finds there.
 mod certificates; // the certificates of the files, and the certificate that the servers issue
+pub(crate) mod defaults; // the defaults that follow the servers
 mod enrollment; // the first certificate, by auto_encrypt or auto_config
 mod renewal; // the later certificates
 mod reports; // coordinates and full syncs
@@ -27,6 +28,7 @@ use tokio::task::spawn_blocking;
 
 use self::{
     certificates::Certificates,
+    defaults::{SavedDefault, follows_acl_default},
     enrollment::{Credentials, Enroller},
     renewal::Renewal,
     stored::AutoConfigFile,
@@ -108,7 +110,11 @@ impl ClientRole {
         let links = ServerLinks::default();
         let connect =
             links.track(Remote::tcp(&own.datacenter, Some(tls.clone())).with_source(own.bind_addr), tls.clone());
-        let remote = Remote::new(&remote_settings(config, &identity.acl), connect);
+        let (saved_default, servers_default) =
+            follows_acl_default(config).then(|| SavedDefault::load(&settings.data_dir)).unzip();
+        let mut calls = remote_settings(config, &identity.acl);
+        calls.acl.servers_default = servers_default;
+        let remote = Remote::new(&calls, connect);
         let setup = ClientSetup {
             identity,
             gossip: config.gossip.clone(),
@@ -121,6 +127,9 @@ impl ClientRole {
         let mut client = Client::start(&own, setup).await?;
         let running = remote.clone();
         client.spawn("calls to the servers", Box::pin(async move { running.run().await }));
+        if let Some(file) = saved_default {
+            client.spawn("saved default policy", Box::pin(file.keep_current()));
+        }
 
         let (datacenter, node) = (own.datacenter.as_str().into(), own.node_name.as_str().into());
         let source = QuerySource { datacenter, node, ..QuerySource::default() };

@@ -35,7 +35,7 @@ use tokio::{
 
 use self::grpc_retries::with_retries;
 pub(crate) use self::settings::HostSettings;
-use crate::{Addresses, Observability};
+use crate::{Addresses, Observability, internal::follows_intention_default};
 
 /// User events that a subscriber may lag behind. An agent remembers as many.
 const USER_EVENTS_MAX: usize = 256;
@@ -103,9 +103,7 @@ impl NodeHost {
         });
         let mut acl = AclFacts::new(config.features.acl.enabled, config.features.acl.default_allow);
         acl.default_intention_allow = config.features.default_intention_allow;
-        acl.follows_servers = matches!(servers, Servers::Remote(_))
-            && acl.default_intention_allow.is_none()
-            && !config.node.sets_default_policy;
+        acl.follows_servers = follows_intention_default(config);
         let (reloads, requests) = mpsc::channel(RELOADS_QUEUED_MAX);
         let host = Arc::new(Self {
             identity: Mutex::new((local.registration(), None)),
@@ -174,7 +172,11 @@ impl Host for NodeHost {
     }
 
     fn acl(&self) -> AclFacts {
-        self.acl
+        let mut acl = self.acl;
+        if let Servers::Remote(remote) = &self.servers {
+            acl.default_allow = remote.resolver().allows_by_default();
+        }
+        acl
     }
 
     fn rights<'a>(&'a self, token: &'a Token) -> BoxFuture<'a, Result<Rights, CallError>> {
@@ -297,6 +299,9 @@ impl Host for NodeHost {
         description.revision = revision();
         description.build_date = BUILD_DATE;
         description.debug_config = self.settings().debug_config.clone();
+        if let Some(shown) = description.debug_config.pointer_mut("/ACLResolverSettings/ACLDefaultPolicy") {
+            *shown = if self.acl().default_allow { "allow" } else { "deny" }.into();
+        }
         [description.grpc_port, description.grpc_tls_port] = self.addresses.grpc_ports();
         description
     }

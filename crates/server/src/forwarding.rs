@@ -37,7 +37,7 @@ use proconsul_router::{
     internal::{Retransmissions, RetryBudget, waits_for_news},
 };
 use proconsul_services::{
-    Failure, ForwardTarget, Leadership,
+    Authorizers as _, Failure, ForwardTarget, Leadership,
     acl::{OpenUse, Resolver},
     call::{Attempt, Forwarding, Methods},
 };
@@ -162,23 +162,16 @@ impl Forwarder {
         methods: Arc<Methods>,
         call: Call<'_>,
     ) -> impl Future<Output = Result<Answer, Failure>> + use<> {
-        let prepared = match target {
-            ForwardTarget::Leader => Ok((None, self.forwarded(call), None)),
-            _ => self.for_datacenter(&methods, call).map(|(datacenter, call, open)| (Some(datacenter), call, open)),
-        };
-        let write = prepared.as_ref().ok().filter(|(_, call, _)| !call.is_read());
-        let write = write.map(|(_, call, _)| (call.info.method, call.body.clone(), self.abandoned_writes.clone()));
+        let mut call = self.forwarded(call);
+        let write = (!call.is_read()).then(|| (call.info.method, call.body.clone(), self.abandoned_writes.clone()));
         let sending = async move {
-            let (datacenter, call, _open) = prepared?;
-            let result = match datacenter {
-                None => self.send_to_leader(&methods, &call).await,
+            let result = if matches!(target, ForwardTarget::Leader) {
+                self.send_to_leader(&methods, &call).await
+            } else {
+                let (name, _open) = Box::pin(self.prepare_for_datacenter(&methods, &mut call)).await?;
                 // A name that is not UTF-8 is the name of no datacenter.
-                Some(name) => self
-                    .servers
-                    .send(Destination::Datacenter(&name.to_str_lossy()), &call)
-                    .await
-                    .map(reply)
-                    .map_err(Failure::from),
+                let name = name.to_str_lossy();
+                self.servers.send(Destination::Datacenter(&name), &call).await.map(reply).map_err(Failure::from)
             };
             if let (Err(failure), Some(acl)) = (&result, &self.acl) {
                 acl.note_forwarding_failure(call.info.method, failure);
@@ -193,18 +186,21 @@ impl Forwarder {
         }
     }
 
-    /// Returns the datacenter that a call names, the call as it is sent there, and the use of its token.
-    fn for_datacenter(
+    /// Removes a local token from a call. Returns the datacenter that the call names, and the use of its token.
+    async fn prepare_for_datacenter(
         &self,
         methods: &Methods,
-        call: Call<'_>,
-    ) -> Result<(GoStr, ForwardedCall, Option<OpenUse>), Fault> {
-        let (datacenter, mut token) = methods.datacenter_and_token(call)?;
+        call: &mut ForwardedCall,
+    ) -> Result<(GoStr, Option<OpenUse>), Fault> {
+        let (datacenter, mut token) = methods.datacenter_and_token(Call::shared(call.info, &call.body))?;
+        let Some(acl) = &self.acl else { return Ok((datacenter, None)) };
+        acl.refuse_read_of_local_token(Call::shared(call.info, &call.body)).await?;
         let had_token = !token.is_anonymous();
-        let open = methods.services().context.authorizers.prepare_for_other_datacenter(&mut token);
-        let anonymous = (had_token && token.is_anonymous()).then(|| without_token(call.body)).transpose()?;
-        let call = anonymous.as_deref().map_or(call, |body| Call::new(call.info, body));
-        Ok((datacenter, self.forwarded(call), open))
+        let open = acl.prepare_for_other_datacenter(&mut token).await?;
+        if had_token && token.is_anonymous() {
+            call.body = without_token(&call.body)?.into();
+        }
+        Ok((datacenter, open))
     }
 
     fn forwarded(&self, call: Call<'_>) -> ForwardedCall {

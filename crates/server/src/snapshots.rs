@@ -199,20 +199,23 @@ impl Snapshots {
             Some(target) => {
                 let (here, named) = (datacenter.to_str_lossy(), request.datacenter.to_str_lossy());
                 let leader = leadership.facts().leader.to_str_lossy().parse().ok();
-                let (to, _token_use) = match target {
+                let (to, token_use) = match target {
                     ForwardTarget::Leader => {
-                        (leader.map(|address| Destination::Server { datacenter: &here, address }), None)
+                        (leader.map(|address| Destination::Server { datacenter: &here, address }), Ok(None))
                     }
                     _ => (
                         Some(Destination::Datacenter(&named)),
-                        self.context.authorizers.prepare_for_other_datacenter(&mut request.token),
+                        self.context.authorizers.prepare_for_other_datacenter(&mut request.token).await,
                     ),
                 };
-                if let Some((router, to)) = self.router.as_ref().zip(to) {
-                    complete("forwarded").await;
-                    return self.forward(router, to, &mut io, &request, &rest).await;
+                match (token_use, self.router.as_ref().zip(to)) {
+                    (Ok(_token_use), Some((router, to))) => {
+                        complete("forwarded").await;
+                        return self.forward(router, to, &mut io, &request, &rest).await;
+                    }
+                    (Ok(_), None) => Failure::Forward(target).to_string().into(),
+                    (Err(fault), _) => fault.text,
                 }
-                Failure::Forward(target).to_string().into()
             }
             None => match self.admit(&request, peer, consistency).await {
                 Ok(Operation::Save) => return self.save(&mut io).await,

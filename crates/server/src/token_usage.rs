@@ -79,7 +79,7 @@ async fn report(
     }
     merged.add(own_counts(&services));
     if let Some(pools) = pools.filter(|_| !request.own_only) {
-        let is_token_local = services.acl.is_local(&request.query_options.token);
+        let is_token_local = services.acl.is_local(&request.query_options.token).await?;
         let ask = async |(server, version): (ServerMeta, String)| {
             let reply = match () {
                 () if version.is_empty() => Err("it runs Consul, which counts nothing".to_owned()),

@@ -32,7 +32,7 @@ pub(super) static ACL: Keys = Keys(&[
         "permissions while no server can resolve a token: `allow`, `deny`, `extend-cache` or `async-cache`",
     ),
     key("default_policy", Text)
-        .sets(acl::default_policy, "decision when no rule matches: `allow` or `deny`. Default: `allow`, but a client agent then takes the servers' default for intentions"),
+        .sets(acl::default_policy, "decision when no rule matches: `allow` or `deny`. Default: `allow` on a server, and on a client agent [the servers' policy](security/acl.md#the-default-policy-of-a-client-agent)"),
     key("dry_run", Bool)
         .default("false")
         .sets(acl::dry_run, "proconsul only: allow accesses that match no rule, but count and log them"),

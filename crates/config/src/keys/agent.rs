@@ -114,7 +114,7 @@ pub(crate) static TOP: Keys = Keys(&[
         .sets(set::default_query_time, "wait time of a blocking query that specifies none"),
     key("default_intention_policy", Text).sets(
         crate::entries::default_intention_policy,
-        "decision when no intention matches: `allow` or `deny`. Default: the ACL default policy",
+        "decision when no intention matches: `allow` or `deny`. Default: the ACL default policy, but a client agent also denies [if the servers do](mesh/intentions.md#the-default-policy)",
     ),
     key("disable_anonymous_signature", Bool).needless(NO_UPDATE_CHECK),
     key("disable_coordinates", Bool).default("false").sets(

@@ -56,7 +56,7 @@ fn text(config: &Loaded, node_id: &str) -> String {
         ("Auto-Encrypt-TLS", (has_auto_encrypt || features.connect.auto_encrypt).to_string()),
         ("ACL Enabled", features.acl.enabled.to_string()),
         ("Reporting Enabled", "false".to_owned()),
-        ("ACL Default Policy", if features.acl.default_allow { "allow" } else { "deny" }.to_owned()),
+        ("ACL Default Policy", default_policy(config).to_owned()),
         (
             "HTTPS TLS",
             format!(
@@ -87,4 +87,12 @@ fn text(config: &Loaded, node_id: &str) -> String {
     ];
     let rows = rows.map(|(name, value)| format!("{name:>22}: {value}\n")).concat();
     format!("==> Starting Consul agent...\n{rows}\n==> Log data will now stream in as it occurs:\n\n")
+}
+
+fn default_policy(config: &Loaded) -> &'static str {
+    match config.features.acl.default_allow {
+        _ if proconsul_node::internal::follows_acl_default(config) => "as the servers",
+        true => "allow",
+        false => "deny",
+    }
 }

@@ -13,7 +13,8 @@ use super::{RAFT, SNAPSHOTS, children};
 pub(super) const SHARED_FILES: [&str; 7] =
     ["node-id", "server_metadata.json", "acl-tokens.json", "auto-config.json", "serf", "services", "checks"];
 /// Names that only proconsul uses, and needs at the next switch.
-const OWN_FILES: [&str; 7] = [
+const OWN_FILES: [&str; 8] = [
+    "acl-default-policy",
     "admin.sock",
     "admin.sock.lock",
     "admin-token",

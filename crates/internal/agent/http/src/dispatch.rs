@@ -196,7 +196,7 @@ fn find_target(request: &mut Request, method: &Method, uri: &Uri, version: Versi
             }
             Err(error) => {
                 log::invalid_query(request, &error);
-                request.response_headers.get_mut().clone_from(&request.state.route_headers);
+                request.response_headers.get_mut().clone_from(request.state.route_headers());
                 Target::Settled(Box::new(Response::text(error.text()).with_status(error.status())))
             }
         },
@@ -353,7 +353,7 @@ impl Exchange {
         }
         // As in Consul, the resource API has neither the common headers nor compression.
         if is_ui || (pattern.is_some() && !request.path.starts_with(b"/api/")) {
-            for (name, value) in &request.state.route_headers {
+            for (name, value) in request.state.route_headers() {
                 headers.entry(name).or_insert_with(|| value.clone());
             }
             if let Some(bytes) = body.as_bytes_mut().filter(|bytes| self.accepts_gzip && bytes.len() >= gzip::BYTES_MIN)

@@ -27,8 +27,8 @@ pub(crate) struct State {
     pub(crate) compressed_bodies: CompressedBodies,
     /// `http_config.response_headers`.
     pub(crate) configured_headers: HeaderMap,
-    /// Headers of every response of a route, the configured ones included.
-    pub(crate) route_headers: HeaderMap,
+    /// [`Self::route_headers`] under the default policies `deny` and `allow`.
+    route_headers: [HeaderMap; 2],
     /// `enable_debug`, which a reload changes.
     pub(crate) enable_debug: AtomicBool,
     /// True once the warning about `?token` has been logged.
@@ -42,11 +42,14 @@ impl State {
         let configured_headers = configured_headers(&settings);
         let mut route_headers = configured_headers.clone();
         route_headers.entry(VARY).or_insert(HeaderValue::from_static("Accept-Encoding"));
-        let default_policy = if host.acl().default_allow { "allow" } else { "deny" };
-        route_headers.insert("x-consul-default-acl-policy", HeaderValue::from_static(default_policy));
         if settings.translate_wan_addrs {
             route_headers.insert("x-consul-translate-addresses", HeaderValue::from_static("true"));
         }
+        let route_headers = ["deny", "allow"].map(|policy| {
+            let mut headers = route_headers.clone();
+            headers.insert("x-consul-default-acl-policy", HeaderValue::from_static(policy));
+            headers
+        });
         Self {
             datacenter: node.datacenter.clone(),
             node_name: node.name.clone(),
@@ -63,6 +66,11 @@ impl State {
             agent,
             host,
         }
+    }
+
+    /// Returns the headers of every response of a route, the configured ones included.
+    pub(crate) fn route_headers(&self) -> &HeaderMap {
+        &self.route_headers[usize::from(self.host.acl().default_allow)]
     }
 }
 

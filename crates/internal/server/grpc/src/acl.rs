@@ -74,7 +74,7 @@ impl Acl {
         let context = &self.services.context;
         let target =
             context.forward_target(AnsweredBy::Datacenter, request.datacenter.as_bytes(), Consistency::Default);
-        let _token_use = target.and_then(|_| prepare_token(context, &mut request.token));
+        let _token_use = if target.is_some() { prepare_token(context, &mut request.token).await? } else { None };
         if let Some(reply) = self.forward("Logout", &request.datacenter, &request).await? {
             return Ok(Response::new(reply));
         }

@@ -26,13 +26,13 @@ pub trait OtherDatacenters: Send + Sync + 'static {
 pub struct UnknownDatacenter;
 
 /// Empties the token of a message for another datacenter if the token is local. It counts as in use until the result is dropped.
-pub(crate) fn prepare_token(context: &Context, secret: &mut String) -> Option<OpenUse> {
+pub(crate) async fn prepare_token(context: &Context, secret: &mut String) -> Result<Option<OpenUse>, Status> {
     let mut token = Token::new(secret.as_str());
-    let open = context.authorizers.prepare_for_other_datacenter(&mut token);
+    let open = context.authorizers.prepare_for_other_datacenter(&mut token).await;
     if token.is_anonymous() {
         secret.clear();
     }
-    open
+    open.map_err(|fault| Status::unavailable(fault.to_string()))
 }
 
 /// Body of a request with one message.

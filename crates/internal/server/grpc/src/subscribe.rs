@@ -100,7 +100,10 @@ impl Subscribe {
         mut head: Parts,
         mut request: SubscribeRequest,
     ) -> Result<Response<Body>, Infallible> {
-        let open = prepare_token(&self.context, &mut request.token);
+        let open = match prepare_token(&self.context, &mut request.token).await {
+            Ok(open) => open,
+            Err(status) => return Ok(status.into_http()),
+        };
         // Only the token in the message counts, but some clients add theirs to the metadata of every call.
         head.headers.remove(options::TOKEN_KEY);
         let datacenter = request.datacenter.clone();

@@ -33,5 +33,5 @@ pub use initialization::initialize;
 pub use proconsul_rights::spellings;
 pub use proconsul_rights::synthetic_policy;
 pub(crate) use replica::ReplicaStatus;
-pub use resolver::Resolver;
+pub use resolver::{Resolver, ServersDefault};
 pub use settings::{AclSettings, AclTokens, DownPolicy};

@@ -52,11 +52,12 @@ impl NodeIdentity {
 pub struct AclFacts {
     /// `acl.enabled`.
     pub enabled: bool,
-    /// `acl.default_policy` is `allow`. The value is the configured one even when ACLs are off.
+    /// `acl.default_policy` is `allow`. The value is the configured one even when ACLs are off. It changes on a client agent
+    /// that follows its servers' policy.
     pub default_allow: bool,
     /// `default_intention_policy` is `allow`; `None`: it is not set, and the ACL policy decides.
     pub default_intention_allow: Option<bool>,
-    /// The node is a client agent that sets neither of these defaults, so callers without an intention get the servers' default.
+    /// The node is a client agent without a `default_intention_policy` or an own policy of `deny`, so callers without an intention get the servers' default.
     pub follows_servers: bool,
 }
 

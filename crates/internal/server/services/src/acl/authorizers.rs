@@ -67,8 +67,14 @@ pub trait Authorizers: Send + Sync {
 
     /// Prepares the token of a call that is forwarded to another datacenter. A local token's secret must not leave its datacenter, so
     /// it is replaced by the anonymous token. It counts as in use here until the result is dropped.
-    fn prepare_for_other_datacenter(&self, _token: &mut Token) -> Option<OpenUse> {
-        None
+    ///
+    /// # Errors
+    /// Only the leader can know whether the token is local, and it does not respond. The token must not be forwarded then.
+    fn prepare_for_other_datacenter<'a>(
+        &'a self,
+        _token: &'a mut Token,
+    ) -> BoxFuture<'a, Result<Option<OpenUse>, Fault>> {
+        Box::pin(async { Ok(None) })
     }
 
     /// Takes the text of a forwarded call's error. A call that its token's limit has refused goes back to `limits.request_limits`.

@@ -23,8 +23,7 @@ pub(crate) fn to_tokens(services: &Services, datacenter: &mut GoStr) -> Route {
 
 /// True if this datacenter stores tokens: it is the primary one, or replicates them.
 pub(crate) fn local_tokens_enabled(services: &Services) -> bool {
-    services.is_primary()
-        || (services.features.acl.enable_token_replication && !services.acl.tokens().replication.is_anonymous())
+    services.acl.has_local_tokens()
 }
 
 /// Appends an entry. Errors begin with `failed`.

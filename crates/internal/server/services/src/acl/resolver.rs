@@ -10,7 +10,9 @@ mod dry_run; // reports of what a default of `deny` would refuse
 mod free_form; // secrets that are no UUIDs
 mod kept; // permissions by token
 mod links; // roles and policies that a replicated token is ahead of
+mod local_tokens; // tokens that must not leave the datacenter
 mod secrets; // secrets as keys of maps
+mod servers_default; // the default policy of a client agent that sets none
 mod shared; // values that all users of one key share
 #[cfg(test)]
 mod tests;
@@ -47,10 +49,12 @@ use proconsul_types::{
 };
 use tokio::sync::{Notify, OnceCell};
 
+pub use self::servers_default::ServersDefault;
 use self::{
     cache::{Cache, Fetched, PrimaryLookup},
     client_agent::ClientAgent,
     compiled::Compiler,
+    dry_run::DryRun,
     kept::{Kept, KeptRights, is_past},
     links::LinkCache,
     secrets::{Secret, SecretRef},
@@ -81,7 +85,8 @@ pub struct Resolver {
     has_tokens: bool,
     /// Time within which a parked query is evaluated again.
     wait_max: Duration,
-    default: Fallback,
+    /// `None`: `acl.dry_run` is off.
+    dry_run: Option<Arc<DryRun>>,
     compiler: Compiler,
     kept: KeptRights,
     cache: Cache,
@@ -186,11 +191,7 @@ impl Resolver {
             has_tokens: false,
             primary: datacenter.clone(),
             wait_max: client_agent::RENEWED_FOR,
-            default: match (settings.dry_run, settings.default_allow) {
-                (true, _) => Fallback::DryRun(Arc::default()),
-                (false, true) => Fallback::Allow,
-                (false, false) => Fallback::Deny,
-            },
+            dry_run: settings.dry_run.then(Arc::default),
             compiler: Compiler::default(),
             kept: KeptRights::default(),
             cache: Cache::default(),
@@ -233,10 +234,17 @@ impl Resolver {
         self.cache_changed.store(true, Relaxed);
     }
 
-    /// True if a token holds only in this datacenter.
-    pub fn is_local(&self, token: &Token) -> bool {
-        self.settings.enabled
-            && self.stored(secret_of(Some(token)), &self.store.snapshot()).is_some_and(|token| token.local)
+    /// Returns true if the default policy in effect is `allow`.
+    pub fn allows_by_default(&self) -> bool {
+        self.settings.servers_default.as_ref().map_or(self.settings.default_allow, ServersDefault::allows)
+    }
+
+    fn default_policy(&self) -> Fallback {
+        match &self.dry_run {
+            Some(dry_run) => Fallback::DryRun(Arc::clone(dry_run)),
+            None if self.allows_by_default() => Fallback::Allow,
+            None => Fallback::Deny,
+        }
     }
 
     /// Finds a token with its roles and policies, and asks other servers if only they can know it.
@@ -324,7 +332,7 @@ impl Resolver {
                 let fallback = match self.settings.down_policy {
                     DownPolicy::Allow => Fallback::Allow,
                     DownPolicy::Deny => Fallback::Deny,
-                    DownPolicy::ExtendCache | DownPolicy::AsyncCache => self.default.clone(),
+                    DownPolicy::ExtendCache | DownPolicy::AsyncCache => self.default_policy(),
                 };
                 rights(Some(Self::DOWN_ACCESSOR.into()), Arc::default(), fallback)
             }
@@ -339,7 +347,7 @@ impl Resolver {
             self.kept.evict_some();
         }
         let links_revision = identity.links_revision();
-        Ok(Rights::new(Arc::new(TokenRights { accessor, rules, fallback: self.default.clone(), links_revision })))
+        Ok(Rights::new(Arc::new(TokenRights { accessor, rules, fallback: self.default_policy(), links_revision })))
     }
 
     fn holder(
@@ -506,12 +514,11 @@ impl Authorizers for Resolver {
         }
     }
 
-    fn prepare_for_other_datacenter(&self, token: &mut Token) -> Option<super::OpenUse> {
-        let open = self.note_forwarded(token);
-        if self.is_local(token) {
-            *token = Token::default();
-        }
-        open
+    fn prepare_for_other_datacenter<'a>(
+        &'a self,
+        token: &'a mut Token,
+    ) -> BoxFuture<'a, Result<Option<super::OpenUse>, Fault>> {
+        Box::pin(self.remove_if_local(token))
     }
 
     fn note_forwarded_error(&self, method: &MethodRow, text: &[u8]) {

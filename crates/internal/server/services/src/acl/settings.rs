@@ -4,6 +4,8 @@ use std::time::Duration;
 use proconsul_layers::CallerRates;
 use proconsul_structs::Token;
 
+use super::ServersDefault;
+
 /// Default of the times for which tokens and policies of the primary datacenter are cached.
 const TTL_DEFAULT: Duration = Duration::from_secs(30);
 
@@ -15,6 +17,8 @@ pub struct AclSettings {
     pub enabled: bool,
     /// `default_policy` is `allow`.
     pub default_allow: bool,
+    /// Takes the place of `default_allow` on a client agent that sets no `default_policy`.
+    pub servers_default: Option<ServersDefault>,
     /// Accesses that no rule covers are allowed, counted and logged, whatever `default_allow` says.
     pub dry_run: bool,
     /// Permissions of a token that the primary datacenter cannot be asked for.
@@ -44,6 +48,7 @@ impl Default for AclSettings {
         Self {
             enabled: false,
             default_allow: true,
+            servers_default: None,
             dry_run: false,
             down_policy: DownPolicy::ExtendCache,
             token_ttl: TTL_DEFAULT,

@@ -36,11 +36,6 @@ pub(super) fn route_read(services: &Services, request: &mut AclTokenGetRequest) 
         return Ok(to_primary(services, &mut request.datacenter));
     }
     let is_secret = request.token_id_type != AclTokenIdType::Accessor;
-    if is_secret && !services.context.is_own_datacenter(&request.datacenter) && services.acl.is_local(&request.token_id)
-    {
-        // The other datacenter would reply the same, and would have seen the secret.
-        return Err(not_found("token does not exist"));
-    }
     let may_lag = is_secret && !services.context.leadership.leads();
     let is_stored = || has_secret(&services.context.store.snapshot(), request.token_id.reveal());
     Ok(if may_lag && !is_stored() { Route::Leader } else { Route::AsSent })

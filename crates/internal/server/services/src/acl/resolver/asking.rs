@@ -227,11 +227,12 @@ impl Resolver {
         let request = AclTokenGetRequest {
             token_id: token.clone(),
             token_id_type: AclTokenIdType::Secret,
-            expanded: false,
+            expanded: self.settings.servers_default.is_some(),
             datacenter: datacenter.clone(),
             query_options: QueryOptions { token, allow_stale, ..QueryOptions::default() },
         };
         let answer = self.send::<TokenRead>(&request).await?;
+        self.settings.servers_default.iter().for_each(|default| default.note(&answer));
         // A leader without a replication token forwards the call, and the index is then another datacenter's.
         let is_from_there = answer.source_datacenter == *datacenter;
         // A client agent needs no index. It takes a global token from wherever its servers got it.

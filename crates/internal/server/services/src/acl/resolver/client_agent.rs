@@ -20,7 +20,7 @@ const DISABLED_TTL: Duration = Duration::from_secs(30);
 
 /// A client agent's link to its servers.
 pub(super) struct ClientAgent {
-    servers: SharedBackend,
+    pub(super) servers: SharedBackend,
     /// Time at which a server last replied that ACLs are off.
     disabled_at: Mutex<Option<Instant>>,
 }

@@ -390,3 +390,19 @@ async fn a_stored_or_fetched_secret_that_is_no_uuid_is_listed_and_a_guess_is_not
         assert_eq!(String::from_utf8_lossy(&shown), format!("open barley, <secret of {ID}>"));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_asks_its_leader_before_an_unknown_token_leaves_the_datacenter() {
+    let world = World::new(Role::Follower, |_| ());
+    let leaves = async |secret| {
+        let mut token = Token::new(secret);
+        world.resolver.prepare_for_other_datacenter(&mut token).await.map(|_| !token.is_anonymous()).ok()
+    };
+    set_token(&world.other.store, AclToken { local: true, ..AclToken::default() });
+    assert_eq!([leaves(SECRET).await, leaves(ID).await], [Some(false), Some(true)]);
+
+    world.other.is_down.store(true, Relaxed);
+    assert_eq!(leaves(SECRET).await, None);
+    set_token(&world.context.store, AclToken::default());
+    assert_eq!(leaves(SECRET).await, Some(true), "a stored token needs no leader");
+}

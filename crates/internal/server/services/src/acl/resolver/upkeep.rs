@@ -7,7 +7,7 @@ use std::{
 use futures_util::{StreamExt, stream};
 use tokio::time::{sleep, timeout};
 
-use super::{Resolver, secrets::SecretRef, token_rights::Fallback};
+use super::{Process, Resolver, secrets::SecretRef};
 use crate::{Context, acl::DownPolicy};
 
 /// Time between two looks for cached tokens that are due.
@@ -53,8 +53,13 @@ impl Resolver {
                 self.renew_due().await;
             }
         };
+        let follow = async {
+            if let (Some(default), Process::Client(client)) = (&self.settings.servers_default, &self.process) {
+                default.refresh(&client.servers, &self.datacenter).await;
+            }
+        };
         if self.settings.enabled {
-            tokio::join!(renew, self.sweep());
+            tokio::join!(renew, follow, self.sweep());
         }
     }
 
@@ -74,7 +79,7 @@ impl Resolver {
             self.cache.drop_dead();
             self.compiler.prune();
             self.warned.store(false, Relaxed);
-            if let Fallback::DryRun(dry_run) = &self.default {
+            if let Some(dry_run) = &self.dry_run {
                 dry_run.forget();
             }
         }

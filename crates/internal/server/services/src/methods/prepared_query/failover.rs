@@ -3,6 +3,7 @@ use std::{collections::HashMap, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use proconsul_msgpack::GoStr;
+use proconsul_structs::Token;
 use proconsul_structs::{
     methods::prepared_query::ExecuteRemote,
     prepared_query::{
@@ -43,8 +44,16 @@ pub(super) async fn run(
         let target = targets[position];
         let mut remote = remote_request(query, request, target, here);
         // Forwarding sees to the caller's token, but not to the token that is stored in the query.
-        let _token_use = matches!(target, Target::Datacenter(_))
-            .then(|| services.context.authorizers.prepare_for_other_datacenter(&mut remote.query.token));
+        let token_use = match target {
+            Target::Datacenter(_) => {
+                services.context.authorizers.prepare_for_other_datacenter(&mut remote.query.token).await
+            }
+            Target::Peer(_) => Ok(None),
+        };
+        if token_use.is_err() {
+            // It may be local, so the query fails over with its caller's token.
+            remote.query.token = Token::default();
+        }
         let result = services.calls.send::<ExecuteRemote>(&remote).await;
         if let Err(fault) = &result {
             tracing::warn!(service = %query.service.service, ?target, %fault, "a query's failover target failed");

@@ -50,7 +50,7 @@ async fn operate(
         return Ok(vec![ask(Pool::Lan).await]);
     }
     let mut forwarded = KeyringRequest { forwarded: true, ..request.clone() };
-    let _token_use = authorizers.prepare_for_other_datacenter(&mut forwarded.query_options.token);
+    let _token_use = authorizers.prepare_for_other_datacenter(&mut forwarded.query_options.token).await?;
     let (wan, lan, elsewhere) = join!(ask(Pool::Wan), ask(Pool::Lan), gossip.keyring_elsewhere(forwarded));
     let mut responses = vec![wan, lan];
     responses.extend(elsewhere?);
