@@ -77,7 +77,10 @@ impl RouteAction {
     pub(crate) fn rewrite_path(&self, head: &mut http::request::Parts) -> Result<(), http::Error> {
         let Some((length, replacement)) = &self.prefix_rewrite else { return Ok(()) };
         let (path, query) = (head.uri.path(), head.uri.query().map(|query| format!("?{query}")).unwrap_or_default());
-        let rewritten = format!("{replacement}{}{query}", path.get(*length..).unwrap_or_default());
+        let rest = path.get(*length..).unwrap_or_default();
+        // As in a sidecar, the replacement `/` turns `/v1/count` into `/count`, and not into `//count`.
+        let rest = rest.strip_prefix('/').filter(|_| replacement == "/").unwrap_or(rest);
+        let rewritten = format!("{replacement}{rest}{query}");
         // A path may have UTF-8, which a header takes only as bytes.
         head.headers.try_insert("x-envoy-original-path", format!("{path}{query}").into_bytes().try_into()?)?;
         head.uri = http::uri::Builder::from(head.uri.clone()).path_and_query(rewritten).build()?;
@@ -88,6 +91,16 @@ impl RouteAction {
 #[cfg(all(test, feature = "grpc"))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_prefix_that_is_replaced_by_a_slash_leaves_one_slash() {
+        let action = RouteAction { prefix_rewrite: Some((3, "/".into())), ..RouteAction::default() };
+        for (path, rewritten) in [("/v1/count?a", "/count?a"), ("/v1", "/"), ("/v1x", "/x")] {
+            let (mut head, ()) = http::Request::get(path).body(()).unwrap().into_parts();
+            action.rewrite_path(&mut head).unwrap();
+            assert_eq!(head.uri, rewritten);
+        }
+    }
 
     #[test]
     fn a_path_with_utf_8_is_rewritten() {

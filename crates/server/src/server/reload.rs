@@ -92,7 +92,7 @@ impl Server {
         Ok(())
     }
 
-    /// Reads the certificate files again, as on SIGHUP. New handshakes use them.
+    /// Reads the certificate files again, as on SIGHUP. New handshakes use them, and the connections that they would refuse are closed.
     ///
     /// # Errors
     /// The certificates cannot be loaded. Nothing changes then.

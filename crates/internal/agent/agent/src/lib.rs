@@ -29,7 +29,7 @@ pub use definition::CheckDefinition;
 pub use error::{LoadError, RegistrationError};
 pub use host::Host;
 pub use outbound::lookup::{LOOKUPS_MAX, LOOKUPS_PER_DOMAIN_MAX};
-pub use outbound::response_head::check_response_head;
+pub use outbound::{response_head::check_response_head, tls::system_roots};
 pub use registrations::{CHECKS_MAX, DEFINITION_BYTES_MAX, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX};
 pub use settings::Settings;
 pub use storage::decode_saved_file;

@@ -173,7 +173,10 @@ fn http_route(entry: &mut HttpRoute) {
                 (request.path.matching, request.path.value) = (HttpPathMatchType::Prefix, "/".into());
             }
         }
-        rule.services.iter_mut().flatten().for_each(|service| service.weight = service.weight.max(1));
+        // As in Consul 1.22.6, a service with the weight 0 gets no requests. A rule without any weight divides them equally.
+        let has_weight = rule.services.iter().flatten().any(|service| service.weight != 0);
+        let unweighted = rule.services.iter_mut().flatten().filter(|service| service.weight < 0 || !has_weight);
+        unweighted.for_each(|service| service.weight = 1);
     }
 }
 

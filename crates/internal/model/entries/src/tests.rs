@@ -166,3 +166,16 @@ proptest! {
         prop_assert_eq!(syntax::is_domain_name(name.as_bytes()), fits);
     }
 }
+
+#[test]
+fn a_weight_of_zero_stays_unless_its_rule_has_no_other() {
+    for (written, stored) in [([1, 0], [1, 0]), ([0, 0], [1, 1]), ([-1, 3], [1, 3])] {
+        let services = written.map(|weight| serde_json::json!({"Name": "web", "Weight": weight}));
+        let document = serde_json::json!({"Kind": "http-route", "Name": "shop", "Rules": [{"Services": services}]});
+        let mut entry = from_document(&serde_json::from_value(document).unwrap()).unwrap();
+        normalize(&mut entry).unwrap();
+        let ConfigEntry::HttpRoute(route) = entry else { panic!("no route") };
+        let services = route.rules.iter().flatten().flat_map(|rule| rule.services.iter().flatten());
+        assert_eq!(Vec::from_iter(services.map(|service| service.weight)), stored);
+    }
+}

@@ -38,5 +38,5 @@ pub use methods::{
     operator::{Consensus, ConsensusFuture, SoleServer},
     register, register_consensus, register_insecure, register_with_gossip,
 };
-pub use proconsul_entries::central;
+pub use proconsul_entries::{central, check_new_routes};
 pub use proconsul_rights::{Access, Authorizer, Rights};

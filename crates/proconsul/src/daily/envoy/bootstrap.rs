@@ -269,7 +269,11 @@ impl Bootstrap<'_> {
         let tls = self.xds.is_tls.then(|| {
             json!({"name": "tls", "typed_config": {
                 "@type": type_url("extensions.transport_sockets.tls.v3.UpstreamTlsContext"),
-                "common_tls_context": {"validation_context": {"trusted_ca": {"inline_string": self.ca}}},
+                "common_tls_context": {
+                    // As a client, Envoy would offer at most TLS 1.2.
+                    "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
+                    "validation_context": {"trusted_ca": {"inline_string": self.ca}},
+                },
             }})
         });
         static_cluster(AGENT_CLUSTER, Some("1s"), tls, "http2_protocol_options", address)

@@ -97,6 +97,15 @@ fn a_proxy_keeps_its_configuration_while_its_registration_is_gone_or_cannot_be_t
     }
 }
 
+#[test]
+fn a_new_route_that_envoy_would_reject_is_refused() {
+    let server = Server::start(&Value::Null);
+    let router =
+        json!({"Kind": "service-router", "Name": "api", "Routes": [{"Match": {"HTTP": {"PathRegex": "/(a"}}}]});
+    let refusal = server.try_call("ConfigEntry.Apply", &json!({"Entry": router})).unwrap_err();
+    assert!(refusal.contains("Route[0] would be rejected by Envoy"), "{refusal}");
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 #[ignore = "needs time"]

@@ -1,7 +1,9 @@
 //! A real Envoy, from the `PATH`.
 mod accepted; // Envoy accepts what is sent for generated entries and instances
+mod gateways; // certificates, weights and rewrites of an API gateway
 mod guards; // what cannot be enforced denies
 mod guide; // the commands of docs/envoy.md
+mod tls; // TLS 1.3, and the servers of JWT providers
 mod traffic; // denials and gateways
 
 use std::{

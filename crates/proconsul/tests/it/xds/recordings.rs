@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{
+    fixed::fix_reported_bugs,
     newer::{each_object, limit_connection_age, resolve_secrets, use_successors},
     normal::{Labels, compare},
     proxy::Proxy,
@@ -85,6 +86,7 @@ fn scenarios() -> Vec<Value> {
     scenarios.iter_mut().for_each(close_waiting_listener_hole);
     let is_exported = |scenario: &Value| scenario["setup"].to_string().contains("exported-services");
     scenarios.iter_mut().filter(|scenario| !is_exported(scenario)).for_each(close_claimed_certificate_hole);
+    scenarios.iter_mut().for_each(fix_reported_bugs);
     scenarios.iter_mut().for_each(adapt_stage);
     // Consul closes the stream for this fault of an upstream. `bad_input` shows that proconsul serves the other upstreams.
     scenarios.retain(|scenario| scenario["name"] != "extension/lambda-invalid-arn");
@@ -292,7 +294,8 @@ impl World {
                 "dc2" => keys["retry_join_wan"] = json!([servers["main"].address("serf_wan")]),
                 _ => {}
             }
-            let server = Server::start(&keys);
+            let roots = folder.path().join("CERT");
+            let server = Server::start_with(&keys, &[("SSL_CERT_FILE", roots.as_ref()), ("SSL_CERT_DIR", "".as_ref())]);
             for root in items(&server.call("ConnectCA.Roots", &json!({}))["Roots"]) {
                 let pem = string(&root["RootCert"]).trim();
                 labels.blocks.entry(pem.to_owned()).or_insert_with(|| format!("<root of {name}>"));

@@ -1,5 +1,5 @@
 //! A server with a data directory and gRPC ports, and the writes that the tests share.
-use std::{fs, io::Write, net::SocketAddr, path::PathBuf, process::Stdio, thread};
+use std::{ffi::OsStr, fs, io::Write, net::SocketAddr, path::PathBuf, process::Stdio, thread};
 
 use proconsul_admin::{
     Address,
@@ -33,7 +33,12 @@ pub(super) struct Server {
 impl Server {
     /// Starts a cluster of one with these keys besides the usual ones, and waits for its CA.
     pub(super) fn start(keys: &Value) -> Self {
-        let server = Self::spawn(keys);
+        Self::start_with(keys, &[])
+    }
+
+    /// As [`start`](Self::start), with these environment variables.
+    pub(super) fn start_with(keys: &Value, variables: &[(&str, &OsStr)]) -> Self {
+        let server = Self::spawn_with(keys, variables);
         server.call_until("Catalog.ListServices", &json!({}), "\"consul\"");
         server.call_until("ConnectCA.Roots", &json!({}), "BEGIN CERTIFICATE");
         server
@@ -41,6 +46,10 @@ impl Server {
 
     /// Starts the process, and waits only for its ports.
     pub(super) fn spawn(keys: &Value) -> Self {
+        Self::spawn_with(keys, &[])
+    }
+
+    fn spawn_with(keys: &Value, variables: &[(&str, &OsStr)]) -> Self {
         let folder = TempDir::new().unwrap();
         let mut config = json!({
             "server": true,
@@ -56,7 +65,9 @@ impl Server {
         let file = folder.path().join("config.json");
         fs::write(&file, config.to_string()).unwrap();
         let ports = ["--serf-wan-port", "0", "--grpc-port", "0", "--grpc-tls-port", "0"];
-        let running = Running::of(proconsul().args(["server", "--json"]).args(ports).arg("--config-file").arg(file));
+        let mut command = proconsul();
+        command.envs(variables.iter().copied());
+        let running = Running::of(command.args(["server", "--json"]).args(ports).arg("--config-file").arg(file));
         let token = config["acl"]["tokens"]["initial_management"].as_str().unwrap_or_default().to_owned();
         Self { running, token, folder }
     }

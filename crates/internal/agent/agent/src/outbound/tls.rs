@@ -117,8 +117,13 @@ fn stand_in(name: &str) -> ServerName<'static> {
     covered.unwrap_or_else(|| Ipv4Addr::UNSPECIFIED.into())
 }
 
+/// Reads the CAs of the operating system, or those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name.
+pub fn system_roots() -> Vec<rustls::pki_types::CertificateDer<'static>> {
+    rustls_native_certs::load_native_certs().certs
+}
+
 async fn read_system_roots() -> Option<Pool> {
-    let read = tokio::task::spawn_blocking(|| Pool::new(rustls_native_certs::load_native_certs().certs).ok());
+    let read = tokio::task::spawn_blocking(|| Pool::new(system_roots()).ok());
     read.await.ok().flatten()
 }
 

@@ -1,7 +1,8 @@
 //! Route configurations and their parts: matches, actions and header changes.
+use proconsul_entries::compiles_in_envoy;
 use proconsul_envoy::{
     core::{HeaderValue, HeaderValueOption, header_value_option::HeaderAppendAction},
-    matcher::string_matcher::MatchPattern,
+    matcher::{RegexMatchAndSubstitute, string_matcher::MatchPattern},
     route::{
         HeaderMatcher, QueryParameterMatcher, RetryPolicy, Route, RouteAction, RouteConfiguration, RouteMatch,
         VirtualHost,
@@ -67,17 +68,21 @@ pub(crate) fn route_for_all(action: RouteAction) -> Route {
 /// Converts one route of a `service-router`. `action` names the clusters.
 pub(super) fn router_route(definition: &ServiceRoute, mut action: RouteAction) -> Route {
     let destination = definition.destination.as_ref();
+    let http = definition.matching.as_ref().and_then(|matching| matching.http.as_ref());
+    let matching = route_match(http.unwrap_or(&Default::default()));
     if let Some(destination) = destination {
-        action.prefix_rewrite = destination.prefix_rewrite.to_string();
+        action.regex_rewrite = (destination.prefix_rewrite == "/").then(|| without_prefix(&matching)).flatten();
+        if action.regex_rewrite.is_none() {
+            action.prefix_rewrite = destination.prefix_rewrite.to_string();
+        }
         action.timeout = route_timeout(destination.request_timeout);
         action.idle_timeout = route_timeout(destination.idle_timeout);
         action.retry_policy = retry_policy(destination);
     }
     let request = HeaderChanges::of(destination.and_then(|destination| destination.request_headers.as_ref()));
     let response = HeaderChanges::of(destination.and_then(|destination| destination.response_headers.as_ref()));
-    let http = definition.matching.as_ref().and_then(|matching| matching.http.as_ref());
     Route {
-        r#match: Some(route_match(http.unwrap_or(&Default::default()))),
+        r#match: Some(matching),
         action: Some(Action::Route(action)),
         request_headers_to_add: request.add,
         request_headers_to_remove: request.remove,
@@ -85,6 +90,16 @@ pub(super) fn router_route(definition: &ServiceRoute, mut action: RouteAction) -
         response_headers_to_remove: response.remove,
         ..Default::default()
     }
+}
+
+/// Returns the rewrite that replaces a matched prefix, and a slash after it, by `/`. Envoy's `prefix_rewrite` would turn `/v1/count` into
+/// `//count`. `None`: the route matches no prefix.
+fn without_prefix(matching: &RouteMatch) -> Option<RegexMatchAndSubstitute> {
+    let Some(PathSpecifier::Prefix(prefix)) = &matching.path_specifier else { return None };
+    let flags = if matching.case_sensitive == Some(false) { "(?i)" } else { "" };
+    let pattern = format!("{flags}^{}/?", ::regex::escape(prefix));
+    compiles_in_envoy(pattern.as_bytes())
+        .then(|| RegexMatchAndSubstitute { pattern: Some(regex(pattern)), substitution: "/".to_owned() })
 }
 
 /// Converts a timeout of a config entry, where 0 means Envoy's default and a negative value turns the timeout off.

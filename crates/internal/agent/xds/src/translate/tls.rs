@@ -67,6 +67,12 @@ pub(crate) fn parameters(min: &TlsVersion, max: &TlsVersion, cipher_suites: &[Go
     }
 }
 
+/// Returns the parameters of a client of a server outside the mesh, which may require TLS 1.3. As a client, Envoy offers at most TLS 1.2
+/// by default.
+pub(crate) fn up_to_tls_1_3() -> TlsParameters {
+    TlsParameters { tls_maximum_protocol_version: TlsProtocol::TlSv13.into(), ..Default::default() }
+}
+
 /// Joins PEM blocks so that each one ends with a newline.
 pub(crate) fn join_pems<T: AsRef<[u8]>>(pems: impl IntoIterator<Item = T>) -> String {
     let mut joined = String::new();
@@ -275,7 +281,15 @@ impl Context<'_> {
         }
         let leaf =
             self.leaf.ok_or_else(|| TranslateError::new(format!("there is no leaf certificate to dial {sni:?}")))?;
-        let parameters = mesh_parameters(self.mesh.and_then(|mesh| mesh.tls.as_ref()?.outgoing.as_ref()));
+        let tls = self.mesh.and_then(|mesh| mesh.tls.as_ref());
+        let mut parameters = mesh_parameters(tls.and_then(|tls| tls.outgoing.as_ref()));
+        let mut directions = tls.into_iter().flat_map(|tls| [&tls.incoming, &tls.outgoing]).flatten();
+        // As a client, Envoy offers at most TLS 1.2 by default, so no handshake would succeed.
+        if parameters.tls_maximum_protocol_version() == TlsProtocol::TlsAuto
+            && directions.any(|direction| direction.tls_min_version == TlsVersion::Tls1_3)
+        {
+            parameters.set_tls_maximum_protocol_version(TlsProtocol::TlSv13);
+        }
         let common = self.leaf_context(leaf, peer.map_or(Roots::Local, Roots::Peer), spiffe_ids, parameters);
         Ok(upstream_socket(common, sni))
     }

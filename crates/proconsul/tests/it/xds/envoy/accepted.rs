@@ -12,6 +12,9 @@ use crate::support::{ReservedPort, http, until};
 
 const ROUNDS: u32 = 25;
 
+/// Most further draws of an entry with a route that is refused.
+const DRAWS_MAX: u32 = 100;
+
 struct Generator<'a> {
     definitions: &'a Value,
     state: u64,
@@ -73,11 +76,22 @@ fn envoy_accepts_generated_entries_and_instances() {
         if round >= rounds && refusals.values().all(Option::is_none) {
             break;
         }
-        let writes = generate("writes");
-        for (rule, write) in writes.iter().enumerate() {
+        let mut writes = generator.expand(&grammar["writes"]).as_array().unwrap().clone();
+        for (rule, write) in writes.iter_mut().enumerate() {
             let path = if write["Node"].is_null() { "/v1/config" } else { "/v1/catalog/register" };
-            let response =
-                http::request(server.address("http"), "PUT", path, &[], write.to_string().as_bytes()).unwrap();
+            let put = |write: &Value| {
+                http::request(server.address("http"), "PUT", path, &[], write.to_string().as_bytes()).unwrap()
+            };
+            let mut response = put(write);
+            // The server itself refuses most of the generated routes.
+            let has_routes = write["Kind"] == "service-router" || write["Kind"] == "http-route";
+            for _ in 0..DRAWS_MAX {
+                if !has_routes || response.status == 200 {
+                    break;
+                }
+                *write = generator.expand(&grammar["writes"][rule]);
+                response = put(write);
+            }
             if refusals.get(&rule) != Some(&None) {
                 refusals.insert(rule, (response.status != 200).then(|| response.text().into_owned()));
             }

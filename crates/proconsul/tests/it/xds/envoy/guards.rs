@@ -11,28 +11,28 @@ use super::{
 use crate::support::{ReservedPort, http, until};
 
 /// A key set with one key for HS256, in base64.
-const KEYS: &str =
+pub(super) const KEYS: &str =
     "eyJrZXlzIjpbeyJrdHkiOiJvY3QiLCJrIjoiWVNCclpYa2dabTl5SUhSb1pTQjBaWE4wY3lCdlppQm5kV0Z5WkhNdUxpNCJ9XX0=";
 /// A token of the issuer `good`, signed with that key.
-const TOKEN: &str =
+pub(super) const TOKEN: &str =
     "Authorization: Bearer eyJhbGciOiJIUzI1NiJ9.eyJpc3MiOiJnb29kIn0.ZrvwVzQ8V4l9sWLWJO2oPiMEkXnCGUCfYssELw_QKnM";
 /// A key set whose only key is not a point on its curve, in base64.
 const INVALID_KEYS: &str = "eyJrZXlzIjpbeyJrdHkiOiJFQyIsIngiOiJBQUFBIiwieSI6IkFBQUEifV19";
 
-fn provide(server: &Server, name: &str, keys: &Value) {
+pub(super) fn provide(server: &Server, name: &str, keys: &Value) {
     server.write_entry(json!({"Kind": "jwt-provider", "Name": name, "Issuer": name, "JSONWebKeySet": keys}));
 }
 
-fn token_of(provider: &str) -> Value {
+pub(super) fn token_of(provider: &str) -> Value {
     json!({"Providers": [{"Name": provider}]})
 }
 
-fn write_intentions(server: &Server, service: &str, sources: &Value, jwt: &Value) {
+pub(super) fn write_intentions(server: &Server, service: &str, sources: &Value, jwt: &Value) {
     server.write_entry(json!({"Kind": "service-intentions", "Name": service, "Sources": sources, "JWT": jwt}));
 }
 
 /// Starts the sidecars of `web` and `caller`, and returns the port by which `caller` reaches `web`.
-fn serving_pair(server: &Server) -> (ReservedPort, [Envoy; 2]) {
+pub(super) fn serving_pair(server: &Server) -> (ReservedPort, [Envoy; 2]) {
     let to_web = ReservedPort::new();
     let sidecars = [sidecar(server, "web", &[]), sidecar(server, "caller", &[upstream("web", &to_web)])];
     responds(to_web.address, 200);

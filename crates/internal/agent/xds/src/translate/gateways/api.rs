@@ -8,7 +8,7 @@ use proconsul_entries::guards;
 use proconsul_envoy::{
     core::{ApiVersion, ConfigSource, config_source::ConfigSourceSpecifier},
     listener::{Filter, FilterChain},
-    tls::{CommonTlsContext, SdsSecretConfig, Secret, TlsParameters, secret},
+    tls::{CommonTlsContext, SdsSecretConfig, Secret, secret},
 };
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{__private::entry_fields::speaks_http2, config_entry::GatewayTlsSdsConfig};
@@ -128,7 +128,8 @@ fn asks_for_normalization(context: &Context<'_>) -> bool {
 
 /// Returns a listener's filter chains. `filter` builds the filter of a chain, from the name of the chain's certificate if it has one.
 ///
-/// One certificate serves all connections. Several certificates are chosen by SNI, and the gateway's leaf serves the other connections.
+/// One certificate serves all connections. Several inline certificates are chosen by SNI. The certificates in files serve the other
+/// connections, and Envoy chooses among them, since only it can read their names. Without files, the gateway's leaf serves those connections.
 /// Without certificates, any TLS setting makes the listener present the leaf. A route's certificate takes precedence for its host names.
 fn filter_chains(
     port: &EdgePort<'_>,
@@ -159,63 +160,62 @@ fn filter_chains(
         chains.push(filter_chain(None, vec![filter(None)?], merged.enabled.then(leaf)));
         return Ok(chains);
     }
-    let are_several = bound.certificates.len() > 1;
-    let is_free = |host: &String| !tls.by_host.contains_key(&host.to_ascii_lowercase());
-    let hosts = bound.certificates.iter().map(|certificate| match certificate {
-        ListenerCertificate::Inline(entry) if are_several => {
-            Some(certificate_hosts(&entry.certificate).into_iter().filter(is_free).collect())
+    let (mut entries, mut files) = (Vec::new(), Vec::new());
+    for certificate in &bound.certificates {
+        match certificate {
+            ListenerCertificate::Inline(entry) if !entries.contains(&entry) => entries.push(entry),
+            ListenerCertificate::File(name) if !files.contains(&name) => files.push(name),
+            _ => {}
         }
-        _ => None,
-    });
-    for (certificate, hosts) in bound.certificates.iter().zip(without_repeated(hosts.collect())) {
-        if hosts.as_ref().is_some_and(Vec::is_empty) {
+    }
+    let common = || CommonTlsContext { tls_params: Some(parameters.clone()), ..Default::default() };
+    let are_several = entries.len() + files.len() > 1;
+    let is_free = |host: &String| !tls.by_host.contains_key(host);
+    let hosts = entries.iter().map(|entry| certificate_hosts(&entry.certificate).into_iter().filter(is_free).collect());
+    for (entry, hosts) in entries.iter().zip(without_repeated(hosts.collect())) {
+        if are_several && hosts.is_empty() {
             continue;
         }
-        let (name, common) = tls_context(certificate, parameters.clone());
-        chains.push(filter_chain(hosts.map(matching_sni), vec![filter(Some(&name))?], Some(port.socket(common))));
+        let (chain, key) = (join_pems([&entry.certificate]), join_pems([entry.private_key.reveal()]));
+        let tls_certificates = vec![certificate(inline(chain), inline(key))];
+        let socket = port.socket(CommonTlsContext { tls_certificates, ..common() });
+        let matching = are_several.then(|| matching_sni(hosts));
+        chains.push(filter_chain(matching, vec![filter(Some(&entry.name.to_str_lossy()))?], Some(socket)));
     }
-    if are_several {
-        chains.push(filter_chain(None, vec![filter(Some("default"))?], Some(leaf())));
-    }
+    let of_files = || {
+        let tls_certificate_sds_secret_configs = files.iter().map(|name| file_secret(name)).collect();
+        port.socket(CommonTlsContext { tls_certificate_sds_secret_configs, ..common() })
+    };
+    let (name, socket) = match files[..] {
+        [] if !are_several => return Ok(chains),
+        [] => ("default".into(), leaf()),
+        [only] => (only.to_str_lossy(), of_files()),
+        _ => ("file-system-certificates".into(), of_files()),
+    };
+    chains.push(filter_chain(None, vec![filter(Some(&name))?], Some(socket)));
     Ok(chains)
 }
 
-/// Returns the name of a certificate's entry, and the context that presents it.
-fn tls_context(presented: &ListenerCertificate, parameters: TlsParameters) -> (String, CommonTlsContext) {
-    let mut common = CommonTlsContext { tls_params: Some(parameters), ..Default::default() };
-    let name = match presented {
-        ListenerCertificate::Inline(entry) => {
-            let (chain, key) = (join_pems([&entry.certificate]), join_pems([entry.private_key.reveal()]));
-            common.tls_certificates.push(certificate(inline(chain), inline(key)));
-            &entry.name
-        }
-        ListenerCertificate::File(name) => {
-            let sds_config = Some(ConfigSource {
-                config_source_specifier: Some(ConfigSourceSpecifier::Ads(Default::default())),
-                resource_api_version: ApiVersion::V3.into(),
-                ..Default::default()
-            });
-            common.tls_certificate_sds_secret_configs.push(SdsSecretConfig { name: name.to_string(), sds_config });
-            name
-        }
-    };
-    (name.to_string(), common)
+/// Refers to the secret of a `file-system-certificate`.
+fn file_secret(name: &GoStr) -> SdsSecretConfig {
+    let sds_config = Some(ConfigSource {
+        config_source_specifier: Some(ConfigSourceSpecifier::Ads(Default::default())),
+        resource_api_version: ApiVersion::V3.into(),
+        ..Default::default()
+    });
+    SdsSecretConfig { name: name.to_string(), sds_config }
 }
 
-/// Removes every host that occurs more than once, because Envoy rejects two filter chains for one SNI. As in Consul, that includes a
-/// common name that its own certificate repeats as an alternative name.
-pub(super) fn without_repeated(mut lists: Vec<Option<Vec<String>>>) -> Vec<Option<Vec<String>>> {
+/// Removes every host that several certificates have, because Envoy rejects two filter chains for one SNI.
+pub(super) fn without_repeated(sets: Vec<BTreeSet<String>>) -> Vec<Vec<String>> {
     let mut counts = BTreeMap::<String, usize>::new();
-    for host in lists.iter().flatten().flatten() {
+    for host in sets.iter().flatten() {
         *counts.entry(host.clone()).or_default() += 1;
     }
-    for hosts in lists.iter_mut().flatten() {
-        hosts.retain(|host| counts.get(host) == Some(&1));
-    }
-    lists
+    sets.into_iter().map(|hosts| hosts.into_iter().filter(|host| counts.get(host) == Some(&1)).collect()).collect()
 }
 
-/// Returns the common name, the DNS names and the IP addresses of the first certificate in a PEM text.
+/// Returns the common name, the DNS names and the IP addresses of the first certificate in a PEM text, in lower case.
 fn certificate_hosts(pem: &[u8]) -> Vec<String> {
     let Ok((_, block)) = parse_x509_pem(pem) else { return Vec::new() };
     let Ok(leaf) = block.parse_x509() else { return Vec::new() };
@@ -230,5 +230,5 @@ fn certificate_hosts(pem: &[u8]) -> Vec<String> {
         }
         _ => None,
     });
-    common.into_iter().chain(others).collect()
+    common.into_iter().chain(others).map(|host| host.to_ascii_lowercase()).collect()
 }

@@ -34,7 +34,7 @@ use crate::{
         rbac::{Authorization, denying_filter},
         routes::{any_host, hash_policies, route_for_all, route_timeout, to_cluster},
         settings::{Protocol, ProxySettings},
-        tls::{certificate, upstream_socket, validation},
+        tls::{certificate, up_to_tls_1_3, upstream_socket, validation},
         validation::syntax::check_sni,
         values::{file, items, socket_address},
     },
@@ -230,7 +230,7 @@ fn originated_tls(link: &GatewayService) -> Option<TransportSocket> {
     let has_certificate = !link.cert_file.is_empty() && !link.key_file.is_empty();
     let own = has_certificate.then(|| certificate(file(link.cert_file.to_string()), file(link.key_file.to_string())));
     let common = CommonTlsContext {
-        tls_params: Some(Default::default()),
+        tls_params: Some(up_to_tls_1_3()),
         tls_certificates: own.into_iter().collect(),
         validation_context_type: Some(ValidationContextType::ValidationContext(validation(
             file(link.ca_file.to_string()),

@@ -260,7 +260,7 @@ fn a_host_without_a_port_also_matches_with_the_listeners_port() {
 }
 
 #[test]
-fn a_host_that_occurs_twice_chooses_no_certificate() {
-    let lists = vec![Some(texts(&["a", "both"])), None, Some(texts(&["b", "b", "both"]))];
-    assert_eq!(without_repeated(lists), [Some(texts(&["a"])), None, Some(Vec::new())]);
+fn a_host_that_two_certificates_have_chooses_neither() {
+    let sets = [&["a", "both"][..], &["b", "b", "both"]].map(|hosts| texts(hosts).into_iter().collect());
+    assert_eq!(without_repeated(sets.into()), [["a"], ["b"]]);
 }

@@ -1,8 +1,11 @@
 //! Where the keys of a JWT provider come from: the entry itself, a file beside the proxy, or a URL that needs a cluster.
+use std::sync::LazyLock;
+
 use base64::{
     Engine,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
+use proconsul_entries::key_servers::{needs_system_roots, own_ca};
 use proconsul_envoy::{
     cluster::{
         Cluster,
@@ -10,32 +13,54 @@ use proconsul_envoy::{
     },
     core::{BackoffStrategy, DataSource, RetryPolicy, data_source::Specifier},
     http_filters::jwt_authn::v3::{self as jwt_authn, JwksAsyncFetch, jwt_provider::JwksSourceSpecifier},
-    tls::{
-        CertificateProviderPluginInstance, CertificateValidationContext, CommonTlsContext,
-        common_tls_context::ValidationContextType,
-    },
+    tls::{CommonTlsContext, common_tls_context::ValidationContextType, subject_alt_name_matcher::SanType},
 };
 use proconsul_msgpack::GoStr;
-use proconsul_structs::config_entry::{ClusterDiscoveryType, JwksTlsCertificate, JwtProvider, RemoteJwks};
+use proconsul_structs::config_entry::{ClusterDiscoveryType, JwksTlsCertTrustedCa, JwtProvider, RemoteJwks};
 use prost_types::Duration;
 use url::{Host, Url};
+use x509_parser::parse_x509_certificate;
 
 use super::Providers;
 use crate::translate::{
     TranslateError, Warnings,
     clusters::single_host_cluster,
-    tls::upstream_socket,
+    tls::{up_to_tls_1_3, upstream_socket, validation},
     values::{duration, file, http_uri, inline, milliseconds, non_empty},
 };
 
 /// Longest time for which a new listener may wait for remote keys, in milliseconds. Until then the old intentions stay in force.
 const KEYS_WAIT_MS_MAX: i64 = 2000;
 
+/// Bytes that one line of PEM encodes.
+const PEM_LINE_BYTES: usize = 48;
+
+/// The system's roots as PEM, which are read when a provider first needs them. Envoy has no default roots, and a path on this node may not
+/// exist beside the proxy. A certificate that cannot be parsed is left out, because Envoy would reject all of them.
+static SYSTEM_ROOTS: LazyLock<String> = LazyLock::new(|| {
+    let roots = proconsul_agent::system_roots().into_iter().filter(|der| parse_x509_certificate(der).is_ok());
+    let lines = |der: &[u8]| der.chunks(PEM_LINE_BYTES).map(|line| STANDARD.encode(line) + "\n").collect::<String>();
+    roots.map(|der| ["-----BEGIN CERTIFICATE-----\n", &lines(&der), "-----END CERTIFICATE-----\n"].concat()).collect()
+});
+
 /// Returns a sidecar's clusters for the providers with a remote key set, whether or not an intention names them.
 pub(crate) fn clusters(providers: &Providers, warnings: &Warnings) -> Vec<Cluster> {
+    clusters_with(providers, || &SYSTEM_ROOTS, warnings)
+}
+
+fn clusters_with(providers: &Providers, system_roots: fn() -> &'static str, warnings: &Warnings) -> Vec<Cluster> {
     let cluster_of = |provider: &JwtProvider| {
         let remote = provider.json_web_key_set.as_ref()?.remote.as_ref()?;
-        let cluster = cluster(&provider.name, remote);
+        let roots = needs_system_roots(provider).then(system_roots);
+        if roots == Some("") {
+            warnings.add(format!(
+                "the JWT provider {:?} gets no keys, because this node has no system roots to verify its server: give \
+                 the provider a TrustedCA, or install the roots and restart the node",
+                provider.name
+            ));
+            return None;
+        }
+        let cluster = cluster(&provider.name, remote, roots);
         if has_unresolved_host(remote) {
             warnings.add(format!(
                 "the JWT provider {:?} gets no keys, because its URI has a host name that Envoy does not resolve: set \
@@ -64,7 +89,7 @@ pub(super) fn source(provider: &JwtProvider) -> Result<JwksSourceSpecifier, Tran
     let key_set = provider.json_web_key_set.as_ref().ok_or_else(no_keys)?;
     let Some(local) = &key_set.local else {
         let remote = key_set.remote.as_ref().filter(|remote| !remote.uri.is_empty()).ok_or_else(no_keys)?;
-        if cluster(&provider.name, remote).is_none() || !remote.uri.iter().all(u8::is_ascii_graphic) {
+        if cluster(&provider.name, remote, None).is_none() || !remote.uri.iter().all(u8::is_ascii_graphic) {
             return Err(invalid("has a URI without a host, or with characters that must be escaped"));
         }
         return Ok(JwksSourceSpecifier::RemoteJwks(fetched(&provider.name, remote)));
@@ -134,7 +159,8 @@ fn cluster_name(provider: &GoStr) -> String {
     format!("jwks_cluster_{provider}")
 }
 
-fn cluster(provider: &GoStr, remote: &RemoteJwks) -> Option<Cluster> {
+/// `roots` verify an `https` server if the entry has no CA.
+fn cluster(provider: &GoStr, remote: &RemoteJwks, roots: Option<&str>) -> Option<Cluster> {
     let url = Url::parse(remote.uri.to_str()?).ok()?;
     let host = match url.host()? {
         Host::Ipv6(address) => address.to_string(),
@@ -155,33 +181,32 @@ fn cluster(provider: &GoStr, remote: &RemoteJwks) -> Option<Cluster> {
     let seconds = settings.map_or(0, |settings| duration(settings.connect_timeout).seconds);
     cluster.connect_timeout = (seconds > 0).then_some(Duration { seconds, nanos: 0 });
     cluster.transport_socket = is_https.then(|| {
-        let trusted =
-            settings.and_then(|settings| settings.tls_certificates.as_ref()).map(validation).unwrap_or_default();
-        let validation_context_type = Some(ValidationContextType::ValidationContext(trusted));
-        let sni = if remote.use_sni { host } else { String::new() };
-        upstream_socket(CommonTlsContext { validation_context_type, ..Default::default() }, sni)
+        let ca = own_ca(remote).map_or_else(|| inline(roots.unwrap_or_default()), ca_source);
+        // Neither a certificate nor an SNI has the final dot of a name, and an SNI is no IP address.
+        let (name, is_domain) = (host.trim_end_matches('.').to_owned(), url.domain().is_some());
+        let sni = if is_domain || remote.use_sni { name.clone() } else { String::new() };
+        let trusted = validation(ca, &[name], &[if is_domain { SanType::Dns } else { SanType::IpAddress }]);
+        let common = CommonTlsContext {
+            tls_params: Some(up_to_tls_1_3()),
+            validation_context_type: Some(ValidationContextType::ValidationContext(trusted)),
+            ..Default::default()
+        };
+        upstream_socket(common, sni)
     });
     Some(cluster)
 }
 
-fn validation(certificates: &JwksTlsCertificate) -> CertificateValidationContext {
-    let trusted_ca = certificates.trusted_ca.as_ref().map(|ca| {
-        let specifier = (ca.inline_bytes.clone().filter(|bytes| !bytes.is_empty()).map(Specifier::InlineBytes))
-            .or_else(|| non_empty(&ca.inline_string).map(Specifier::InlineString))
-            .or_else(|| non_empty(&ca.environment_variable).map(Specifier::EnvironmentVariable))
-            .or_else(|| non_empty(&ca.filename).map(Specifier::Filename));
-        DataSource { specifier, watched_directory: None }
-    });
-    let plugin =
-        certificates.ca_certificate_provider_instance.as_ref().map(|plugin| CertificateProviderPluginInstance {
-            instance_name: plugin.instance_name.to_string(),
-            certificate_name: plugin.certificate_name.to_string(),
-        });
-    CertificateValidationContext { trusted_ca, ca_certificate_provider_instance: plugin, ..Default::default() }
+fn ca_source(ca: &JwksTlsCertTrustedCa) -> DataSource {
+    let specifier = (ca.inline_bytes.clone().filter(|bytes| !bytes.is_empty()).map(Specifier::InlineBytes))
+        .or_else(|| non_empty(&ca.inline_string).map(Specifier::InlineString))
+        .or_else(|| non_empty(&ca.environment_variable).map(Specifier::EnvironmentVariable))
+        .or_else(|| non_empty(&ca.filename).map(Specifier::Filename));
+    DataSource { specifier, watched_directory: None }
 }
 
 #[cfg(test)]
 mod tests {
+    use proconsul_envoy::{core::transport_socket::ConfigType, tls::UpstreamTlsContext};
     use proconsul_structs::GoDuration;
 
     use super::*;
@@ -207,9 +232,46 @@ mod tests {
             provider.json_web_key_set.get_or_insert_default().remote =
                 Some(RemoteJwks { uri: uri.into(), jwks_cluster, ..Default::default() });
             let warnings = Warnings::default();
-            clusters(&[("sso".into(), provider.into())].into(), &warnings);
+            clusters_with(&[("sso".into(), provider.into())].into(), || "roots", &warnings);
             assert_eq!(warnings.into_vec().iter().any(|it| it.contains("STRICT_DNS")), is_reported, "{uri}");
         }
+    }
+
+    #[test]
+    fn a_server_is_verified_by_its_name_and_without_any_roots_only_its_provider_fails() {
+        let provider = |uri: &str, ca: Option<&str>| {
+            let trusted_ca = ca.map(|ca| JwksTlsCertTrustedCa { inline_string: ca.into(), ..Default::default() });
+            let mut remote = RemoteJwks { uri: uri.into(), ..Default::default() };
+            remote.jwks_cluster.get_or_insert_default().tls_certificates.get_or_insert_default().trusted_ca =
+                trusted_ca;
+            let mut provider = JwtProvider::default();
+            provider.json_web_key_set.get_or_insert_default().remote = Some(remote);
+            (uri.into(), provider.into())
+        };
+        let providers =
+            [provider("https://[::1]/keys", Some("own")), provider("https://sso.example./keys", None)].into();
+        let verified = |cluster: Cluster| {
+            let Some(ConfigType::TypedConfig(config)) = cluster.transport_socket.unwrap().config_type else { panic!() };
+            let context = proconsul_envoy::unpack::<UpstreamTlsContext>(&config).unwrap();
+            (context.common_tls_context.unwrap().validation_context_type.unwrap(), context.sni)
+        };
+        let expected = [("own", "::1", SanType::IpAddress, ""), ("system", "sso.example", SanType::Dns, "sso.example")];
+        let expected = expected.map(|(ca, name, kind, sni)| {
+            (
+                ValidationContextType::ValidationContext(validation(inline(ca), &[name.to_owned()], &[kind])),
+                sni.to_owned(),
+            )
+        });
+        let warnings = Warnings::default();
+        assert_eq!(
+            Vec::from_iter(clusters_with(&providers, || "system", &warnings).into_iter().map(verified)),
+            expected
+        );
+        assert_eq!(
+            Vec::from_iter(clusters_with(&providers, || "", &warnings).into_iter().map(verified)),
+            expected[..1]
+        );
+        assert!(matches!(&warnings.into_vec()[..], [only] if only.contains("no system roots")));
     }
 
     #[test]
@@ -220,7 +282,7 @@ mod tests {
             ("https://[::1]:8443/keys", Some(("::1", 8443))),
             ("/keys", None),
         ] {
-            let found = cluster(&"sso".into(), &RemoteJwks { uri: uri.into(), ..Default::default() });
+            let found = cluster(&"sso".into(), &RemoteJwks { uri: uri.into(), ..Default::default() }, None);
             let assignment = |(host, port): (&str, i64)| {
                 single_host_cluster("jwks_cluster_sso", DiscoveryType::Static, host, port).load_assignment
             };

@@ -1,7 +1,7 @@
 //! Envoy's rules for route configurations.
 use std::collections::BTreeSet;
 
-use proconsul_entries::compiles_in_envoy;
+use proconsul_entries::{PARAMETER_NAME_BYTES_MAX, compiles_in_envoy};
 use proconsul_envoy::{
     core::{HeaderValueOption, header_value_option::HeaderAppendAction},
     route::{
@@ -21,7 +21,6 @@ use crate::translate::limits::splits;
 
 const ADDED_HEADERS_MAX: usize = 1000;
 const HEADER_BYTES_MAX: usize = 16384;
-const PARAMETER_NAME_BYTES_MAX: usize = 1024;
 
 /// `clusters` has the names of the proxy's clusters.
 pub(super) fn check(report: &Report<'_>, configuration: &mut RouteConfiguration, clusters: &BTreeSet<&str>) {

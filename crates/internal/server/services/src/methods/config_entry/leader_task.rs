@@ -73,14 +73,16 @@ async fn initialize(services: Arc<Services>) {
     }
 }
 
-/// Like [`apply_all`], but also leaves the entries in the list for which some server is too old.
+/// Like [`apply_all`], but also leaves the entries in the list for which some server is too old, or with a route that Envoy would reject.
 async fn create(services: &Services, changes: &mut Vec<Change>) -> Result<(), Fault> {
     let (servers, mut refusal) = (older_servers::others(services), None);
-    let is_early =
-        |(_, entry): &mut Change| older_servers::check(entry, &servers).map_err(|text| refusal = Some(text)).is_err();
-    let early: Vec<_> = changes.extract_if(.., is_early).collect();
+    let is_refused = |(_, entry): &mut Change| {
+        let checked = proconsul_entries::check_new_routes(entry, stored(services, entry).as_deref());
+        checked.and_then(|()| older_servers::check(entry, &servers)).map_err(|text| refusal = Some(text)).is_err()
+    };
+    let refused: Vec<_> = changes.extract_if(.., is_refused).collect();
     let applied = apply_all(services, changes, None).await;
-    changes.extend(early);
+    changes.extend(refused);
     applied.and(refusal.map_or(Ok(()), |text| Err(text.into())))
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use proconsul_budget::run_on_pool;
-use proconsul_entries::{normalize, same_content, validate};
+use proconsul_entries::{check_new_routes, normalize, same_content, validate};
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, WatchSet};
@@ -49,14 +49,16 @@ pub(super) async fn apply(
         rights.demand(Access::MeshWrite)?;
     }
     warn_of_missing_sni(&request.entry);
-    if let Some(stored) = stored(&services, &request.entry) {
+    let old = stored(&services, &request.entry);
+    if let Some(stored) = old.clone() {
         let new = request.entry.clone();
         if run_on_pool(move || same_content(&stored, &new)).await {
             return Ok(true);
         }
     }
     let (new, servers) = (request.entry.clone(), older_servers::others(&services));
-    run_on_pool(move || older_servers::check(&new, &servers)).await?;
+    run_on_pool(move || check_new_routes(&new, old.as_deref()).and_then(|()| older_servers::check(&new, &servers)))
+        .await?;
     if request.op != ConfigEntryOp::UpsertCas {
         request.op = ConfigEntryOp::Upsert;
     }
