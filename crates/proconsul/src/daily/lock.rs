@@ -40,7 +40,7 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 const CHILD_FAILED: u8 = 2;
 
 pub(super) const HELP: &str = "The program gets CONSUL_LOCK_HELD=true. If the lock is lost, or this command is stopped or killed, the program gets
-SIGTERM, and SIGKILL after 5 s. Flags come before PREFIX; the words after it belong to the program.
+SIGTERM, and SIGKILL after 5 s. A lost lock is an error. Flags come before PREFIX; the words after it belong to the program.
 
 Examples:
   proconsul lock locks/backup ./backup.sh --full
@@ -48,7 +48,7 @@ Examples:
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// Exit with 2 if the program fails.
+    /// Exit with 2 if the program fails, or a signal ends it.
     #[arg(long)]
     child_exit_code: bool,
     /// Number of holders at a time. More than 1 makes a semaphore, whose contenders must agree on the number.
@@ -109,15 +109,24 @@ pub(super) async fn run(flags: &Arguments) -> Result<ExitCode> {
     let claim = Claim::new(&client, prefix, flags.limit.unsigned_abs(), &session.id);
     let outcome = hold(flags, program, retries, &claim, &session, &mut stop).await;
     session.destroy().await;
-    let has_succeeded = outcome?;
+    let Outcome { has_succeeded, is_lost } = outcome?;
     let is_removed = claim.remove_if_unused().await.context("Lock cleanup failed")?;
     flags.log(if is_removed { "Cleanup succeeded" } else { "Cleanup aborted, lock in use" });
+    ensure!(!is_lost, "Lock lost while the program was running, so another holder may have run at the same time");
     Ok(ExitCode::from(if flags.child_exit_code && !has_succeeded { CHILD_FAILED } else { 0 }))
 }
 
 const ACQUIRING: &str = "Lock acquisition failed";
 
-/// Acquires the claim, runs the program, and releases the claim. Returns false if the program failed by itself.
+/// What has become of the program and of the claim.
+struct Outcome {
+    /// The program has exited with 0.
+    has_succeeded: bool,
+    /// The claim ended before it was released.
+    is_lost: bool,
+}
+
+/// Acquires the claim, runs the program, and releases the claim.
 async fn hold(
     flags: &Arguments,
     program: &[String],
@@ -125,7 +134,7 @@ async fn hold(
     claim: &Claim<'_>,
     session: &Session<'_>,
     stop: &mut StopSignals,
-) -> Result<bool> {
+) -> Result<Outcome> {
     let mut renewing = pin!(session.renew_until_lost());
     let deadline = Some(flags.timeout).filter(|limit| !limit.is_zero()).map(|limit| Instant::now() + limit);
     let is_acquired = tokio::select! {
@@ -141,15 +150,15 @@ async fn hold(
         let (id, mut is_renewing) = (child.id().unwrap_or_default(), true);
         let interruption = tokio::select! {
             ending = wait(&mut child, &descendants) => {
-                has_succeeded = ending == Ending::Succeeded;
+                has_succeeded = ending.is_success();
                 // A program that signals its parent reaches the supervisor.
-                matches!(ending, Ending::Terminated | Ending::Killed).then_some((SHUTDOWN, Signal::TERM))
+                (!matches!(ending, Ending::Succeeded | Ending::Failed)).then_some((SHUTDOWN, Signal::TERM))
             }
             signal = stop.next() => Some((SHUTDOWN, signal)),
-            () = claim.until_lost(retries) => Some(("Lock lost, killing child", Signal::TERM)),
+            () = claim.until_lost(retries) => Some((LOST, Signal::TERM)),
             () = &mut renewing => {
                 is_renewing = false;
-                Some(("Lock lost, killing child", Signal::TERM))
+                Some((LOST, Signal::TERM))
             }
         };
         if let Some((reason, signal)) = interruption {
@@ -167,14 +176,16 @@ async fn hold(
             } else {
                 flags.log("Child terminated");
             }
-            return claim.release().await.context(RELEASING).map(|()| true);
+            let was_held = claim.release().await.context(RELEASING)?;
+            return Ok(Outcome { has_succeeded: ending.is_success(), is_lost: reason == LOST || !was_held });
         }
     }
     flags.log("Child terminated, releasing lock");
-    claim.release().await.context(RELEASING).map(|()| has_succeeded)
+    claim.release().await.context(RELEASING).map(|was_held| Outcome { has_succeeded, is_lost: !was_held })
 }
 
 const RELEASING: &str = "Lock release failed";
+const LOST: &str = "Lock lost, killing child";
 const SHUTDOWN: &str = "Shutdown triggered, killing child";
 
 fn start(flags: &Arguments, program: &[String]) -> Option<Child> {

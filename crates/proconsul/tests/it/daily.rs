@@ -147,7 +147,11 @@ fn services_catalog_watch_and_maint_print_what_consul_prints() {
 #[test]
 #[ignore = "needs time"]
 fn connect_envoy_prints_the_bootstrap_that_consul_prints() {
-    Shell::plain().replay(include_str!("daily/envoy.txt"));
+    // With Consul's bootstrap, Envoy offers the agent at most TLS 1.2.
+    let context = "|            \"common_tls_context\": {\n";
+    let versions = ["\"tls_params\": {", "  \"tls_maximum_protocol_version\": \"TLSv1_3\"", "},"];
+    let versions = versions.map(|line| format!("|              {line}\n")).concat();
+    Shell::plain().replay(&include_str!("daily/envoy.txt").replace(context, &format!("{context}{versions}")));
 }
 
 #[test]
@@ -191,7 +195,10 @@ fn envoy_reads_its_bootstrap_from_an_inherited_file_and_an_old_envoy_is_refused(
 #[test]
 #[ignore = "needs time"]
 fn lock_prints_what_consul_prints() {
-    Shell::plain().replay(include_str!("daily/lock.txt"));
+    // After a lost lock, Consul exits with 0.
+    let terminated = "!Error running handler: signal: terminated\n";
+    let transcript = include_str!("daily/lock.txt").replace(terminated, &format!("{terminated}!Lock lost [..]\n? 1\n"));
+    Shell::plain().replay(&transcript);
 }
 
 #[test]

@@ -118,20 +118,21 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// Gives up the claim. One that is lost already is no error.
-    pub(super) async fn release(&self) -> Result<()> {
+    /// Gives up the claim. Returns false if it was lost already.
+    pub(super) async fn release(&self) -> Result<bool> {
         if !self.is_semaphore() {
             let request = kv::write(&self.key, LOCK_FLAGS, Vec::new())?.with("release", self.session);
-            return is_applied(self.client, request).await.map(drop).context("failed to release lock");
+            return is_applied(self.client, request).await.context("failed to release lock");
         }
-        loop {
+        let was_held = loop {
             let mut seen = self.observe(0, WAIT_TIME, false).await?;
-            if seen.slots.holders.remove(self.session).is_none() || self.store(&seen, "release").await? {
-                break;
+            let is_held = seen.slots.holders.remove(self.session).is_some();
+            if !is_held || self.store(&seen, "release").await? {
+                break is_held;
             }
-        }
+        };
         self.client.json(Request::delete(kv::path(&joined(self.prefix, self.session)))).await?;
-        Ok(())
+        Ok(was_held)
     }
 
     /// Deletes the key unless somebody holds it. Returns false if it is in use.

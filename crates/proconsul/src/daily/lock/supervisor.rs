@@ -43,16 +43,22 @@ pub(super) enum Ending {
     Succeeded = 0,
     /// It failed by itself, or did not start.
     Failed = 3,
-    /// It was told to stop, and did so within the grace period.
+    /// It was told to stop, and failed or died of the signal within the grace period.
     Terminated = 4,
     Killed = 5,
+    /// It was told to stop, and exited with 0 within the grace period.
+    Stopped = 6,
 }
 
 impl Ending {
     /// Reads the supervisor's exit status; `None`: the supervisor has died.
     pub(super) fn of(status: ExitStatus) -> Option<Self> {
-        let all = [Self::Succeeded, Self::Failed, Self::Terminated, Self::Killed];
+        let all = [Self::Succeeded, Self::Failed, Self::Terminated, Self::Killed, Self::Stopped];
         all.into_iter().find(|ending| status.code() == Some(*ending as i32))
+    }
+
+    pub(super) fn is_success(self) -> bool {
+        matches!(self, Self::Succeeded | Self::Stopped)
     }
 }
 
@@ -108,6 +114,7 @@ async fn supervise(lock: u32, mut command: std::process::Command) -> Result<Endi
     }
     Ok(match interruption {
         None => Ending::Failed,
+        Some(_) if is_in_time && program.status.is_some_and(|status| status.success()) => Ending::Stopped,
         Some(_) if is_in_time => Ending::Terminated,
         Some(_) => Ending::Killed,
     })

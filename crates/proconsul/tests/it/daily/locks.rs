@@ -33,6 +33,37 @@ fn a_lost_lock_ends_the_program_and_what_it_started() {
 }
 
 #[test]
+fn a_lost_lock_is_an_error_even_if_the_program_succeeds() {
+    let shell = Shell::plain();
+    let destroy = "proconsul rpc call Session.Apply --server $RPC --data \"$(destruction)\"";
+    let destruction = r#"destruction() {
+        id=$(proconsul kv get -recurse -detailed $1/ | sed -n 's/^Session  *\([0-9a-f].*\)/\1/p')
+        echo "{\"Op\": \"destroy\", \"Session\": {\"ID\": \"$id\"}}"
+    }"#;
+    for (name, flags) in [("a", ""), ("b", "-child-exit-code"), ("c", "-n 2")] {
+        let program =
+            format!("trap '' TERM; {destruction}; {}", destroy.replace("destruction", &format!("destruction {name}")));
+        std::fs::write(shell.folder.path().join("program"), program).unwrap();
+        shell.fails(&format!("proconsul lock {flags} {name} exec sh program"), 1, "Lock lost");
+    }
+}
+
+#[test]
+fn a_program_that_a_signal_ends_has_failed_unless_it_exits_with_0() {
+    let shell = Shell::plain();
+    for (flags, program, expected) in [
+        ("-child-exit-code", "touch started; exec sleep 60", "2\n"),
+        ("-child-exit-code", "trap \"exit 0\" TERM; touch started; sleep 60 & wait", "0\n"),
+        ("", "touch started; exec sleep 60", "0\n"),
+    ] {
+        let script = format!(
+            "rm -f started; proconsul lock {flags} job '{program}' & eventually 'test -e started'; kill $!; wait $!; echo $?"
+        );
+        assert_eq!(shell.prints(&script), expected, "{flags} {program}");
+    }
+}
+
+#[test]
 fn the_program_is_ended_when_the_agent_is_gone() {
     let shell = Shell::plain();
     let script = format!("proconsul lock -monitor-retry 1 a 'kill -9 {}; exec sleep 600'", shell.agent.id());
