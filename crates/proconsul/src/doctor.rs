@@ -15,6 +15,7 @@ mod migrate; // doctor migrate
 mod names; // server.<dc>.<domain>
 mod plan; // list of connections to make
 mod reading; // an outcome's meaning for one route
+mod records; // stored policies and JWT providers
 mod report; // table for people, JSON for programs
 
 use std::{

@@ -13,7 +13,7 @@ pub use crate::{
         differences::difference,
         owner::{hand_over, hand_over_output},
         resources::{check_access, check_output, check_space},
-        voters::{VoterStatus, ask_voters},
+        voters::{VoterStatus, ask_acl_default, ask_voters},
     },
     server::{
         ServerInternals,

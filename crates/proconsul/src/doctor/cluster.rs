@@ -32,7 +32,11 @@ use serde_json::{Value, json};
 use tokio::runtime::{self, Runtime};
 
 use self::versions::{Agent, NewerAddresses};
-use super::{Unhealthy, finding::Severity, report};
+use super::{
+    Unhealthy,
+    finding::{Finding, Severity},
+    records, report,
+};
 use crate::{operator::Remote, print, snapshot::stream::Stream};
 
 /// Time limit for the question to a server that is not known to be healthy.
@@ -48,7 +52,7 @@ pub(crate) struct Arguments {
     /// The servers' primary_datacenter, which changes no finding.
     #[arg(long, value_name = "NAME")]
     primary_datacenter: Option<String>,
-    /// Skip the search for unsupported leader tasks and features of newer versions, which downloads all data into memory.
+    /// Skip the search for unsupported leader tasks, features of newer versions and faulty records, which downloads all data into memory.
     #[arg(long, conflicts_with = "primary_datacenter")]
     no_leader_tasks: bool,
 }
@@ -66,6 +70,8 @@ struct Facts {
     stored_only: Vec<String>,
     /// Spellings of each service name that has more than one.
     spellings: Vec<BTreeSet<GoStr>>,
+    /// Findings about stored policies and JWT providers.
+    of_records: Vec<Finding>,
     /// Failure of the question to the server of the command line, which is asked only if it knows no leader.
     own_failure: Option<Failure>,
     /// Errors of questions that were not answered.
@@ -150,6 +156,7 @@ pub(super) fn run(arguments: &Arguments, json: bool) -> Result<()> {
                 facts.duties = Some(duties::missing(&snapshot.tables, is_secondary));
                 facts.newer_addresses = NewerAddresses::of(&snapshot.tables);
                 facts.stored_only = stored_only::fields(&snapshot.tables);
+                facts.of_records = records::diagnose(&snapshot.tables);
                 facts.spellings = spellings::conflicts(&snapshot.tables);
             }
             Err(error) => facts.unanswered.push(format!("the leader tasks in use are not known: {error:#}")),

@@ -180,6 +180,12 @@ causes! {
     NewerFeature = "newer-feature",
     /// Instances or config entries spell one service name in different letter case.
     TwoSpellings = "two-spellings",
+    /// A stored policy would be refused if it were new.
+    RefusedPolicy = "refused-policy",
+    /// The server of a JWT provider is verified against the system's roots.
+    JwtWithoutCa = "jwt-without-ca",
+    /// A default will deny more after the switch.
+    DeniesMore = "denies-more",
     /// proconsul would not start with these files and flags.
     Configuration = "configuration",
     /// A key of the configuration would have no effect.

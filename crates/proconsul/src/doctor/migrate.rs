@@ -2,6 +2,7 @@
 mod checks; // the host's network checks
 mod cluster; // the cluster, as the running agent sees it
 mod data; // the data directory
+mod denials; // what proconsul will deny
 mod quorum; // whether the cluster can spare this server
 
 use std::time::SystemTime;
@@ -95,6 +96,8 @@ fn examine(loaded: &Loaded, arguments: &Arguments) -> Result<Vec<Part>> {
         if let Some(inspected) = &inspected {
             parts.extend(Box::pin(vault(loaded, proconsul_server::internal::inspected_state(inspected))).await);
         }
+        let stored = inspected.as_ref().map(|it| &proconsul_server::internal::inspected_state(it).tables);
+        parts.push(Box::pin(denials::examine(loaded, &tls, agent.as_ref().ok(), stored)).await);
         parts.push(checks::examine(loaded, &tls, agent.as_ref().ok()).await);
         Ok(())
     }))?;

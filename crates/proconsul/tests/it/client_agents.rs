@@ -1,4 +1,5 @@
 //! Client agents in front of a server.
+mod default_policy; // the ACL default of an agent that sets none
 mod disk; // a data directory that rejects writes
 mod faults; // the cache, and servers that fail
 mod intentions; // the default for callers without an intention

@@ -23,6 +23,7 @@ pub(super) fn diagnose(facts: &Facts) -> Vec<Finding> {
     findings.extend(of_acls(facts));
     findings.extend(versions::diagnose(&facts.agents, &facts.newer_addresses));
     findings.extend(stored_only::diagnose(&facts.stored_only));
+    findings.extend_from_slice(&facts.of_records);
     findings.extend(facts.unanswered.iter().map(|error| problem(Cause::NotExamined, error, "")));
     findings.extend(facts.duties.iter().flatten().map(|duty| {
         let what = format!("the cluster uses {}: if proconsul leads, {}", duty.name, duty.consequence);

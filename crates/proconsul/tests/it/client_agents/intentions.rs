@@ -27,10 +27,23 @@ fn an_agent_without_a_default_follows_the_servers() {
         (json!({"acl": {"enabled": true}}), false),
         (json!({}), false),
         (json!({"acl": {"default_policy": "deny"}}), false),
-        (json!({"acl": {"enabled": true, "default_policy": "allow"}}), true),
+        (json!({"acl": {"enabled": true, "default_policy": "allow"}}), false),
         (json!({"default_intention_policy": "allow"}), true),
     ] {
         assert_eq!(authorize(&agent_of(&folder, &server, config.clone()), WEB), Ok(expected), "{config}");
+    }
+}
+
+#[test]
+fn an_agent_denies_if_its_own_policy_or_the_servers_default_for_intentions_denies() {
+    for (of_acls, of_intentions) in [("allow", "deny"), ("deny", "allow")] {
+        let acl = json!({"enabled": true, "default_policy": of_acls, "tokens": {"initial_management": "root"}});
+        let folder = Folder::new();
+        let server = folder.server("server", &json!({"acl": acl, "default_intention_policy": of_intentions}));
+        for (own, expected) in [(of_acls, false), ("", of_intentions == "allow")] {
+            let agent = agent_of(&folder, &server, json!({"acl": {"enabled": true, "default_policy": own}}));
+            assert_eq!(authorize(&agent, WEB), Ok(expected), "{of_acls} {of_intentions} {own}");
+        }
     }
 }
 

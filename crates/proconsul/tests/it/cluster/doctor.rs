@@ -36,3 +36,21 @@ fn newer_agents_and_their_dual_stack_addressing_are_named() {
     let doctor = node.run("doctor cluster");
     assert!(code(&doctor) == Some(1) && out(&doctor).contains("dual-stack"), "{doctor:?}");
 }
+
+#[test]
+fn both_doctors_name_a_jwt_provider_without_a_ca() {
+    let mut node = super::migrate::with_http(Node::new(1));
+    node.start();
+    leader(std::slice::from_ref(&node));
+    let with_ca = json!({"TLSCertificates": {"TrustedCA": {"Filename": "ca.pem"}}});
+    for (name, scheme, cluster) in
+        [("public", "https", json!({})), ("private", "https", with_ca), ("plain", "http", json!({}))]
+    {
+        let keys = json!({"Remote": {"URI": format!("{scheme}://sso.example/keys"), "JWKSCluster": cluster}});
+        let request = json!({"Entry": {"Kind": "jwt-provider", "Name": name, "JSONWebKeySet": keys}});
+        node.says(&format!("rpc call ConfigEntry.Apply -d {request}"));
+    }
+    for said in [node.says("doctor cluster"), out(&super::migrate::with_files(&node, &["doctor", "migrate"]))] {
+        assert!(said.contains("\"public\" has no CA") && said.matches("has no CA").count() == 1, "{said}");
+    }
+}

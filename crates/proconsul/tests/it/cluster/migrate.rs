@@ -48,7 +48,7 @@ pub(crate) fn doctor(node: &Node, flags: &[&str]) -> (Option<i32>, Value) {
 }
 
 /// Gives the node an HTTP API, at an address that the doctor finds in its files.
-fn with_http(mut node: Node) -> Node {
+pub(super) fn with_http(mut node: Node) -> Node {
     let socket = node.data().with_file_name("http.sock");
     node.config["addresses"] = json!({"http": format!("unix://{}", socket.display())});
     node.config["ports"]["http"] = json!(8500);
