@@ -1,44 +1,6 @@
 // Requests to the HTTP API, with the user's token. The token travels only in a header.
-import { agent, here } from "./address.js";
-
-const TOKEN_KEY = `proconsul token ${agent.contentPath}`;
-
-/** Returns the storage of the tab and of the device. A browser may deny both. */
-function storages() {
-  try {
-    return [sessionStorage, localStorage];
-  } catch {
-    return [];
-  }
-}
-
-const storedToken = () => storages().map((storage) => storage.getItem(TOKEN_KEY)).find(Boolean) ?? "";
-
-let token = storedToken();
-
-export const hasToken = () => token !== "";
-
-/** Sets the token for this tab, or with `isRemembered` for this device. @param {string} secret Empty logs out. */
-export function setToken(secret, isRemembered = false) {
-  token = secret;
-  for (const [at, storage] of storages().entries()) {
-    if (secret && at === Number(isRemembered)) storage.setItem(TOKEN_KEY, secret);
-    else storage.removeItem(TOKEN_KEY);
-  }
-}
-
-/** Takes over a change that another tab has made to the device's token. Returns true if there was one. */
-export function reloadToken() {
-  const former = token;
-  if (storages().length) token = storedToken();
-  return token !== former;
-}
-
-/** Forgets the token of this tab, but not the device's token, which may be newer. */
-export function forgetTabToken() {
-  storages()[0]?.removeItem(TOKEN_KEY);
-  token = storedToken();
-}
+import { here } from "./address.js";
+import { currentToken } from "./token.js";
 
 /** A request that failed. Status 0 means that no response arrived. */
 export class ApiError extends Error {
@@ -65,7 +27,7 @@ export function segment(name) {
  * @returns {Promise<{data: T, text: string, headers: Headers}>}
  * @throws {ApiError}
  */
-export async function request(method, path, { params, body, accept, signal, token: secret = token } = {}) {
+export async function request(method, path, { params, body, accept, signal, token: secret = currentToken() } = {}) {
   const query = new URLSearchParams();
   /** @type {QueryParams} */
   const all = { dc: here.dc, ...params };

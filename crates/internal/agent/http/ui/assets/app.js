@@ -1,6 +1,6 @@
 // The frame around the pages: navigation, search, datacenter, login, and the state of the connection.
 import { agent, go, here, href, readAddress } from "./address.js";
-import { forgetTabToken, get, hasToken, reloadToken, setToken } from "./api.js";
+import { get } from "./api.js";
 import { h, patch } from "./dom.js";
 import { announce, button } from "./forms.js";
 import { Page, sleep } from "./live.js";
@@ -21,6 +21,7 @@ import searchResults from "./pages/search.js";
 import service from "./pages/service.js";
 import services from "./pages/services.js";
 import tokenUsage from "./pages/token-usage.js";
+import { hasToken, logOut, reloadToken } from "./token.js";
 import { blank, explain, icon, loginButton, named, notice } from "./widgets.js";
 
 /** @import { ApiError } from "./api.js" */
@@ -79,10 +80,8 @@ let page = new Page(main, drawFrame);
 let probing = new AbortController();
 /** The address of the open page, to which a cancelled step in the history returns. */
 let openAddress = location.href;
-/** Carries the accessor ID of a token that is logged out to the other tabs. A duplicated tab has its own copy of the token. */
-const logouts = new BroadcastChannel(`proconsul logout ${agent.contentPath}`);
-/** The accessor ID of this tab's last token. The storage event of a logout may remove the token before the message arrives. */
-let lastAccessor = "";
+/** Another tab has changed the token of this tab. A banner reports that, because a hidden tab would miss a toast. */
+let isChangedElsewhere = false;
 
 function drawFrame() {
   brand.href = href(["overview"]);
@@ -91,12 +90,15 @@ function drawFrame() {
   patch(datacenters, [...new Set([...probed.datacenters, here.dc])].map((value) => h("option", { value }, value)));
   datacenters.value = here.dc;
   const name = probed.token && (probed.token.Description || probed.token.AccessorID);
-  patch(account, hasToken() ? [name && h("span.note", named(name)), button("Log out", logOut)] : agent.hasAcls && loginButton());
+  patch(account, hasToken() ? [name && h("span.note", named(name)), button("Log out", onLogout)] : agent.hasAcls && loginButton());
 
   const outage = probed.error ?? page.outage;
   linkState.className = outage ? "lost" : probed.hasLeader ? "live" : "";
   patch(linkState, h("span.dot"), outage ? "Cut off" : probed.hasLeader ? "Live" : "No leader");
   patch(banners,
+    isChangedElsewhere && notice("warning", hasToken()
+      ? [h("b", "You have logged in in another tab. "), "This tab now uses that token too."]
+      : [h("b", "You were logged out in another tab. "), loginButton()]),
     probed.isRevoked && notice("critical", h("b", "Your token was revoked or has expired. "), loginButton()),
     probed.isForeign && notice("warning", h("b", "Your token is local to ", named(agent.datacenter), ". "),
       "It has no permissions in this datacenter. ", loginButton()),
@@ -143,7 +145,6 @@ async function probe(stop) {
   // A timeout may mean that the blocking queries of other windows hold all connections; a restart frees this page's.
   const mustRestart = found.isRevoked !== probed.isRevoked || (probed.error && !found.error) || options.signal.aborted;
   Object.assign(probed, found);
-  lastAccessor = found.token?.AccessorID ?? lastAccessor;
   if (mustRestart) page.restart();
   drawFrame();
 }
@@ -183,7 +184,9 @@ function openPage() {
 
 const mayLeave = () => !page.isDirty || confirm("Discard your unsaved changes?");
 
-function onTokenChange() {
+/** @param {boolean} isFromOtherTab */
+function onTokenChange(isFromOtherTab) {
+  isChangedElsewhere = isFromOtherTab;
   Object.assign(probed, { token: undefined, isRevoked: false, isForeign: false });
   void startProbing();
   // A form keeps its changes, so that they can be saved with the new token.
@@ -192,18 +195,21 @@ function onTokenChange() {
   drawFrame();
 }
 
-function logOut() {
+function onLogout() {
   if (!mayLeave()) return;
-  setToken("");
-  logouts.postMessage(probed.token?.AccessorID ?? "");
-  onLogout();
+  logOut();
+  page.isDirty = false;
+  announce("You are logged out.");
+  onTokenChange(false);
 }
 
-/** Also closes a form with changes, because it shows what only the token could read. */
-function onLogout() {
-  [page.isDirty, lastAccessor] = [false, ""];
-  announce("You are logged out.");
-  onTokenChange();
+/** Follows the logins and logouts of other tabs. Returns true if this tab's token has changed. */
+function followOtherTabs() {
+  const change = reloadToken();
+  // A logout also closes a form with changes, because it shows what only the token could read.
+  if (change === "logged out") page.isDirty = false;
+  if (change) onTokenChange(true);
+  return Boolean(change);
 }
 
 /** Opens links within the UI without loading the document again. @param {MouseEvent} event */
@@ -227,15 +233,10 @@ datacenters.onchange = () => {
   else datacenters.value = here.dc;
 };
 addEventListener("click", onClick);
-addEventListener("login", () => askForToken(onTokenChange));
-addEventListener("storage", () => reloadToken() && onTokenChange());
-logouts.onmessage = (/** @type {MessageEvent<string>} */ { data: accessor }) => {
-  const mayBeSame = accessor && lastAccessor ? accessor === lastAccessor : hasToken() || lastAccessor;
-  if (!mayBeSame) return;
-  forgetTabToken();
-  onLogout();
-};
+addEventListener("login", () => askForToken(() => onTokenChange(false)));
+addEventListener("storage", followOtherTabs);
 addEventListener("navigated", () => {
+  isChangedElsewhere = false;
   scrollTo(0, 0);
   main.focus({ preventScroll: true });
   openPage();
@@ -248,13 +249,11 @@ addEventListener("keydown", (event) => {
   search.focus();
 });
 document.addEventListener("visibilitychange", () => {
+  // A page that returns from the back/forward cache has missed the storage events.
   if (document.hidden) {
     probing.abort();
     page.pause();
-  } else if (reloadToken()) {
-    // A page in the back/forward cache receives no storage events.
-    onTokenChange();
-  } else {
+  } else if (!followOtherTabs()) {
     void startProbing();
     page.restart();
   }

@@ -1,6 +1,7 @@
 // The dialog that asks for a token.
-import { ApiError, get, setToken } from "./api.js";
+import { ApiError, get } from "./api.js";
 import { checkbox, dialog, field, input } from "./forms.js";
+import { logIn } from "./token.js";
 
 /** @param {() => void} onLogin */
 export function askForToken(onLogin) {
@@ -10,10 +11,11 @@ export function askForToken(onLogin) {
     const token = secret.value.trim();
     const unknown = new Error("This datacenter knows no token with this secret.");
     if (!/^[ -~]+$/.test(token)) throw unknown;
-    await get("acl/token/self", { token, params: { stale: true } }).catch((/** @type {ApiError} */ error) => {
+    /** @type {Api.AclRecord} */
+    const own = await get("acl/token/self", { token, params: { stale: true } }).catch((/** @type {ApiError} */ error) => {
       throw error instanceof ApiError && error.status === 403 ? unknown : error;
     });
-    setToken(token, remember.querySelector("input")?.checked);
+    logIn(token, own.AccessorID ?? "", Boolean(remember.querySelector("input")?.checked));
     onLogin();
   };
   const hint = "The SecretID of an ACL token. The UI can do only what this token permits.";

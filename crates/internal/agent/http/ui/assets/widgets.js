@@ -1,8 +1,9 @@
 // The small parts that all pages are made of.
 import { agent, here, href } from "./address.js";
-import { ApiError, hasToken } from "./api.js";
+import { ApiError } from "./api.js";
 import { h, printable } from "./dom.js";
 import { whole } from "./tables.js";
+import { hasToken, isAnonymous } from "./token.js";
 
 /** Outlines on a grid of 16 by 16. */
 const ICONS = {
@@ -134,7 +135,7 @@ export function pending({ error }, needs) {
 }
 
 /** The agent does not tell an anonymous caller that it has filtered a result. @param {Feed<unknown>} feed */
-export const mayBeFiltered = (feed) => agent.hasAcls && (feed.isFiltered || (feed.deniesByDefault && !hasToken()));
+export const mayBeFiltered = (feed) => agent.hasAcls && (feed.isFiltered || (feed.deniesByDefault && isAnonymous()));
 
 /**
  * Returns a message for an empty result that ACLs may have caused, and otherwise nothing.

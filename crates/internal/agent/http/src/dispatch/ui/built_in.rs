@@ -43,6 +43,7 @@ static ASSETS: &[(&str, &str)] = assets![
     "pages/services.js",
     "pages/token-usage.js",
     "tables.js",
+    "token.js",
     "widgets.js",
     "words.js",
     "writes.js",
