@@ -10,7 +10,7 @@ import { request } from "./api.js";
 const RETRY_MS = 2000;
 
 /**
- * Wait time of a cheap blocking query, and interval of retries after a refusal. A result can change without a higher index,
+ * Wait time of a blocking query, and interval of retries after a refusal. A result can change without a higher index,
  * when a snapshot is restored between two requests or when permissions change. Only the end of the wait reveals that.
  */
 const WAIT_MS = 5000;
@@ -104,7 +104,7 @@ export class Feed {
       const [began, waiting] = [performance.now(), (this.#waiting = new AbortController())];
       let pause;
       try {
-        await this.#read({ index, wait: index && `${Math.round(Math.max(WAIT_MS, 5 * this.#spacing))}ms` }, signal);
+        await this.#read({ index, wait: index && `${WAIT_MS}ms` }, signal);
         index = every ? 0 : this.index;
         pause = Math.max(every || index ? 0 : RETRY_MS, this.#spacing) - (performance.now() - began);
       } catch (thrown) {
@@ -137,7 +137,8 @@ export class Feed {
     /** @type {T} */
     const data = await (typeof source === "string" ? read(source, { params, accept }) : source(read));
     signal.throwIfAborted();
-    if (!more.index) this.#cost = performance.now() - began;
+    // A blocking query may have waited, so its time can only correct a cost that one slow request has made too high.
+    this.#cost = Math.min(more.index ? this.#cost : Infinity, performance.now() - began);
     this.#spacing = spacing(this.#cost, responses.reduce((chars, it) => chars + it.text.length, 0));
 
     const headers = responses.at(-1)?.headers ?? new Headers();
