@@ -2,7 +2,8 @@
 
 type Maybe<T> = T | null | undefined;
 type Texts = Record<string, string>;
-type Health = "passing" | "warning" | "critical";
+/** `unknown` means that no failure is known, but that there may be one. */
+type Health = "passing" | "warning" | "critical" | "unknown";
 
 type Page = import("./assets/live.js").Page;
 type Feed<T> = import("./assets/live.js").Feed<T>;

@@ -1,10 +1,11 @@
 // Health checks: their order, the failing checks of a datacenter, and how checks are shown.
 import { h, printable } from "./dom.js";
-import { badge, compare, mayBeFiltered, named } from "./widgets.js";
+import { badge, compare, named, notice } from "./widgets.js";
 
-const RANKS = { critical: 0, warning: 1, passing: 2 };
+/** A short doubt must not move a row, so `unknown` ranks like `passing`. */
+const RANKS = { critical: 0, warning: 1, passing: 2, unknown: 2 };
 
-/** @param {Api.Check} check @returns {Health} */
+/** The catalog accepts any text as a status, and such a check counts as critical. @param {Api.Check} check @returns {Health} */
 export const healthOf = ({ Status }) => (Status === "passing" || Status === "warning" ? Status : "critical");
 
 /** Orders the worst first. @param {Health} a @param {Health} b */
@@ -20,7 +21,16 @@ export function assess(checks) {
   return { health: failing ? healthOf(failing) : /** @type {Health} */ ("passing"), failing };
 }
 
-/** Filters of a list whose rows have a health. @type {[string, string, (row: {health?: Health}) => boolean][]} */
+/** Returns a row that is passing only if there is no doubt. @template {{health: Health}} T @param {T} row @param {boolean} isSure */
+export const ifSure = (row, isSure) => (isSure || row.health !== "passing" ? row : { ...row, health: /** @type {Health} */ ("unknown") });
+
+/** Explains why instances are `unknown`. @param {Feed<unknown>} feed The proxies. */
+export const hiddenProxyNotice = (feed) => notice("warning",
+  h("b", feed.isFiltered ? "A proxy of this service is hidden by ACLs. " : "A proxy of this service may be hidden by ACLs. "),
+  "An instance fails with its proxy, so its health is unknown without ", h("code", "service:read"), " on the proxy and ",
+  h("code", "node:read"), " on the proxy's node.");
+
+/** Filters of a list whose rows have a health. @type {[string, string, (row: {health: Health}) => boolean][]} */
 export const HEALTH_FILTERS = [
   ["", "All", () => true],
   ["critical", "Critical", (row) => row.health === "critical"],
@@ -29,62 +39,51 @@ export const HEALTH_FILTERS = [
 ];
 
 /**
- * Follows the failing checks of the datacenter. Servers index checks by status, so these two queries cost little in a
- * large catalog. Lists take their health from here, and never from a dump of all instances.
- * @param {Page} page
+ * Follows the checks of the datacenter that are not passing, whatever their status is. Servers apply the filter, so the response
+ * stays small in a large catalog. Lists take their health from here, and never from a dump of all instances.
+ * @param {Page} page @returns {Feed<Api.Check[]>}
  */
-export function followFailing(page) {
-  /** @type {Feed<Api.Check[]>[]} */
-  const [critical, warning] = [page.follow("health/state/critical"), page.follow("health/state/warning")];
-  return {
-    /** The feed that explains why checks are missing. */
-    get feed() {
-      return warning.error || warning.isFiltered ? warning : critical;
-    },
-    /** ACLs may hide every failing check, so that their absence proves nothing. */
-    isHidden: () => [critical, warning].every((feed) => !feed.data?.length) && [critical, warning].some(mayBeFiltered),
-    /** Critical checks come first. Undefined until both lists are known. */
-    checks: () => (warning.data && critical.data?.concat(warning.data)),
-  };
-}
+export const followFailing = (page) => page.follow("health/state/any", { params: { filter: 'Status != "passing"' } });
 
-/**
- * An instance and its checks are visible only with both `service:read` and `node:read`. Returns a function that names the
- * missing permissions, or both if the rules differ by name.
- * @param {Page} page
- */
-export function followMissingPermissions(page) {
-  const body = ["service", "node"].map((Resource) => ({ Resource, Access: "read" }));
-  /** @type {Feed<{Allow: boolean}[]> | undefined} */
-  let decisions;
-  return () => {
-    decisions ??= page.follow((read) => read("internal/acl/authorize", { body }), { every: 5000, optional: true });
-    const denied = body.filter((_, at) => !decisions?.data?.[at].Allow);
-    return decisions.isSettled ? (denied.length ? denied : body).map((it) => `${it.Resource}:read`) : undefined;
-  };
-}
+/** Joins names to a key. The catalog ignores their letter case. @param {(string | undefined)[]} names */
+export const catalogKey = (...names) => names.join("\n").toLowerCase();
+
+/** @param {Api.Instance} instance */
+export const instanceKey = ({ Node, Service }) => catalogKey(Node.Node, Service.ID);
 
 /**
  * Returns the instances with their sidecars and their health, the worst first. An instance is only as healthy as its sidecars:
- * the proxies on its node that name its ID, or that name its service and no ID.
+ * the proxies on its node that name its service, with its ID or with no ID.
  * @param {Api.Instance[]} instances @param {Api.Instance[]} proxies
  */
 export function withSidecars(instances, proxies) {
   const byDestination = groupBy(proxies, ({ Node, Service: { Proxy } }) =>
-    `${Node.Node}\n${Proxy?.DestinationServiceID || `\n${Proxy?.DestinationServiceName ?? ""}`}`);
+    catalogKey(Node.Node, Proxy?.DestinationServiceName, Proxy?.DestinationServiceID));
   const rows = instances.map((instance) => {
     const { Node, Service } = instance;
-    const sidecars = [Service.ID, `\n${Service.Service}`].flatMap((name) => byDestination.get(`${Node.Node}\n${name}`) ?? []);
+    const sidecars = [Service.ID, ""].flatMap((id) => byDestination.get(catalogKey(Node.Node, Service.Service, id)) ?? []);
     const checks = [...new Set([instance, ...sidecars].flatMap((it) => it.Checks ?? []))];
     return { ...instance, sidecars, checks, ...assess(checks) };
   });
   return rows.sort((a, b) => byHealth(a.health, b.health) || compare(a.Service.ID, b.Service.ID));
 }
 
+/**
+ * Returns the failing proxies that are the sidecar of none of these instances. Callers in the mesh are still sent to such a
+ * proxy, so it counts towards its service.
+ * @param {ReturnType<typeof withSidecars>} instances @param {Api.Instance[]} proxies
+ */
+export function failingStrays(instances, proxies) {
+  const sidecars = new Set(instances.flatMap((it) => it.sidecars.map(instanceKey)));
+  const strays = proxies.filter((it) => it.Service.Kind === "connect-proxy" && !sidecars.has(instanceKey(it)));
+  return withSidecars(strays, []).filter((it) => it.failing);
+}
+
 /** Returns the instances of a node, as `withSidecars` does. @param {Api.NodeInfo} node */
 export function instancesOn(node) {
-  const checks = groupBy(node.Checks, (check) => check.ServiceID);
-  const all = node.Services.map((Service) => ({ Node: node, Service, Checks: ["", Service.ID].flatMap((id) => checks.get(id) ?? []) }));
+  const checks = groupBy(node.Checks, (check) => catalogKey(check.ServiceID));
+  const all = node.Services.map((Service) =>
+    ({ Node: node, Service, Checks: ["", Service.ID].flatMap((id) => checks.get(catalogKey(id)) ?? []) }));
   return withSidecars(all, all);
 }
 
@@ -115,7 +114,8 @@ export function checkList(checks) {
   if (checks.length === 0) return h("p.note", "No check is registered, so this counts as passing.");
   const item = (/** @type {Api.Check} */ check) => h("li", { "data-key": check.CheckID },
     h("div.row", badge(healthOf(check)), h("b", named(check.Name)),
-      h("span.note", named([check.ServiceID || "node", check.Type].filter(Boolean).join(" · ")))),
+      h("span.note", named([check.ServiceID || "node", check.Type].filter(Boolean).join(" · ")),
+        check.Status !== healthOf(check) && [" · registered with the status ", named(check.Status)])),
     check.Notes && h("p.note.theirs", check.Notes),
     check.Output && h("pre.output", { tabindex: check.Output.length > 400 && 0 }, check.Output));
   return [

@@ -50,7 +50,8 @@ export class Feed {
   deniesByDefault = false;
   /** The feeds that poll after this one. @type {Feed<unknown>[]} */
   dependents = [];
-  #spacing = 0;
+  /** The least time between the starts of two requests, in milliseconds. */
+  spacing = 0;
   #cost = 0;
   #running = new AbortController();
   #waiting = new AbortController();
@@ -86,13 +87,13 @@ export class Feed {
     this.#waiting.abort();
   }
 
-  /** Reads from the leader at once, so that the data includes the page's own writes. */
-  async readFromLeader() {
+  /** Reads at once. With `stale: false`, the data includes the page's own writes. @param {QueryParams} [params] */
+  async readNow(params = {}) {
     this.stop();
     try {
-      await this.#read({ stale: false }, this.page.signal);
+      await this.#read(params, this.page.signal);
     } finally {
-      this.start(this.error ? 0 : this.index);
+      this.start(this.error || this.options.every ? 0 : this.index);
     }
   }
 
@@ -106,7 +107,7 @@ export class Feed {
       try {
         await this.#read({ index, wait: index && `${WAIT_MS}ms` }, signal);
         index = every ? 0 : this.index;
-        pause = Math.max(every || index ? 0 : RETRY_MS, this.#spacing) - (performance.now() - began);
+        pause = Math.max(every || index ? 0 : RETRY_MS, this.spacing) - (performance.now() - began);
       } catch (thrown) {
         if (signal.aborted) return;
         const error = /** @type {ApiError} */ (thrown);
@@ -139,7 +140,7 @@ export class Feed {
     signal.throwIfAborted();
     // A blocking query may have waited, so its time can only correct a cost that one slow request has made too high.
     this.#cost = Math.min(more.index ? this.#cost : Infinity, performance.now() - began);
-    this.#spacing = spacing(this.#cost, responses.reduce((chars, it) => chars + it.text.length, 0));
+    this.spacing = spacing(this.#cost, responses.reduce((chars, it) => chars + it.text.length, 0));
 
     const headers = responses.at(-1)?.headers ?? new Headers();
     const text = typeof source === "string" ? responses[0].text : JSON.stringify(data);

@@ -10,6 +10,7 @@ const ICONS = {
   passing: "M3.5 8.5l3 3 6-7",
   warning: "M8 2.5l6 11H2zM8 7v2.5M8 11.5v.1",
   critical: "M4 4l8 8M12 4l-8 8",
+  unknown: "M5.5 5.5a2.5 2.5 0 113.8 2.1C8.5 8.1 8 8.6 8 9.5M8 12.5v.1",
   overview: "M1.5 8h3l2-5 3 10 2-5h3",
   services: "M8 1.5l5.5 3.2v6.6L8 14.5l-5.5-3.2V4.7zM2.5 4.7L8 8l5.5-3.3M8 8v6.5",
   nodes: "M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.8h.1M4.5 11.3h.1",
@@ -142,9 +143,11 @@ export const mayBeFiltered = (feed) => agent.hasAcls && (feed.isFiltered || (fee
  * @param {Feed<unknown>} feed @param {string} title
  * @param {string | (() => string[] | undefined)} needs The permission, or a function that returns the missing ones once they are known.
  */
-export function hiddenByAcls(feed, title, needs) {
-  if (!mayBeFiltered(feed)) return undefined;
-  const missing = typeof needs === "string" ? [needs] : needs();
+export const hiddenByAcls = (feed, title, needs) =>
+  (mayBeFiltered(feed) ? aclBlank(title, typeof needs === "string" ? [needs] : needs()) : undefined);
+
+/** Fills a place whose data ACLs may hide. @param {string} title @param {string[] | undefined} missing The permissions, once known. */
+export function aclBlank(title, missing) {
   if (!missing) return pending({});
   const names = missing.map((name, at) => [at > 0 && " and ", h("code", name)]);
   return blank(title, ["ACLs show only the results for which you have ", names, "."], loginButton());

@@ -17,6 +17,7 @@ static ASSETS: &[(&str, &str)] = assets![
     "app.js",
     "base.css",
     "dom.js",
+    "doubts.js",
     "forms.js",
     "health.js",
     "icon.svg",

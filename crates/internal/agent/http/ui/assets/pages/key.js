@@ -194,7 +194,7 @@ function edit(page, key) {
     announce("The key is saved.");
   };
   const save = async () => {
-    if (sent) await feed.readFromLeader().then(page.draw);
+    if (sent) await feed.readNow({ stale: false }).then(page.draw);
     page.signal.throwIfAborted();
     const [over, body] = [base, (sent = value.get())];
     let failure;
@@ -204,7 +204,7 @@ function edit(page, key) {
       sent = undefined;
       throw error;
     });
-    await feed.readFromLeader().catch(() => { /* The feed shows the outcome when the agent is back. */ });
+    await feed.readNow({ stale: false }).catch(() => { /* The feed shows the outcome when the agent is back. */ });
     const stored = newest() ?? over;
     if (hasValue(stored, body)) acknowledge(stored);
     else if (isWritten) announce("The key is saved.");

@@ -2,8 +2,9 @@
 import { agent, here, href, keyHref } from "../address.js";
 import { request, segment } from "../api.js";
 import { h, patch } from "../dom.js";
+import { followArrivals, followHiding } from "../doubts.js";
 import { announce, deleteButton, field, form, input } from "../forms.js";
-import { addressOf, assess, checkList, groupBy, instancesOn, summary } from "../health.js";
+import { addressOf, assess, checkList, groupBy, ifSure, instancesOn, summary } from "../health.js";
 import { List, lines } from "../list.js";
 import { span } from "../tables.js";
 import {
@@ -43,8 +44,11 @@ export default function open(page) {
       ["Tags", "m wide-only", (row) => tags(row.Service.Tags)],
     ],
   });
+  const [hides, arrivals] = [followHiding(page), followArrivals(page, [feed])];
+  const hidden = notice("warning", h("b", "A proxy on this node may be hidden by ACLs. "),
+    "An instance fails with its proxy, so the health of an instance without a visible failure is unknown here. Open it to see more.");
   const [top, bottom] = [h("div.stack"), h("div.stack")];
-  const rest = h("div.stack", h("h2.outside", "Services"), list.element, sessions?.element, bottom);
+  const rest = h("div.stack", h("h2.outside", "Services"), hidden, list.element, sessions?.element, bottom);
   page.element.append(top, rest);
 
   page.draw = () => {
@@ -52,6 +56,7 @@ export default function open(page) {
     /** @type {[string, string][]} */
     const trail = [["Nodes", href(["nodes"])]];
     rest.hidden = !node;
+    const known = arrivals(node === undefined ? undefined : node?.Services.map((it) => it.ID) ?? []);
     if (!node) {
       patch(top, heading(name, { trail }), diagnosis(member?.data), node === undefined ? pending(feed)
         : blank("No such node", "It is not in the catalog, or the permission node:read is missing."));
@@ -70,7 +75,11 @@ export default function open(page) {
         ["ID", node.ID && h("span.mono", node.ID)],
       ])),
       card("Node checks", checkList(own)));
-    list.show(instancesOn(node), () => hiddenByAcls(feed, "No service is visible", "service:read")
+    const isHidden = hides(feed);
+    const rows = instancesOn(node)
+      .map((row) => ifSure(row, (isHidden === false || Boolean(row.Service.Kind)) && known.has(row.Service.ID)));
+    hidden.hidden = !isHidden || rows.every((row) => row.health !== "unknown");
+    list.show(rows, () => hiddenByAcls(feed, "No service is visible", "service:read")
       ?? blank("No services on this node", "Register a service with the node's agent.",
         command("proconsul services register -name web -port 8080")), feed.isFiltered);
     sessions?.draw();

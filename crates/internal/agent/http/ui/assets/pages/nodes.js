@@ -1,6 +1,7 @@
 // The list of nodes, joined from the nodes without their services, the failing checks and the gossip members.
 import { agent, here } from "../address.js";
-import { HEALTH_FILTERS, assess, byHealth, followFailing, groupBy, summary } from "../health.js";
+import { followArrivals } from "../doubts.js";
+import { HEALTH_FILTERS, assess, byHealth, catalogKey, followFailing, groupBy, ifSure, summary } from "../health.js";
 import { List, lines } from "../list.js";
 import { badge, blank, command, count, heading, hiddenByAcls, named, nodeLink, pending, tags } from "../widgets.js";
 import { programOf } from "../words.js";
@@ -19,6 +20,7 @@ export default function open(page) {
   /** @type {Feed<Api.Node[]>} */
   const nodes = page.follow("catalog/nodes");
   const failing = followFailing(page);
+  const arrivals = followArrivals(page, [failing]);
   /** The agent knows only the members of its own datacenter. @type {Feed<Api.ListedMember[]> | undefined} */
   const members = here.peer || here.dc !== agent.datacenter ? undefined
     : page.follow("agent/members", { every: MEMBERS_INTERVAL_MS, after: nodes, optional: true });
@@ -40,17 +42,18 @@ export default function open(page) {
   page.element.append(heading("Nodes"), list.element);
 
   page.draw = () => {
-    const known = failing.checks();
-    const checks = groupBy(known ?? [], (check) => check.Node.toLowerCase());
+    const known = arrivals(nodes.data?.map((node) => node.Node));
+    const checks = groupBy(failing.data ?? [], (check) => catalogKey(check.Node));
     const programs = new Map(members?.data?.map((member) => [member.Name, programOf(member)]));
-    const rows = known && nodes.data?.map((node) => {
-      const own = checks.get(node.Node.toLowerCase()) ?? [];
+    const rows = failing.data && nodes.data?.map((node) => {
+      const own = checks.get(catalogKey(node.Node)) ?? [];
       const services = new Set(own.map((check) => check.ServiceID).filter(Boolean)).size;
-      return { node, services, program: programs.get(node.Node) ?? "", ...assess(own.filter((check) => !check.ServiceID)) };
+      const state = ifSure(assess(own.filter((check) => !check.ServiceID)), known.has(node.Node));
+      return { node, services, program: programs.get(node.Node) ?? "", ...state };
     });
     // The agent has sorted the nodes by name, and this sort is stable.
     rows?.sort((a, b) => byHealth(a.health, b.health));
-    list.show(rows, () => !rows ? pending(nodes.data ? failing.feed : nodes)
+    list.show(rows, () => !rows ? pending(nodes.data ? failing : nodes)
       : hiddenByAcls(nodes, "No node is visible", "node:read")
         ?? blank("No nodes yet", "A node appears here when its agent joins the datacenter.",
           command("proconsul agent -data-dir DIR -retry-join SERVER")),

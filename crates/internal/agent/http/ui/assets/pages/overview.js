@@ -1,17 +1,18 @@
 // The overview: whether the cluster is healthy, its servers, and what is failing now.
 import { href } from "../address.js";
 import { h, patch } from "../dom.js";
-import { followFailing, followMissingPermissions, healthOf, outputLine } from "../health.js";
+import { followHiding, followMissingPermissions } from "../doubts.js";
+import { byHealth, followFailing, healthOf, outputLine } from "../health.js";
 import { List, lines } from "../list.js";
 import { whole } from "../tables.js";
 import {
-  badge, blank, card, compare, count, explain, heading, hiddenByAcls, instanceLink, named, nodeLink, notice, pending, table,
+  aclBlank, badge, blank, card, compare, count, explain, heading, instanceLink, named, nodeLink, notice, pending, table,
 } from "../widgets.js";
 
 /** @param {Page} page */
 export default function open(page) {
   const failing = followFailing(page);
-  const missing = followMissingPermissions(page);
+  const [hides, missing] = [followHiding(page), followMissingPermissions(page)];
   // The agent responds with status 429 while a server is unhealthy.
   /** @type {Feed<Api.Autopilot>} */
   const autopilot = page.follow("operator/autopilot/health", { every: 2000, accept: [429], optional: true });
@@ -39,7 +40,8 @@ export default function open(page) {
   page.element.append(heading("Overview"), top, h("h2", "Failing now"), list.element);
 
   page.draw = () => {
-    const checks = failing.checks();
+    const checks = failing.data?.toSorted((a, b) => byHealth(healthOf(a), healthOf(b)));
+    const isComplete = hides(failing) === false;
     // Only the leader reports on the servers, so its last report says nothing once it is gone.
     const report = leader.data === "" ? undefined : autopilot.data;
     const servers = report?.Servers
@@ -48,12 +50,12 @@ export default function open(page) {
         && h("p.note", "Names, health and lag are hidden. ", explain(autopilot.error, "operator:read"))];
     patch(top,
       report && clusterHealth(report),
-      tiles(report, peers.data, totals.data, failing.isHidden() ? undefined : checks),
+      tiles(report, peers.data, totals.data, isComplete || checks?.length ? checks : undefined, isComplete),
       card("Servers", report || peers.data ? servers : pending(peers)));
-    list.show(checks, () => !checks ? pending(failing.feed)
-      : hiddenByAcls(failing.feed, "No failing check is visible", missing)
-        ?? blank("Nothing is failing", "Checks that turn critical or warn appear here, with their output."),
-    failing.feed.isFiltered);
+    list.show(checks, () => !checks ? pending(failing)
+      : isComplete ? blank("Nothing is failing", "Checks that turn critical or warn appear here, with their output.")
+        : aclBlank("No failing check is visible", missing()),
+    failing.isFiltered);
   };
 }
 
@@ -71,8 +73,9 @@ function clusterHealth(report) {
 /**
  * @param {Api.Autopilot | undefined} report @param {string[] | undefined} peers
  * @param {Api.Overview | undefined} totals @param {Api.Check[] | undefined} known
+ * @param {boolean} isComplete ACLs hide no check.
  */
-function tiles(report, peers, totals, known) {
+function tiles(report, peers, totals, known, isComplete) {
   const checks = known ?? [];
   /** @param {string} label @param {number | undefined} value @param {Child} [note] @param {string} [section] */
   const tile = (label, value, note, section) => value !== undefined && h("div",
@@ -81,7 +84,8 @@ function tiles(report, peers, totals, known) {
   /** @param {Maybe<Api.Counts[]>} rows */
   const sum = (rows) => totals && (rows ?? []).reduce((all, row) => all + row.Total, 0);
   /** Instances also fail with their nodes, so all are passing only if no check fails. @param {string[]} names */
-  const trouble = (names) => known && (checks.length ? `${whole.format(new Set(names).size)} with failing checks` : "all passing");
+  const trouble = (names) => known && (checks.length === 0 ? "all passing"
+    : `${whole.format(new Set(names).size)} with ${isComplete ? "failing checks" : "visible failures"}`);
   const critical = checks.filter((check) => healthOf(check) === "critical").length;
   const voters = report?.Servers?.filter((server) => server.Voter).length ?? peers?.length;
   return (totals || known) && h("dl.tiles",
@@ -89,7 +93,7 @@ function tiles(report, peers, totals, known) {
     tile("Nodes", sum(totals?.Nodes), trouble(checks.filter((it) => !it.ServiceID).map((it) => it.Node)), "nodes"),
     tile("Service instances", sum(totals?.Services),
       trouble(checks.filter((it) => it.ServiceID).map((it) => `${it.Node} ${it.ServiceID}`)), "services"),
-    tile("Failing checks", known?.length,
+    tile(isComplete ? "Failing checks" : "Visible failing checks", known?.length,
       `${whole.format(critical)} critical, ${whole.format(checks.length - critical)} warning`));
 }
 

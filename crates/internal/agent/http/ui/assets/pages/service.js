@@ -2,7 +2,10 @@
 import { agent, here, href } from "../address.js";
 import { segment } from "../api.js";
 import { h, patch } from "../dom.js";
-import { HEALTH_FILTERS, addressOf, followMissingPermissions, summary, withSidecars } from "../health.js";
+import { followArrivals, followHiding, followMissingPermissions } from "../doubts.js";
+import {
+  HEALTH_FILTERS, addressOf, byHealth, failingStrays, hiddenProxyNotice, ifSure, instanceKey, summary, withSidecars,
+} from "../health.js";
 import { List, lines } from "../list.js";
 import { whole } from "../tables.js";
 import {
@@ -13,7 +16,7 @@ import { intentionList } from "./intentions.js";
 import { mapView } from "./service-map.js";
 import { routingView } from "./service-routing.js";
 
-/** @typedef {AssessedInstance} Row */
+/** @typedef {AssessedInstance & {isStray?: boolean}} Row */
 /** @typedef {{element: HTMLElement, draw: () => void}} View */
 
 /** The tabs by the last segment of their address, which is the one that Consul's UI has. */
@@ -27,10 +30,11 @@ export default function open(page) {
   const [name, asked] = here.parts;
   const tab = here.peer ? "instances" : asked === "upstreams" ? "services" : TABS.has(asked) ? asked : "instances";
   const params = { peer: here.peer };
-  /** @type {Feed<Api.Instance[]>} */
-  const instances = page.follow(`health/service/${segment(name)}`, { params });
-  /** @type {Feed<Api.Instance[]>} */
-  const proxies = page.follow(`health/connect/${segment(name)}`, { params });
+  // Without `near`, the agent streams these queries, and a stream does not report that ACLs have removed results.
+  /** @type {Feed<Api.Instance[]>[]} */
+  const [instances, proxies] = ["service", "connect"]
+    .map((route) => page.follow(`health/${route}/${segment(name)}`, { params: { ...params, near: "_agent" } }));
+  const [hides, arrivals] = [followHiding(page, name), followArrivals(page, [proxies])];
   const kind = () => instances.data?.[0]?.Service.Kind ?? "";
   /** @type {Row[] | undefined} */
   let rows;
@@ -48,18 +52,25 @@ export default function open(page) {
   page.element.append(top, view.element);
 
   page.draw = () => {
-    rows = proxies.isSettled ? instances.data && withSidecars(instances.data, proxies.data ?? []) : undefined;
+    // Proxies and gateways have no sidecars.
+    const isHidden = !kind() && hides(proxies);
+    const known = arrivals(instances.data?.map(instanceKey));
+    const own = withSidecars(instances.data ?? [], proxies.data ?? [])
+      .map((row) => ifSure(row, Boolean(proxies.data) && isHidden === false && known.has(instanceKey(row))));
+    const strays = failingStrays(own, proxies.data ?? []).map((row) => ({ ...row, isStray: true }));
+    rows = proxies.isSettled ? instances.data && [...own, ...strays].sort((a, b) => byHealth(a.health, b.health)) : undefined;
     const shown = here.peer ? ["instances"] : tabsOf(kind());
-    const states = /** @type {Health[]} */ (["critical", "warning", "passing"]).map((health) => {
+    const states = /** @type {Health[]} */ (["critical", "warning", "unknown", "passing"]).map((health) => {
       const n = rows?.filter((row) => row.health === health).length;
       return Boolean(n) && badge(health, `${whole.format(n ?? 0)} ${health}`);
     });
     patch(top,
       heading(name, {
         trail: [["Services", href(["services"])]],
-        beside: [kind() && h("span.tag", kind()), h("span", states)],
+        beside: [kind() && h("span.tag", kind()), h("span", states), instances.isFiltered && h("span.note", "ACLs hide instances")],
         actions: dashboardLink(name),
       }),
+      isHidden && own.length > 0 && hiddenProxyNotice(proxies),
       tabs(shown.map((it) => [it, TABS.get(it) ?? it, href(["services", name, it], params)]), tab));
     view.draw();
   };
@@ -84,12 +95,13 @@ function dashboardLink(name) {
 const instanceList = (page, noun, last) => /** @type {List<Row>} */ (new List(page, {
   noun,
   plural: noun === "proxy" ? "proxies" : undefined,
-  key: (/** @type {Row} */ { Node, Service }) => `${Node.Node}\n${Service.ID}`,
+  key: (/** @type {Row} */ row) => instanceKey(row),
   text: ({ Node, Service }) => `${Service.ID} ${Node.Node} ${addressOf(Node, Service)} ${Service.Tags?.join(" ") ?? ""}`,
   filters: HEALTH_FILTERS,
   columns: [
-    ["Instance", "", ({ Node, Service, failing }) =>
-      lines(instanceLink(Service.Service, Node.Node, Service.ID), summary(failing))],
+    ["Instance", "", ({ Node, Service, failing, isStray }) => lines(
+      [instanceLink(Service.Service, Node.Node, Service.ID), isStray && h("span.tag", "proxy without an instance")],
+      summary(failing))],
     ["Health", "s", (row) => badge(row.health)],
     ["Node and address", "m minor", ({ Node, Service }) => lines(nodeLink(Node.Node), named(addressOf(Node, Service)))],
     last,
