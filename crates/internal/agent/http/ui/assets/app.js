@@ -1,7 +1,7 @@
 // The frame around the pages: navigation, search, datacenter, login, and the state of the connection.
 import { agent, go, here, href, readAddress } from "./address.js";
 import { get } from "./api.js";
-import { h, patch } from "./dom.js";
+import { h, oneLine, patch } from "./dom.js";
 import { announce, button } from "./forms.js";
 import { Page, sleep } from "./live.js";
 import { askForToken } from "./login.js";
@@ -89,7 +89,7 @@ function drawFrame() {
     h("a", { href: href([section]), "aria-current": section === here.section && "page" }, icon(section), label)));
   patch(datacenters, [...new Set([...probed.datacenters, here.dc])].map((value) => h("option", { value }, value)));
   datacenters.value = here.dc;
-  const name = probed.token && (probed.token.Description || probed.token.AccessorID);
+  const name = probed.token && (oneLine(probed.token.Description) || probed.token.AccessorID);
   patch(account, hasToken() ? [name && h("span.note", named(name)), button("Log out", onLogout)] : agent.hasAcls && loginButton());
 
   const outage = probed.error ?? page.outage;

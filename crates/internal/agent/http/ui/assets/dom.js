@@ -9,10 +9,25 @@ const TEXT_CHARS_MAX = 20_000;
 // eslint-disable-next-line no-control-regex
 const INVISIBLE = /[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]/g;
 
+/** Spaces that a browser collapses or drops: all but a single space between two words. */
+const BLANK_RUN = /^ +| {2,}| $/g;
+
+/** Other characters that leave no mark of their own, and the text that could be mistaken for a mark or an escape. */
+const BLANK = /[^\S ]|[\p{Default_Ignorable_Code_Point}\u2800␣]|\\(?=u\{)/gu;
+
+/** @param {string} char */
+const escaped = (char) => `\\u{${char.codePointAt(0)?.toString(16)}}`;
+
+/** Makes the white space in a name visible, so that `a b`, `a␣␣b` and `␣` can be told apart and clicked. @param {string} name */
+export const spelled = (name) => name.replace(BLANK, escaped).replace(BLANK_RUN, (run) => "␣".repeat(run.length));
+
+/** Joins the lines of a description, whose white space has no meaning. @param {string | undefined} text */
+export const oneLine = (text) => text?.replace(/\s+/g, " ").trim() ?? "";
+
 /** Cuts a text, and writes its invisible characters as escapes. @param {string} text */
 export function printable(text, charsMax = TEXT_CHARS_MAX) {
   const cut = text.length > charsMax ? `${text.slice(0, charsMax)}…` : text;
-  return cut.replaceAll("\r\n", "\n").replace(INVISIBLE, (mark) => `\\u{${mark.charCodeAt(0).toString(16)}}`);
+  return cut.replaceAll("\r\n", "\n").replace(INVISIBLE, escaped);
 }
 
 /** @param {Child} child @returns {Node[]} */

@@ -1,7 +1,7 @@
 // The small parts that all pages are made of.
 import { agent, here, href } from "./address.js";
 import { ApiError } from "./api.js";
-import { h, printable } from "./dom.js";
+import { h, printable, spelled } from "./dom.js";
 import { whole } from "./tables.js";
 import { hasToken, isAnonymous } from "./token.js";
 
@@ -33,8 +33,8 @@ export const badge = (health, label = health) => h("span.badge", { class: health
 /** Longest name or tag that is shown in full. */
 const NAME_CHARS_MAX = 300;
 
-/** Text that others chose, cut to the length of a name. @param {string} text */
-export const named = (text) => h("bdi.theirs", printable(text, NAME_CHARS_MAX));
+/** A name that others chose, with its white space visible. @param {string} text */
+export const named = (text) => h("bdi.theirs", printable(spelled(text), NAME_CHARS_MAX));
 
 /** @param {string} address @param {string} text */
 export const link = (address, text) => h("a", { href: address }, named(text));
@@ -67,7 +67,7 @@ export const compare = (a, b) => (a < b ? -1 : Number(a > b));
  * @param {string} title @param {{trail?: [string, string][], beside?: Child, actions?: Child}} [more]
  */
 export function heading(title, { trail = [], beside, actions } = {}) {
-  document.title = `${printable(title, 80)} · ${printable(here.dc, 80)} · proconsul`;
+  document.title = `${printable(spelled(title), 80)} · ${printable(here.dc, 80)} · proconsul`;
   const crumbs = trail.map(([text, address]) => link(address, text));
   return h("div.heading",
     crumbs.length > 0 && h("nav.trail", { "aria-label": "Breadcrumbs" }, crumbs),

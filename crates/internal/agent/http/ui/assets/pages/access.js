@@ -1,6 +1,6 @@
 // The lists of tokens, policies and roles.
 import { agent, here, href } from "../address.js";
-import { h } from "../dom.js";
+import { h, oneLine } from "../dom.js";
 import { List, lines } from "../list.js";
 import { blank, command, compare, heading, link, named, pending, tabs, tags } from "../widgets.js";
 
@@ -15,7 +15,7 @@ export const KINDS = new Map([
 export const idOf = (record) => record.AccessorID ?? record.ID ?? "";
 
 /** @param {Api.AclRecord} record */
-export const nameOf = (record) => record.Name || record.Description || "Token without description";
+export const nameOf = (record) => record.Name || oneLine(record.Description) || "Token without description";
 
 /** What gives a token or a role its permissions. @param {Api.AclRecord} record */
 const grants = ({ Policies, Roles, ServiceIdentities, NodeIdentities, TemplatedPolicies }) => [
@@ -46,7 +46,7 @@ export default function open(page) {
   const columns = [
     [noun === "token" ? "Description and accessor ID" : "Name", "", (it) =>
       lines(link(href(["acls", plural, idOf(it)]), nameOf(it)),
-        noun === "token" ? h("span.mono", idOf(it)) : it.Description && named(it.Description))],
+        noun === "token" ? h("span.mono", idOf(it)) : it.Description && named(oneLine(it.Description)))],
     noun === "policy"
       ? ["Datacenters", "m minor", (it) => (it.Datacenters?.length ? tags(it.Datacenters) : "all")]
       : ["Grants", "minor", (it) => (grants(it).length ? tags(grants(it)) : h("span.note", "nothing"))],

@@ -1,6 +1,6 @@
 // The list of intentions, and the check whether one service may call another.
 import { href, param, setParams } from "../address.js";
-import { h, patch } from "../dom.js";
+import { h, oneLine, patch } from "../dom.js";
 import { field, form, input } from "../forms.js";
 import { List, lines } from "../list.js";
 import { blank, card, command, explain, heading, hiddenByAcls, link, named, notice, pending } from "../widgets.js";
@@ -50,7 +50,7 @@ export function intentionList(page, service) {
       ["Action", "s", (it) => effect(it.Action === "allow", !it.Action)],
       ["Destination", "", (it) => link(editHref(it), serviceName(it.DestinationName))],
       ["Description", "l wide-only", (it) =>
-        h("span.note", named(it.Description || (it.Permissions ?? []).map(permissionText).join("; ")))],
+        h("span.note", named(oneLine(it.Description) || (it.Permissions ?? []).map(permissionText).join("; ")))],
       ["Precedence", "s number minor", (it) => it.Precedence],
     ],
   });

@@ -1,6 +1,6 @@
 // The use of each token, merged over the servers.
 import { agent, href } from "../address.js";
-import { h, patch } from "../dom.js";
+import { h, oneLine, patch } from "../dom.js";
 import { List, lines } from "../list.js";
 import { whole } from "../tables.js";
 import { card, heading, link, named, notice, pending, table } from "../widgets.js";
@@ -28,8 +28,9 @@ export default function open(page) {
     key: (it) => it.AccessorID,
     text: (it) => `${it.AccessorID} ${it.Description} ${it.LastAddress}`,
     columns: [
-      ["Description and accessor ID", "", (it) =>
-        lines(link(href(["acls", "tokens", it.AccessorID]), it.Description || "Token without description"), h("span.mono", it.AccessorID))],
+      ["Description and accessor ID", "", (it) => lines(
+        link(href(["acls", "tokens", it.AccessorID]), oneLine(it.Description) || "Token without description"),
+        h("span.mono", it.AccessorID))],
       ["Last used", "minor", (it) => lines(it.Held ? "held now" : when(it.LastUsed), it.LastAddress && ["from ", named(it.LastAddress)])],
       ["Calls", "minor", (it) =>
         lines(`${whole.format(it.Reads)} reads, ${whole.format(it.Writes)} writes`, `${it.Rate} a second, ${whole.format(it.Open)} open`)],
