@@ -150,13 +150,14 @@ declare namespace Api {
     CountedSince: string | null; Caveats: string[]; Tokens: TokenUse[];
     UnknownTokens: { Address: string; Calls: number; LastSeen: string | null }[];
   }
+  interface TemplatedPolicy { TemplateName: string; TemplateVariables?: Maybe<{ Name?: string }>; Datacenters?: Maybe<string[]> }
   /** A token, a policy or a role. */
   interface AclRecord {
     ID?: string; AccessorID?: string; SecretID?: string; Name?: string; Description: string; Rules?: string;
     Datacenters?: Maybe<string[]>; Policies?: Maybe<Link[]>; Roles?: Maybe<Link[]>; Local?: boolean;
     ServiceIdentities?: Maybe<{ ServiceName: string }[]>;
     NodeIdentities?: Maybe<{ NodeName: string; Datacenter: string }[]>;
-    TemplatedPolicies?: Maybe<{ TemplateName: string }[]>; ExpirationTime?: string; ModifyIndex: number;
+    TemplatedPolicies?: Maybe<TemplatedPolicy[]>; ExpirationTime?: string; ModifyIndex: number;
   }
 
   interface Peering {

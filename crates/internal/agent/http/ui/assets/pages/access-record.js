@@ -5,7 +5,7 @@ import { h, patch } from "../dom.js";
 import { button, checkbox, deleteButton, descriptionArea, field, finish, form, input, splitList } from "../forms.js";
 import { blank, facts, heading, named, pending } from "../widgets.js";
 import { Writer, canonical, trackEdits } from "../writes.js";
-import { KINDS, idOf, nameOf } from "./access.js";
+import { KINDS, idOf, nameOf, templateText } from "./access.js";
 
 /** @typedef {{fields: Child, read: () => object}} Part Some fields of the form, and their values. */
 
@@ -47,6 +47,7 @@ export default function open(page) {
     } else if (responses !== shown) {
       const parts = noun === "policy" ? [naming(record, true), rules(record)] : [
         naming(record, noun === "role"),
+        templates(record),
         links("Policies", policies.data, record?.Policies),
         ...(noun === "token" ? [links("Roles", roles.data, record?.Roles)] : []),
         identities(record),
@@ -170,6 +171,18 @@ function links(title, all, chosen) {
   return {
     fields: h("fieldset", h("legend", title), names.size ? boxes : h("p.note", `There are no ${title.toLowerCase()} yet.`)),
     read: () => ({ [title]: [...boxes.querySelectorAll("input")].filter((box) => box.checked).map((box) => ({ ID: box.value })) }),
+  };
+}
+
+/** The form shows templated policies, and writes them back unchanged. @param {Api.AclRecord | undefined} record @returns {Part} */
+function templates(record) {
+  const all = record?.TemplatedPolicies ?? [];
+  return {
+    fields: all.length > 0 && h("fieldset", h("legend", "Templated policies"),
+      h("ul", all.map((it) => h("li", named(templateText(it))))),
+      h("p.note", "Saving keeps them. To change them, use ",
+        h("code", `proconsul acl ${record?.AccessorID ? "token" : "role"} update`), ".")),
+    read: () => ({}),
   };
 }
 

@@ -3,6 +3,7 @@ import { agent, here, href } from "../address.js";
 import { h, oneLine } from "../dom.js";
 import { List, lines } from "../list.js";
 import { blank, command, compare, heading, link, named, pending, tabs, tags } from "../widgets.js";
+import { settings } from "../words.js";
 
 /** The kinds of records, by their segment in addresses and in the API's lists. */
 export const KINDS = new Map([
@@ -17,13 +18,17 @@ export const idOf = (record) => record.AccessorID ?? record.ID ?? "";
 /** @param {Api.AclRecord} record */
 export const nameOf = (record) => record.Name || oneLine(record.Description) || "Token without description";
 
+/** A template with the name that fills it in, and the datacenters in which it holds. @param {Api.TemplatedPolicy} policy */
+export const templateText = ({ TemplateName, TemplateVariables, Datacenters }) =>
+  [TemplateName, ...settings([["for", TemplateVariables?.Name], ["in", Datacenters?.join(", ")]])].join(" ");
+
 /** What gives a token or a role its permissions. @param {Api.AclRecord} record */
 const grants = ({ Policies, Roles, ServiceIdentities, NodeIdentities, TemplatedPolicies }) => [
   ...(Policies ?? []).map((it) => it.Name),
   ...(Roles ?? []).map((it) => `role ${it.Name}`),
   ...(ServiceIdentities ?? []).map((it) => `service ${it.ServiceName}`),
   ...(NodeIdentities ?? []).map((it) => `node ${it.NodeName}`),
-  ...(TemplatedPolicies ?? []).map((it) => it.TemplateName),
+  ...(TemplatedPolicies ?? []).map(templateText),
 ];
 
 /** @param {string} shown */
