@@ -74,6 +74,7 @@ export class List {
       return h("button", { "aria-pressed": pressed, onclick }, label, " ", h("span", whole.format(found.filter(test).length)));
     }));
     const shown = this.#matches.length;
+    this.#total.classList.toggle("partial", this.#isFiltered);
     patch(this.#total, count(shown, noun, this.plural), this.#isFiltered && "; ACLs hide others");
     patch(this.#message, shown === 0 && blank("No matches", `None of the ${this.plural} match the filter.`));
     this.table.hidden = shown === 0;
@@ -102,6 +103,9 @@ export class List {
     patch(this.#body, gap("above", first), drawn.map(line), gap("below", rows.length - first - drawn.length));
   }
 }
+
+/** Starts a second line with the most important fact of a column that phones hide. @param {Child} fact @param {Child} rest */
+export const onPhones = (fact, rest) => [h("span.phone-only", fact, Boolean(rest) && " · "), rest];
 
 /** A cell of two lines. @param {Child} first @param {Child} second */
 export const lines = (first, second) => [h("div.first", first), Boolean(second) && h("div.more", second)];

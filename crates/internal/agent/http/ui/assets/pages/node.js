@@ -5,7 +5,7 @@ import { h, patch } from "../dom.js";
 import { followArrivals, followHiding } from "../doubts.js";
 import { announce, deleteButton, field, form, input } from "../forms.js";
 import { addressOf, assess, checkList, groupBy, ifSure, instancesOn, summary } from "../health.js";
-import { List, lines } from "../list.js";
+import { List, lines, onPhones } from "../list.js";
 import { span } from "../tables.js";
 import {
   badge, blank, card, command, explain, facts, heading, hiddenByAcls, instanceLink, link, mayBeFiltered, named, notice, pending,
@@ -37,7 +37,8 @@ export default function open(page) {
     key: (row) => row.Service.ID,
     text: ({ Service }) => `${Service.ID} ${Service.Service} ${Service.Tags?.join(" ") ?? ""}`,
     columns: [
-      ["Instance", "", ({ Service, failing }) => lines(instanceLink(Service.Service, name, Service.ID), summary(failing))],
+      ["Instance", "", ({ Service, failing }) =>
+        lines(instanceLink(Service.Service, name, Service.ID), onPhones(["of ", serviceLink(Service.Service)], summary(failing)))],
       ["Health", "s", (row) => badge(row.health)],
       ["Service and address", "l minor", ({ Node, Service }) =>
         lines(serviceLink(Service.Service), named(addressOf(Node, Service)))],

@@ -6,7 +6,7 @@ import { followArrivals, followHiding, followMissingPermissions } from "../doubt
 import {
   HEALTH_FILTERS, addressOf, byHealth, failingStrays, hiddenProxyNotice, ifSure, instanceKey, summary, withSidecars,
 } from "../health.js";
-import { List, lines } from "../list.js";
+import { List, lines, onPhones } from "../list.js";
 import { whole } from "../tables.js";
 import {
   badge, blank, command, heading, hiddenByAcls, instanceLink, named, nodeLink, pending, serviceLink, table, tabs, tags,
@@ -101,7 +101,7 @@ const instanceList = (page, noun, last) => /** @type {List<Row>} */ (new List(pa
   columns: [
     ["Instance", "", ({ Node, Service, failing, isStray }) => lines(
       [instanceLink(Service.Service, Node.Node, Service.ID), isStray && h("span.tag", "proxy without an instance")],
-      summary(failing))],
+      onPhones(["on ", nodeLink(Node.Node)], summary(failing)))],
     ["Health", "s", (row) => badge(row.health)],
     ["Node and address", "m minor", ({ Node, Service }) => lines(nodeLink(Node.Node), named(addressOf(Node, Service)))],
     last,
