@@ -30,7 +30,8 @@ interface RequestOptions {
 }
 
 /** A path below `/v1/`, or a function that makes several requests with `read` and returns JSON. A function is polled. */
-type FeedSource<T> = string | ((read: <R>(path: string, options?: RequestOptions) => Promise<R>) => Promise<T>);
+type FeedSource<T> = string | ((read: FeedReader) => Promise<T>);
+type FeedReader = <R>(path: string, options?: RequestOptions) => Promise<R>;
 interface FeedOptions extends Pick<RequestOptions, "params" | "accept"> {
   /** Polls at this interval in milliseconds, in place of a blocking query. */
   every?: number;
@@ -97,6 +98,7 @@ declare namespace Api {
   }
   interface Topology {
     Protocol: string; Upstreams: Maybe<Neighbour[]>; Downstreams: Maybe<Neighbour[]>; FilteredByACLs: boolean;
+    TransparentProxy: boolean;
   }
   interface Comparison {
     Name: string; Exact?: string; Prefix?: string; Suffix?: string; Contains?: string; Regex?: string;
@@ -130,6 +132,7 @@ declare namespace Api {
     Nodes: Record<string, ChainNode>; Targets: Record<string, Target>;
   }
 
+  type Pair = { source: string; destination: string };
   interface Permission { Action: string; HTTP?: HttpMatch; JWT?: unknown }
   interface Intention {
     SourceName: string; SourcePeer?: string; DestinationName: string; Action?: string; Permissions?: Permission[];

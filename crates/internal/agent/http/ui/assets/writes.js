@@ -44,12 +44,13 @@ export class Writer {
    * @param {(stored: T) => string | false} change.conflict Describes how someone else's change prevents this one.
    * @param {(stored: T) => boolean} change.isDone The record is as this change would leave it.
    * @param {(stored: T) => Promise<unknown>} change.write
+   * @returns {Promise<T>} The record as it was before the change.
    */
   async apply({ read, conflict, isDone, write }) {
     const stored = await read();
     const cause = !this.#isOwn?.(stored) && conflict(stored);
     if (cause) throw new Error(cause);
-    if (isDone(stored)) return;
+    if (isDone(stored)) return stored;
     // Requests go to the open datacenter, which may be another one by now.
     this.page.signal.throwIfAborted();
     try {
@@ -59,5 +60,6 @@ export class Writer {
       this.#isOwn = isDone;
       if (!await read().then(isDone, () => false)) throw error;
     }
+    return stored;
   }
 }

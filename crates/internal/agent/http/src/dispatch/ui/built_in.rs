@@ -28,6 +28,7 @@ static ASSETS: &[(&str, &str)] = assets![
     "pages/access.js",
     "pages/instance.js",
     "pages/intention-entry.js",
+    "pages/intention-rules.js",
     "pages/intention.js",
     "pages/intentions.js",
     "pages/key.js",

@@ -6,6 +6,7 @@
 import { here } from "../address.js";
 import { get, request, segment } from "../api.js";
 import { canonical } from "../writes.js";
+import { isSameDestination } from "./intention-rules.js";
 
 const KIND = "service-intentions";
 
@@ -22,10 +23,11 @@ export const contentOf = (source) => source && canonical([source.Action, source.
  * Creates (without `before`), replaces or deletes (without `after`) one source of a destination.
  * @param {import("../writes.js").Writer<Api.IntentionsEntry>} writer @param {string} destination
  * @param {Api.Source | undefined} before @param {Api.Source | undefined} after
+ * @returns {Promise<string>} The name of the entry, whose letter case may differ from the destination's.
  */
-export function replaceSource(writer, destination, before, after) {
+export async function replaceSource(writer, destination, before, after) {
   const own = /** @type {Api.Source} */ (before ?? after);
-  return writer.apply({
+  const written = await writer.apply({
     read: async () => await get(pathOf(destination), { accept: [404] }) ?? { Kind: KIND, Name: destination, Sources: [], ModifyIndex: 0 },
     conflict: (entry) => {
       const stored = findSource(entry, own);
@@ -33,9 +35,10 @@ export function replaceSource(writer, destination, before, after) {
       return before ? "Conflict: someone else has changed or deleted this intention. Reload the page to see it."
         : "An intention with this source and destination exists already.";
     },
-    isDone: (entry) => entry.Name.toLowerCase() === destination.toLowerCase() && contentOf(findSource(entry, own)) === contentOf(after),
+    isDone: (entry) => isSameDestination(entry.Name, destination) && contentOf(findSource(entry, own)) === contentOf(after),
     write: (entry) => (entry.Sources.some((it) => it.LegacyID) ? writeLegacy : writeEntry)(entry, findSource(entry, own), after),
   });
+  return written.Name;
 }
 
 /** @param {Api.IntentionsEntry} entry @param {Api.Source | undefined} stored @param {Api.Source | undefined} after */

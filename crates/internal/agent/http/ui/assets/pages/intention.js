@@ -84,8 +84,11 @@ function editor(page, target, source, stored) {
     const after = stored ? { ...stored, ...readEdits() } : { Name: name.value.trim(), Peer: peer.value.trim(), ...read() };
     const fault = after.Permissions && faultOf(after.Permissions, callee);
     if (fault) throw new Error(fault);
-    await replaceSource(writer, callee, stored, after);
-    finish(page, "The intention is saved.", list);
+    const entry = await replaceSource(writer, callee, stored, after);
+    if (entry === callee) return finish(page, "The intention is saved.", list);
+    // The check of this pair explains the consequences. It knows only the callers in this cluster.
+    return finish(page, `The intention is saved in the entry ${entry}, whose name differs from ${callee} in letter case.`,
+      after.Peer ? list : href(["intentions"], { source: after.Name, destination: callee }));
   };
   const remove = async () => {
     await replaceSource(writer, target, stored, undefined);

@@ -5,6 +5,7 @@ import { field, form, input } from "../forms.js";
 import { List, lines } from "../list.js";
 import { blank, card, command, explain, heading, hiddenByAcls, link, named, notice, pending } from "../widgets.js";
 import { effect, permissionText } from "../words.js";
+import { decidingRule, isRespelled, isSameDestination, readMatches } from "./intention-rules.js";
 
 /** Interval at which a decision is repeated while the visible intentions stay the same. */
 const DECISION_MS = 5000;
@@ -55,8 +56,8 @@ export function intentionList(page, service) {
     ],
   });
   const draw = () => {
-    const rows = feed.data?.filter((it) =>
-      !service || [it.SourceName, it.DestinationName].some((name) => name === service || name === "*"));
+    const rows = feed.data?.filter(({ SourceName, DestinationName }) =>
+      !service || SourceName === service || isSameDestination(DestinationName, service) || [SourceName, DestinationName].includes("*"));
     list.show(rows, () => !rows ? pending(feed)
       : hiddenByAcls(feed, "No intention is visible", "intention:read")
         ?? blank("No intentions yet", "Intentions allow or deny connections in the mesh. Without one, the default policy decides.",
@@ -73,16 +74,11 @@ function checkForm(page, intentions) {
     if (!pair.source || !pair.destination) return null;
     /** @type {{Allowed: boolean}} */
     const { Allowed } = await read("connect/intentions/check", { params: pair });
-    /** @type {Record<string, Api.Intention[]> | undefined} */
-    const matches = await read("connect/intentions/match", { params: { by: "destination", name: pair.destination } }).catch((error) => {
-      if (error.status !== 403) throw error;
-      return undefined;
-    });
-    return { pair, Allowed, matches };
+    return { pair, Allowed, matches: await readMatches(read, "destination", pair.destination) };
   }, { every: DECISION_MS, after: intentions, optional: true });
 
   const [source, destination] = ["source", "destination"].map((name) => input(name, param(name), { required: true }));
-  const result = h("div.outcome.decision");
+  const result = h("div.outcome.decision.stack");
   const save = async () => {
     setParams({ source: source.value.trim(), destination: destination.value.trim() });
     feed.start();
@@ -96,24 +92,36 @@ function checkForm(page, intentions) {
 }
 
 /**
- * Shows the decision of the servers, and the rule behind it.
- * @param {object} found @param {{source: string, destination: string}} found.pair @param {boolean} found.Allowed
- * @param {Record<string, Api.Intention[]>} [found.matches] The intentions for the destination, by precedence.
+ * Shows the decision that proxies enforce, and the rule behind it.
+ * @param {object} found @param {Api.Pair} found.pair
+ * @param {boolean} found.Allowed The result of the servers' check, which counts only if no rule is known.
+ * @param {Api.Intention[] | null} found.matches The intentions for the destination.
  */
 function decision({ pair, Allowed, matches }) {
   const { source, destination } = pair;
-  const rule = matches?.[destination]?.find((it) => !it.SourcePeer && (it.SourceName === source || it.SourceName === "*"));
+  const rule = decidingRule(matches, pair);
   const by = rule && [" The intention ", link(editHref(rule), `${rule.SourceName} → ${rule.DestinationName}`)];
+  const spelling = rule && isRespelled(rule, destination) && spellingNotice(rule.DestinationName, destination);
   if (rule?.Permissions?.length) {
-    return notice("warning", h("b", "It depends on the request."), by, " applies the first of these rules that matches:",
-      h("ol.numbered", rule.Permissions.map((it) => h("li", permissionText(it))), h("li", "otherwise the default policy decides")));
+    return [notice("warning", h("b", "It depends on the request."), by, " applies the first of these rules that matches:",
+      h("ol.numbered", rule.Permissions.map((it) => h("li", permissionText(it))), h("li", "otherwise the default policy decides"))),
+    spelling];
   }
-  return notice(Allowed ? "passing" : "critical",
-    h("b", Allowed ? "Yes, " : "No, ", named(source), Allowed ? " may call " : " may not call ", named(destination), "."),
+  const isAllowed = rule ? rule.Action === "allow" : Allowed;
+  const verb = isAllowed ? "allows" : "denies";
+  return [notice(isAllowed ? "passing" : "critical",
+    h("b", isAllowed ? "Yes, " : "No, ", named(source), isAllowed ? " may call " : " may not call ", named(destination), "."),
     !matches ? [" The rule is hidden, because the permission ", h("code", "intention:read"), " is missing."]
-      : rule ? [by, ` ${Allowed ? "allows" : "denies"} it, with precedence ${rule.Precedence}.`,
-        Allowed && Boolean(rule.JWT) && " Requests also need a valid JWT."]
-        : [` No intention matches, so the default policy ${Allowed ? "allows" : "denies"} it.`],
-    matches && (rule?.SourceName !== source || rule.DestinationName !== destination)
-      && [" ", h("a", { href: href(["intentions", "create"], pair) }, "Create an intention for this pair")]);
+      : rule ? [by, ` ${verb} it, with precedence ${rule.Precedence}.`,
+        isAllowed && Boolean(rule.JWT) && " Requests also need a valid JWT."]
+        : ` No intention matches, so the default policy ${verb} it.`,
+    matches && (rule?.SourceName !== source || !isSameDestination(rule.DestinationName, destination))
+      && [" ", h("a", { href: href(["intentions", "create"], pair) }, "Create an intention for this pair")]),
+  spelling];
 }
+
+/** @param {string} stored The name of the config entry. @param {string} asked */
+const spellingNotice = (stored, asked) => notice("warning",
+  h("b", "This intention is in the entry ", named(stored), ", because the names of entries ignore letter case. "),
+  "The proxies of ", named(asked), " enforce it, but ", h("code", "proconsul intention check"), " overlooks it for ", named(asked),
+  ". If ", named(asked), " is the right spelling, write the entry again under that name with ", h("code", "proconsul config write"), ".");
