@@ -2,14 +2,20 @@
 import { here, href } from "../address.js";
 import { segment } from "../api.js";
 import { h, patch } from "../dom.js";
-import { blank, command, count, named, pending, serviceLink } from "../widgets.js";
+import { blank, command, compare, count, explain, named, pending, serviceLink } from "../widgets.js";
 import { effect } from "../words.js";
+import { decidingRule, isRespelled, isSameDestination, readMatches } from "./intention-rules.js";
+
+/** @typedef {{inbound: Api.Intention[] | null, outbound: Api.Intention[] | null}} Matches Null if ACLs hide them. */
 
 /** Distance between two boxes, and the gap that is a part of it, as in app.css. */
 const [PITCH_PX, GAP_PX] = [72, 12];
 
 /** Most boxes on a side. Denied and failing neighbours come first. */
 const BOXES_MAX = 50;
+
+/** Interval at which the intentions are read while the topology stays the same. The page has no blocking query left for them. */
+const INTENTIONS_MS = 5000;
 
 /**
  * @param {Page} page @param {string} name
@@ -19,6 +25,11 @@ export function mapView(page, name, kindOf) {
   const element = h("section");
   /** @type {Feed<Api.Topology> | undefined} */
   let feed;
+  /** @type {Feed<Matches> | undefined} */
+  let matches;
+  /** @param {FeedReader} read */
+  const readBoth = async (read) =>
+    ({ inbound: await readMatches(read, "destination", name), outbound: await readMatches(read, "source", name) });
   /** @type {{kind?: string | true}} */
   const params = {};
   const draw = () => {
@@ -28,33 +39,72 @@ export function mapView(page, name, kindOf) {
       params.kind = asked;
       feed?.start();
       feed ??= page.follow(`internal/ui/service-topology/${segment(name)}`, { params });
+      matches ??= page.follow(readBoth, { every: INTENTIONS_MS, after: feed, optional: true });
     }
-    patch(element, feed?.data ? drawing(name, feed.data) : pending(feed ?? {}, "service:read"));
+    patch(element, !feed?.data || !matches?.isSettled ? pending(feed ?? {}, "service:read") : [
+      drawing(name, feed.data, matches.data),
+      feed.data.FilteredByACLs && h("p.note", "ACLs hide some of the callers or upstreams."),
+      !matches.data?.inbound && h("p.note", "Denied callers and upstreams may be missing. ",
+        matches.error ? explain(matches.error) : ["They need the permission ", h("code", "intention:read"), "."]),
+    ]);
   };
   return { element, draw };
 }
 
-/** @param {string} name @param {Api.Topology} topology */
-function drawing(name, { Downstreams, Upstreams, Protocol, FilteredByACLs }) {
-  const hidden = FilteredByACLs && h("p.note", "ACLs hide some of the callers or upstreams.");
-  if (!Downstreams?.length && !Upstreams?.length) {
-    return [blank("No callers or upstreams",
-      "The map shows the intentions of transparent proxies, and the upstreams in the definitions of sidecar proxies:",
-      command('upstreams {\n  destination_name = "db"\n  local_bind_port  = 5432\n}')), hidden];
+/**
+ * Completes one side of a topology. Servers list the connections of a transparent proxy only if they are allowed, so this adds
+ * a neighbour for each other name that an intention denies.
+ * @param {Maybe<Api.Neighbour[]>} listed @param {Api.Intention[]} intentions By precedence.
+ * @param {string[]} names The other ends of the intentions. @param {(other: string) => Api.Pair} pairOf
+ * @returns {Api.Neighbour[]}
+ */
+function withDenied(listed, intentions, names, pairOf) {
+  /** @param {Api.Neighbour} it */
+  const enforced = (it) => {
+    const rule = decidingRule(intentions, pairOf(it.Name));
+    if (!rule || it.PeerName || !isRespelled(rule, pairOf(it.Name).destination)) return it;
+    return { ...it, Intention: { Allowed: rule.Action === "allow", HasPermissions: Boolean(rule.Permissions?.length) } };
+  };
+  const drawn = new Set(listed?.map((it) => it.Name.toLowerCase()));
+  const denied = [...new Set(names)].sort(compare)
+    .filter((other) => !drawn.has(other.toLowerCase()) && decidingRule(intentions, pairOf(other))?.Action === "deny")
+    .map((Name) => ({ ...DENIED, Name }));
+  return [...(listed ?? []).map(enforced), ...denied].sort((a, b) => concern(b) - concern(a));
+}
+
+/** A neighbour that only an intention names. */
+const DENIED = {
+  Source: "denying-intention", Intention: { Allowed: false, HasPermissions: false },
+  Datacenter: "", InstanceCount: 0, ChecksWarning: 0, ChecksCritical: 0,
+};
+
+/** @param {string} name @param {Api.Topology} topology @param {Matches | undefined} matches */
+function drawing(name, { Downstreams, Upstreams, Protocol, TransparentProxy }, matches) {
+  const [inbound, outbound] = [matches?.inbound ?? [], matches?.outbound ?? []];
+  /** @type {((other: string) => Api.Pair)[]} */
+  const [from, to] = [(source) => ({ source, destination: name }), (destination) => ({ source: name, destination })];
+  const sources = inbound.map((it) => it.SourceName).filter((other) => other !== name);
+  // An intention for all sources says nothing about the upstreams of a service that must list them.
+  const destinations = outbound.filter((it) => TransparentProxy || it.SourceName === name).map((it) => it.DestinationName)
+    .filter((other) => !isSameDestination(other, name));
+  const [callers, upstreams] = [withDenied(Downstreams, inbound, sources, from), withDenied(Upstreams, outbound, destinations, to)];
+  if (callers.length + upstreams.length === 0) {
+    return blank("No callers or upstreams",
+      "The map omits the connections that only the default policy denies. It shows intentions, and the upstreams in the definitions "
+        + "of sidecar proxies:",
+      command('upstreams {\n  destination_name = "db"\n  local_bind_port  = 5432\n}'));
   }
-  const [callers, upstreams] = [Downstreams, Upstreams].map((all) => [...(all ?? [])].sort((a, b) => concern(b) - concern(a)));
   const cut = Math.max(0, callers.length - BOXES_MAX) + Math.max(0, upstreams.length - BOXES_MAX);
   const [left, right] = [callers, upstreams].map((side) => side.slice(0, BOXES_MAX));
-  /** @param {Api.Neighbour[]} side @param {string} label @param {(other: string) => Texts} pair */
+  /** @param {Api.Neighbour[]} side @param {string} label @param {(other: string) => Api.Pair} pair */
   const boxes = (side, label, pair) => h("ul", { "aria-label": label },
     side.length ? side.map((it) => box(it, pair(it.Name))) : h("li.box.none", `No ${label.toLowerCase()}`));
   return [
     h("div.map",
-      h("h3", "Callers"), boxes(left, "Callers", (source) => ({ source, destination: name })), wires(left, true),
+      h("h3", "Callers"), boxes(left, "Callers", from), wires(left, true),
       h("div.box.self", h("div", named(name), h("span.note", Protocol))),
-      wires(right, false), h("h3", "Upstreams"), boxes(right, "Upstreams", (destination) => ({ source: name, destination }))),
+      wires(right, false), h("h3", "Upstreams"), boxes(right, "Upstreams", to)),
     cut > 0 && h("p.note", `${count(cut, "more service is", "more services are")} not drawn.`),
-    hidden,
   ];
 }
 
@@ -65,17 +115,21 @@ const isRouted = (it) => it.Source === "routing-config";
 const tone = (it) => (isRouted(it) || it.Intention.HasPermissions ? "info" : it.Intention.Allowed ? "passing" : "critical");
 
 /** @param {Api.Neighbour} it */
-const concern = (it) => Number(tone(it) === "critical") * 2 + Number(it.ChecksCritical > 0);
+const isOnlyDenied = (it) => it.Source === DENIED.Source;
 
-/** @param {Api.Neighbour} it @param {Texts} pair */
+/** Many denied names must not displace a real connection that is in trouble. @param {Api.Neighbour} it */
+const concern = (it) => (isOnlyDenied(it) ? 0.5 : Number(tone(it) === "critical") * 2 + Number(it.ChecksCritical > 0));
+
+/** @param {Api.Neighbour} it @param {Api.Pair} pair */
 function box(it, pair) {
   const isElsewhere = Boolean(it.Datacenter) && it.Datacenter !== here.dc && !it.PeerName;
   const place = it.PeerName ? ` at ${it.PeerName}` : isElsewhere ? ` in ${it.Datacenter}` : "";
   const health = it.ChecksCritical ? "critical" : it.ChecksWarning ? "warning" : undefined;
   return h("li.box",
     h("div",
-      serviceLink(it.Name, { peer: it.PeerName, dc: isElsewhere ? it.Datacenter : here.dc }),
-      h("span.note", isRouted(it) ? "routing only" : count(it.InstanceCount, "instance"), place,
+      it.Name === "*" ? h("span", "All other services")
+        : serviceLink(it.Name, { peer: it.PeerName, dc: isElsewhere ? it.Datacenter : here.dc }),
+      h("span.note", isRouted(it) ? "routing only" : isOnlyDenied(it) ? "by intention" : count(it.InstanceCount, "instance"), place,
         health && [" · ", h("span.failing", { class: health }, health)])),
     !isRouted(it) && h("a", { href: href(["intentions"], pair), title: "Show the rule that decides" },
       effect(it.Intention.Allowed, it.Intention.HasPermissions)));
