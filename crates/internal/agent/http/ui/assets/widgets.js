@@ -2,6 +2,7 @@
 import { agent, here, href } from "./address.js";
 import { ApiError } from "./api.js";
 import { h, printable, spelled } from "./dom.js";
+import { inPlainWords } from "./errors.js";
 import { whole } from "./tables.js";
 import { hasToken, isAnonymous } from "./token.js";
 
@@ -112,17 +113,23 @@ export const loginButton = () =>
 
 /**
  * Explains an error. A refusal names the missing permission.
- * @param {unknown} error @param {string} [needs] The permission, for refusals in which the agent names none.
+ * @param {unknown} error
+ * @param {string} [needs] The permission, for refusals in which the agent names none. A permission to write also replaces the one
+ *   that the agent names, because a write begins with a read, and the permission for that read would not be enough.
  * @returns {Child}
  */
 export function explain(error, needs) {
   if (!(error instanceof ApiError)) return error instanceof Error ? error.message : String(error);
   if (error.isUnknownToken) return "The token is unknown: it was revoked, or it has expired.";
-  if (error.status !== 403) return error.message;
-  const [, permission = needs, subject] = /lacks permission '([^']+)'(?: on (".*"))?/s.exec(error.message) ?? [];
+  if (error.status !== 403) return inPlainWords(error.message);
+  const [, refused = needs, subject] = /lacks permission '([^']+)'(?: on (".*"))?/s.exec(error.message) ?? [];
+  const permission = needs?.endsWith(":write") ? needs : refused;
   if (!permission || !error.message.includes("Permission denied")) return error.message;
   const lack = hasToken() ? "Your token lacks" : "Without a token, you lack";
-  return [`${lack} the permission `, h("code", permission), subject && [" on ", h("code", named(subject))], "."];
+  const isWildcard = subject === '"*"' && permission === "intention:write";
+  return [`${lack} the permission `, h("code", permission),
+    isWildcard ? " on at least one service, and * needs it on all" : subject && [" on ", h("code", named(subject))], ".",
+    permission === "intention:write" && [" A service rule grants it with ", h("code", 'intentions = "write"'), "."]];
 }
 
 /**

@@ -18,6 +18,7 @@ static ASSETS: &[(&str, &str)] = assets![
     "base.css",
     "dom.js",
     "doubts.js",
+    "errors.js",
     "forms.js",
     "health.js",
     "icon.svg",

@@ -43,7 +43,8 @@ export default function open(page) {
     const responses = missing ? "" : feeds.map((feed) => feed?.text).join();
     if (missing) {
       const isGone = missing === stored && (missing.error?.status === 404 || missing.error?.isUnknownToken);
-      patch(body, isGone ? blank(`No such ${noun}`, "It was deleted, or it never existed.") : pending(missing, "acl:read"));
+      patch(body, isGone ? blank(`No such ${noun}`, "It was deleted, or it never existed.")
+        : pending(missing, stored ? "acl:read" : "acl:write"));
     } else if (responses !== shown) {
       const parts = noun === "policy" ? [naming(record, true), rules(record)] : [
         naming(record, noun === "role"),
@@ -213,7 +214,7 @@ function lifetime() {
   const local = checkbox("Valid in this datacenter only", { name: "local" });
   return {
     // An agent creates local tokens in its own datacenter, whichever one is open.
-    fields: [field("Expires after", ttl, "A duration such as 30m or 8h."), here.dc === agent.datacenter && local],
+    fields: [field("Expires after", ttl, "A duration such as 30m or 8h. A week is 168h."), here.dc === agent.datacenter && local],
     read: () => ({ ExpirationTTL: ttl.value.trim() || undefined, Local: local.querySelector("input")?.checked }),
   };
 }

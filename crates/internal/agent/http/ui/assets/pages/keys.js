@@ -60,6 +60,11 @@ export default function open(page) {
         && "Conflict: someone else has changed a key in this folder, so nothing was deleted. Cancel to see the folder as it is now.",
       isDone: ({ data }) => data === null,
       write: () => request("DELETE", path, { params: { recurse: true } }),
+    }).catch((error) => {
+      // The agent names only the folder, even if the token may write there and is denied a part of it.
+      if (error.status !== 403 || error.isUnknownToken) throw error;
+      throw new Error(`Deleting this folder needs key:write on every key that begins with "${folder}", but ACLs deny that for some `
+        + "or all of them. Nothing was deleted. Delete single keys, or use a token without a stricter rule inside the folder.");
     });
     finish(page, "The folder is deleted.", keyHref(parentOf(folder)));
   };
