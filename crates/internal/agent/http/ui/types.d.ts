@@ -153,7 +153,7 @@ declare namespace Api {
     CountedSince: string | null; Caveats: string[]; Tokens: TokenUse[];
     UnknownTokens: { Address: string; Calls: number; LastSeen: string | null }[];
   }
-  interface TemplatedPolicy { TemplateName: string; TemplateVariables?: Maybe<{ Name?: string }>; Datacenters?: Maybe<string[]> }
+  interface TemplatedPolicy { TemplateName: string; TemplateVariables?: Maybe<{ name?: string }>; Datacenters?: Maybe<string[]> }
   /** A token, a policy or a role. */
   interface AclRecord {
     ID?: string; AccessorID?: string; SecretID?: string; Name?: string; Description: string; Rules?: string;

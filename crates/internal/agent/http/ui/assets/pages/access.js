@@ -20,7 +20,7 @@ export const nameOf = (record) => record.Name || oneLine(record.Description) || 
 
 /** A template with the name that fills it in, and the datacenters in which it holds. @param {Api.TemplatedPolicy} policy */
 export const templateText = ({ TemplateName, TemplateVariables, Datacenters }) =>
-  [TemplateName, ...settings([["for", TemplateVariables?.Name], ["in", Datacenters?.join(", ")]])].join(" ");
+  [TemplateName, ...settings([["for", TemplateVariables?.name], ["in", Datacenters?.join(", ")]])].join(" ");
 
 /** What gives a token or a role its permissions. @param {Api.AclRecord} record */
 const grants = ({ Policies, Roles, ServiceIdentities, NodeIdentities, TemplatedPolicies }) => [
