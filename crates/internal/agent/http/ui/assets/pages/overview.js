@@ -6,7 +6,8 @@ import { byHealth, followFailing, healthOf, outputLine } from "../health.js";
 import { List, lines } from "../list.js";
 import { whole } from "../tables.js";
 import {
-  aclBlank, badge, blank, card, compare, count, explain, heading, instanceLink, named, nodeLink, notice, pending, table,
+  aclBlank, badge, blank, card, compare, count, explain, heading, instanceLink, mayBeFiltered, named, nodeLink, notice, pending,
+  table,
 } from "../widgets.js";
 
 /** @param {Page} page */
@@ -41,7 +42,7 @@ export default function open(page) {
 
   page.draw = () => {
     const checks = failing.data?.toSorted((a, b) => byHealth(healthOf(a), healthOf(b)));
-    const isComplete = hides(failing) === false;
+    const isComplete = hides(failing) === false && !mayBeFiltered(failing);
     // Only the leader reports on the servers, so its last report says nothing once it is gone.
     const report = leader.data === "" ? undefined : autopilot.data;
     const servers = report?.Servers

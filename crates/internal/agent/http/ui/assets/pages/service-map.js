@@ -127,7 +127,7 @@ function box(it, pair) {
   const health = it.ChecksCritical ? "critical" : it.ChecksWarning ? "warning" : undefined;
   return h("li.box",
     h("div",
-      it.Name === "*" ? h("span", "All other services")
+      it.Name === "*" ? h("span", "All services (*)")
         : serviceLink(it.Name, { peer: it.PeerName, dc: isElsewhere ? it.Datacenter : here.dc }),
       h("span.note", isRouted(it) ? "routing only" : isOnlyDenied(it) ? "by intention" : count(it.InstanceCount, "instance"), place,
         health && [" · ", h("span.failing", { class: health }, health)])),

@@ -10,7 +10,9 @@ import {
 } from "../health.js";
 import { List } from "../list.js";
 import { whole } from "../tables.js";
-import { badge, blank, command, compare, heading, hiddenByAcls, notice, pending, serviceLink, tags } from "../widgets.js";
+import {
+  badge, blank, command, compare, heading, hiddenByAcls, mayBeFiltered, notice, pending, serviceLink, tags,
+} from "../widgets.js";
 
 /**
  * @typedef {object} Row
@@ -108,6 +110,8 @@ export default function open(page) {
       hasTooMany && notice("warning", h("b", `More than ${LOOKUPS_MAX} nodes have failing node or proxy checks. `), UNKNOWN),
       isHidden && notice("warning", h("b", failing.isFiltered ? "ACLs hide some checks. " : "ACLs may hide some checks. "), UNKNOWN,
         " This list needs ", h("code", "service:read"), " and ", h("code", "node:read"), " on all names."),
+      isHidden === false && mayBeFiltered(failing)
+        && h("p.note", "Without a token, the agent does not report whether an ACL rule for a single name hides a proxy or a node."),
     ]);
   };
 }
