@@ -107,8 +107,8 @@ export const CONNS = {
     number(conn.id),
     cell(conn.peer, "theirs"),
     cell(conn.route),
-    { ...cell(conn.state, "theirs", current ? `${current.method} · ${span(current.age_ms)}` : ""), state: conn.state },
-    tls ? cell(tls.version, "theirs", [tls.alpn, tls.sni].filter(Boolean).join(" · ")) : cell("–"),
+    { ...cell(conn.state, "names theirs", current ? `${current.method} · ${span(current.age_ms)}` : ""), state: conn.state },
+    tls ? cell(tls.version, "names theirs", [tls.alpn, tls.sni].filter(Boolean).join(" · ")) : cell("–"),
     cell(conn.certificate_names.join(", ") || "–", "names theirs"),
     number(span(conn.age_ms)),
     number(bytes(conn.bytes_in)),
@@ -141,7 +141,7 @@ const METHODS = {
   ],
   key: (method) => method.method,
   cells: (method) => [
-    cell(method.method),
+    cell(method.method, "words theirs"),
     number(rate(method.rate)),
     number(ms(method.p50_ms)),
     number(ms(method.p99_ms)),
@@ -168,7 +168,7 @@ const SLOW = {
   // Calls have no identity, so their rows are matched by position.
   key: () => "",
   cells: (slow) => [
-    cell(slow.method, slow.errored ? "bad" : "", slow.errored ? "answered with an error" : ""),
+    cell(slow.method, slow.errored ? "words theirs bad" : "words theirs", slow.errored ? "answered with an error" : ""),
     cell(slow.peer, "theirs"),
     number(ms(slow.ms)),
     number(span(slow.ended_ms_ago)),
