@@ -99,6 +99,11 @@ impl Browser {
 
     /// Calls a DevTools method of the browser, or of the page with this `session`. Events that arrive meanwhile are kept.
     pub(crate) fn call(&mut self, session: Option<&str>, method: &str, params: Value) -> Value {
+        self.try_call(session, method, params).unwrap_or_else(|error| panic!("{method}: {error}"))
+    }
+
+    /// Like [`call`](Self::call), but returns the browser's error.
+    pub(crate) fn try_call(&mut self, session: Option<&str>, method: &str, params: Value) -> Result<Value, String> {
         let sent = self.send(session, method, params);
         let id = sent.unwrap_or_else(|error| panic!("{method}: the browser is gone: {error}\n{}", self.stderr_text()));
         let deadline = Instant::now() + PATIENCE;
@@ -111,8 +116,11 @@ impl Browser {
                 self.events.push_back(message);
                 continue;
             }
-            assert!(message["error"].is_null(), "{method}: {}", message["error"]);
-            return message["result"].clone();
+            return if message["error"].is_null() {
+                Ok(message["result"].clone())
+            } else {
+                Err(message["error"].to_string())
+            };
         }
     }
 

@@ -1,7 +1,7 @@
 //! One page in a browser.
 use std::{mem, time::Instant};
 
-use proconsul_testkit::PATIENCE;
+use proconsul_testkit::{PATIENCE, until_blocking};
 use serde_json::{Value, json};
 
 use crate::browser::Browser;
@@ -28,6 +28,8 @@ impl<'a> Page<'a> {
         for domain in ["Page", "Runtime", "Log", "Network"] {
             self.call(&format!("{domain}.enable"), json!({}));
         }
+        // The agents under test have self-signed certificates.
+        self.call("Security.setIgnoreCertificateErrors", json!({"ignore": true}));
         // Only one window of the shared browser has the focus.
         self.call("Emulation.setFocusEmulationEnabled", json!({"enabled": true}));
         Tab(former)
@@ -51,6 +53,21 @@ impl<'a> Page<'a> {
     pub(crate) fn open(&mut self, address: &str) {
         let opened = self.call("Page.navigate", json!({"url": address}));
         assert!(opened["errorText"].is_null(), "{address}: {opened}");
+    }
+
+    /// Presses Back, and waits until the former address is open.
+    pub(crate) fn go_back(&mut self) {
+        let history = self.call("Page.getNavigationHistory", json!({}));
+        let current = usize::try_from(history["currentIndex"].as_u64().unwrap()).unwrap();
+        let former = &history["entries"][current - 1];
+        self.call("Page.navigateToHistoryEntry", json!({"entryId": former["id"]}));
+        // A script cannot wait for this, because it would end with its document.
+        until_blocking("the browser has gone back", || {
+            let tree = self.browser.try_call(Some(&self.session), "Page.getFrameTree", json!({}));
+            tree.and_then(|tree| {
+                if tree["frameTree"]["frame"]["url"] == former["url"] { Ok(()) } else { Err(tree.to_string()) }
+            })
+        });
     }
 
     /// Sets the width of the screen, in pixels.

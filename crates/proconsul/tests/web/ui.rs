@@ -4,7 +4,9 @@ mod agent; // agents under test, and their HTTP API
 mod catalog; // the overview, services and nodes
 mod clusters; // datacenters, peerings and a lost leader
 mod current; // open pages follow every change
+mod doubts; // health that is hidden, late or of an unusual status
 mod edits; // keys and intentions
+mod explanations; // denied connections, refusals, mistakes and look-alike names
 mod frame; // navigation, layout, hostile text, long lists and outages
 mod logins; // several tabs, expired tokens and missing permissions
 mod lossless; // edits change nothing else, and survive other writers and lost replies

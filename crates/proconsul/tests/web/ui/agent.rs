@@ -25,6 +25,10 @@ const COMMON_FLAGS: &str = "--json --ui --bind 127.0.0.1 --http-port 0 --dns-por
 pub(super) struct Agent {
     pub(super) process: Process,
     pub(super) http: String,
+    /// Empty unless the agent was started with an HTTPS port.
+    pub(super) https: String,
+    /// Empty unless the agent was started with an admin port.
+    pub(super) admin: String,
     pub(super) gossip: String,
     pub(super) wan_gossip: String,
     _data: TempDir,
@@ -53,9 +57,9 @@ impl Agent {
         let mut process = Process::start(command.args(COMMON_FLAGS.split_whitespace()).args(flags)).unwrap();
         let line = process.next_line().unwrap_or_else(|error| panic!("{name}: {error}"));
         let line: Value = serde_json::from_str(&line).unwrap();
-        let [http, gossip, wan_gossip] = ["http", "serf_lan", "serf_wan"]
+        let [http, https, admin, gossip, wan_gossip] = ["http", "https", "admin", "serf_lan", "serf_wan"]
             .map(|port| line["listening"][port].as_str().unwrap_or_default().to_owned());
-        Self { process, http, gossip, wan_gossip, _data: data }
+        Self { process, http, https, admin, gossip, wan_gossip, _data: data }
     }
 
     /// Sends a request such as `GET /v1/kv/a`, and returns the status and the body of the response.

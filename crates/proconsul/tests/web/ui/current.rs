@@ -1,4 +1,6 @@
 //! A page that says "Live" is current.
+use std::collections::BTreeSet;
+
 use fastrand::Rng;
 use proconsul_testkit::{ReservedPort, ensure_seeded, until_blocking};
 use serde_json::{Value, json};
@@ -192,6 +194,25 @@ fn keys_follow_a_restore_between_two_blocking_queries() {
     user.see("2 entries");
     restore(user);
     user.see("1 entry");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_slow_request_does_not_lengthen_the_wait_that_reveals_a_restore() {
+    let mut browser = Browser::start();
+    let server = Agent::alone("one", &[]);
+    let snapshot = server.bytes("GET /v1/snapshot", b"");
+    let user = &mut User::open(&mut browser, &server, "ui/dc1/kv");
+    user.set_network(Network::IsSlow);
+    user.visit("services");
+    user.set_network(Network::Works);
+    register(&server, json!({"Service": {"Service": "brief"}}));
+    user.see("brief");
+    server.bytes("PUT /v1/snapshot", &snapshot);
+    user.see_no("brief");
+    let requests = user.page.requests();
+    let waits: BTreeSet<_> = requests.iter().filter_map(|url| Some(url.split_once("wait=")?.1)).collect();
+    assert_eq!(waits, BTreeSet::from(["5000ms"]));
 }
 
 #[test]

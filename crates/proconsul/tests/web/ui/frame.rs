@@ -90,13 +90,21 @@ fn hostile_text_stays_text_and_every_page_fits_has_contrast_and_names_its_contro
 #[ignore = "needs Chromium"]
 fn the_tables_of_the_port_show_all_their_columns_on_a_laptop() {
     let mut browser = Browser::start();
-    let server = Agent::alone("one", &[]);
+    let server = Agent::alone("one", &["--admin-port", "0"]);
+    // A gRPC method has a long name.
+    server.get("/v1/peerings");
     let user = &mut User::open(&mut browser, &server, "ui/dc1/rpc");
-    user.see("since start");
-    for width in [1024, 1280, 1366, 1440, 1920] {
-        user.page.resize(width);
-        assert_eq!(user.page.eval(CUT_OFF), json!([]), "{width}");
-    }
+    let check_widths = |user: &mut User<'_>| {
+        user.see("PeeringService.PeeringList");
+        for width in [1024, 1280, 1366, 1440, 1920] {
+            user.page.resize(width);
+            assert_eq!(user.page.eval(CUT_OFF), json!([]), "{} {width}", user.address());
+        }
+    };
+    check_widths(user);
+    user.page.open(&format!("http://{}/", server.admin));
+    user.see("Ways into the port");
+    check_widths(user);
 }
 
 #[test]

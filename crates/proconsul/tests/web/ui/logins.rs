@@ -1,5 +1,8 @@
 //! Logins in several tabs, tokens that expire, and the names of missing permissions.
+use std::fs;
+
 use serde_json::json;
+use tempfile::TempDir;
 
 use super::{
     agent::{Agent, DENY, MANAGEMENT},
@@ -48,6 +51,92 @@ fn a_logout_reaches_the_other_tabs_of_its_token() {
     user.page.swap(other);
     user.see("Without a token, you lack the permission key:read");
     forgets(user, "swordfish");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn over_https_a_logout_reaches_a_page_in_the_history() {
+    let mut browser = Browser::start();
+    let folder = TempDir::new().unwrap();
+    let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let [cert_file, key_file] = ["cert.pem", "key.pem"].map(|name| folder.path().join(name));
+    fs::write(&cert_file, identity.cert.pem()).unwrap();
+    fs::write(&key_file, identity.signing_key.serialize_pem()).unwrap();
+    let tls = json!({"tls": {"https": {"cert_file": cert_file, "key_file": key_file}}}).to_string();
+    let server = Agent::alone("one", &["--hcl", DENY, "--hcl", &tls, "--https-port", "0"]);
+    server.bytes("PUT /v1/kv/password", b"swordfish");
+
+    let user = &mut User::open(&mut browser, &server, "ui/dc1/kv");
+    assert_eq!(user.page.eval("performance.getEntriesByType('navigation')[0].nextHopProtocol"), "h2");
+    let other = &mut user.page.open_tab();
+    user.load("ui/dc1/kv/password/edit");
+    user.page.swap(other);
+    user.log_in(MANAGEMENT);
+    // A new login with the same token does not bring the old one back.
+    for logs_in_again in [true, false] {
+        user.page.swap(other);
+        user.log_in(MANAGEMENT);
+        user.see_value("value", "swordfish");
+        user.leave();
+        user.page.swap(other);
+        user.click("Log out");
+        if logs_in_again {
+            user.log_in(MANAGEMENT);
+        }
+        user.page.swap(other);
+        user.page.go_back();
+        user.see("Without a token, you lack the permission key:read");
+        forgets(user, "swordfish");
+        user.page.swap(other);
+    }
+
+    // Nor does a new document find the token in the storage of its tab.
+    user.log_in(MANAGEMENT);
+    user.leave();
+    user.page.swap(other);
+    user.log_in(MANAGEMENT);
+    user.click("Log out");
+    user.page.swap(other);
+    user.load("ui/dc1/kv/password/edit");
+    user.see("Without a token, you lack the permission key:read");
+    assert_eq!(
+        user.page.eval(&format!("JSON.stringify([sessionStorage, localStorage]).includes('{MANAGEMENT}')")),
+        false
+    );
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn another_tab_never_changes_the_token_without_a_message() {
+    let mut browser = Browser::start();
+    let server = Agent::alone("one", &["--hcl", DENY]);
+    let [own, shared] =
+        ["own", "shared"].map(|name| server.token(name, "", json!({"Description": format!("{name} token")})));
+    let user = &mut User::open(&mut browser, &server, "ui/dc1/acls/tokens");
+    let other = &mut user.page.open_tab();
+    user.page.resize(1400);
+    user.load("ui/dc1/acls/tokens");
+    user.click("Log in");
+    user.fill("token", &shared);
+    user.click("Stay logged in on this device");
+    user.click("Log in");
+    user.page.swap(other);
+    user.see("You have logged in in another tab");
+    user.see("shared token");
+
+    user.click("Change token");
+    user.fill("token", &own);
+    user.click("Log in");
+    user.see("own token");
+    user.page.swap(other);
+    user.load("ui/dc1/acls/tokens");
+    user.see("shared token");
+
+    user.page.swap(other);
+    user.click("Log out");
+    user.page.swap(other);
+    user.see("You were logged out in another tab");
+    user.see("Without a token");
 }
 
 #[test]

@@ -12,6 +12,8 @@ const NETWORK: &str = "{
     const send = fetch;
     window.fetch = async (address, options) => {
         while (window.network === 'HoldsBlockingQueries' && address.includes('index=')) await new Promise((go) => setTimeout(go, 20));
+        while (window.network === 'HoldsNodeLookups' && address.includes('/node-services/')) await new Promise((go) => setTimeout(go, 20));
+        if (window.network === 'IsSlow') await new Promise((go) => setTimeout(go, 600));
         const isWrite = options.method !== 'GET';
         if (window.network === 'Down') throw new TypeError('down');
         if (isWrite && window.network === 'RepeatsWrites') await send(address, options);
@@ -28,6 +30,10 @@ pub(super) enum Network {
     Works,
     /// Blocking queries are not sent until the network works again.
     HoldsBlockingQueries,
+    /// Requests for the services of a node are not sent until the network works again.
+    HoldsNodeLookups,
+    /// Each request takes more than half a second.
+    IsSlow,
     /// Writes arrive, but their replies do not.
     LosesReplies,
     /// Writes arrive twice, as when a browser repeats a request whose connection was closed.
@@ -42,9 +48,12 @@ pub(super) struct User<'a> {
 }
 
 impl<'a> User<'a> {
-    /// Loads a path of the agent's HTTP port, without its first slash.
+    /// Loads a path, without its first slash, from the agent's HTTPS port if it has one, and otherwise from its HTTP port.
     pub(super) fn open(browser: &'a mut Browser, agent: &Agent, path: &str) -> Self {
         let mut user = Self { page: browser.page(), origin: format!("http://{}/", agent.http) };
+        if !agent.https.is_empty() {
+            user.origin = format!("https://{}/", agent.https);
+        }
         user.page.resize(1400);
         user.page.before_all(NETWORK);
         user.load(path);
@@ -64,6 +73,12 @@ impl<'a> User<'a> {
         );
         self.click(button);
         self.page.until(&format!("window.announced.includes({})", json!(confirmation)));
+    }
+
+    /// Leaves the UI for a document of the HTTP API.
+    pub(super) fn leave(&mut self) {
+        self.page.open(&format!("{}v1/status/leader", self.origin));
+        self.page.until("!document.querySelector('main')");
     }
 
     /// Loads a document, as a bookmark does.
@@ -142,7 +157,9 @@ impl<'a> User<'a> {
         let requests = self.page.requests();
         assert!(requests.iter().any(|url| url.contains("/v1/")), "{requests:?}");
         for url in requests {
-            let forbidden = [MANAGEMENT, "token=", "/internal/ui/services", "/internal/ui/nodes", "/health/state/any"];
+            let forbidden = [MANAGEMENT, "token=", "/internal/ui/services", "/internal/ui/nodes"];
+            let is_dump = url.contains("/health/state/any") && !url.contains("filter=Status+%21%3D+%22passing%22");
+            assert!(!is_dump, "{url}");
             assert!(url.starts_with(&self.origin) && !forbidden.iter().any(|part| url.contains(part)), "{url}");
         }
     }
