@@ -105,6 +105,7 @@ fn a_hidden_proxy_makes_the_health_of_its_instance_unknown() {
     // The note outlasts the response to a blocking query.
     let blocking =
         "performance.getEntriesByType('resource').filter((it) => /connect.web.*index=/.test(it.name)).length";
+    user.page.eval("performance.clearResourceTimings()");
     user.page.until(&format!("{blocking} > 0"));
     apply(&server, &[node("spare"), service("spare", "web")]);
     user.see("2 unknown");

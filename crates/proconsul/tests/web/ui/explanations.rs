@@ -127,16 +127,7 @@ fn templated_policies_are_shown_and_mistakes_in_records_are_explained() {
 fn names_that_differ_in_white_space_can_be_told_apart_and_opened() {
     let mut browser = Browser::start();
     let server = Agent::alone("one", &[]);
-    let keys = [
-        ("a%20b", "a b"),
-        ("a%20%20b", "a␣␣b"),
-        ("%20", "␣"),
-        ("a%20b%20", "a b␣"),
-        ("a%E2%80%83b", "a\\u{2003}b"),
-        ("a%C2%A0b", "a\\u{a0}b"),
-        ("%E2%80%8B", "\\u{200b}"),
-        ("%E2%90%A3", "\\u{2423}"),
-    ];
+    let keys = [("a%20b", "a b"), ("a%20%20b", "a␣␣b"), ("%20", "␣"), ("a%20b%20", "a b␣"), ("%E2%90%A3", "\\u{2423}")];
     for (key, _) in keys {
         server.bytes(&format!("PUT /v1/kv/{key}"), key.as_bytes());
     }
@@ -147,4 +138,13 @@ fn names_that_differ_in_white_space_can_be_told_apart_and_opened() {
         user.see_value("value", key);
         assert_eq!(user.page.eval("document.querySelector('main h1').innerText"), shown);
     }
+
+    // Only a transaction can write these keys, because the agent rejects them in a path.
+    let unprintable = ["a\tb", "a\u{a0}b", "\u{200b}"].map(|key| json!({"KV": {"Verb": "set", "Key": key}}));
+    server.call("PUT /v1/txn", &json!(unprintable));
+    user.visit("kv");
+    user.see("a\\u{9}b");
+    user.see("a\\u{a0}b");
+    user.click("\\u{200b}");
+    user.see("set disable_http_unprintable_char_filter");
 }

@@ -2,6 +2,9 @@
 import { here } from "./address.js";
 import { currentToken } from "./token.js";
 
+const UNPRINTABLE = "The agent rejects names with unprintable characters in a path. "
+  + "To allow them, set disable_http_unprintable_char_filter in its configuration.";
+
 /** A request that failed. Status 0 means that no response arrived. */
 export class ApiError extends Error {
   /** @param {number} status @param {string} text */
@@ -50,6 +53,8 @@ export async function request(method, path, { params, body, accept, signal, toke
     throw new ApiError(0, `The agent cannot be reached.${method === "GET" ? "" : " The change may have been made; it is safe to repeat."}`);
   }
   const { status, headers } = response;
+  // The agent rejects such a path without a text.
+  if (status === 400 && text === "" && /[^\p{L}\p{M}\p{N}\p{P}\p{S} ]/u.test(decodeURIComponent(path))) text = UNPRINTABLE;
   if (!response.ok && !accept?.includes(status)) throw new ApiError(status, text);
   try {
     return { data: JSON.parse(status === 404 || text === "" ? "null" : text), text, headers };
