@@ -114,6 +114,9 @@ fn templated_policies_are_shown_and_mistakes_in_records_are_explained() {
         user.click("Create");
         user.see(explanation);
     }
+    user.fill("rules", r#"key "a" { policy = "read" }"#);
+    user.submit("Create", "is saved");
+
     user.visit("acls/tokens/create");
     for (lifetime, explanation) in [("1d", "Write a day as 24h"), ("5s", "A token must live for at least 1m.")] {
         user.fill("ttl", lifetime);
