@@ -33,7 +33,7 @@ fn comparable(mut bytes: Vec<u8>) -> Bytes {
     }
     // In the compact form, a watch's reply ends with the hash and the index 0, and then its shapes follow.
     if bytes.ends_with(b"\x93\xa5Value\xa6Digest\xa5Index") {
-        let at = bytes.windows(6).position(|window| window[0] == 0xc9 && window[5] == 0x50).unwrap();
+        let at = bytes.windows(6).position(|window| window[0] == 0xc9 && window[5] == 0x51).unwrap();
         let end = at + 10 + u32::from_be_bytes(*bytes[at + 6..].first_chunk().unwrap()) as usize;
         bytes[end - 9..end - 1].fill(0);
     }
@@ -74,7 +74,7 @@ async fn replay_responses(form: &str) {
             assert_eq!(socket.read_u8().await.unwrap(), 4);
             let (control, mut streams, driver) = Connection::new(socket, Side::Server, Config::default());
             if form == "compact" {
-                control.offer_extension(1);
+                control.offer_extension(2);
             }
             tokio::spawn(driver);
             let mut stream = streams.accept().await.unwrap();
