@@ -95,6 +95,9 @@ declare namespace Api {
   interface Neighbour {
     Name: string; Datacenter: string; PeerName?: string; InstanceCount: number; ChecksWarning: number;
     ChecksCritical: number; Source: string; Intention: { Allowed: boolean; HasPermissions: boolean };
+    Nodes?: Maybe<string[]>;
+    /** The UI adds it. */
+    health?: Health;
   }
   interface Topology {
     Protocol: string; Upstreams: Maybe<Neighbour[]>; Downstreams: Maybe<Neighbour[]>; FilteredByACLs: boolean;

@@ -158,3 +158,25 @@ fn a_failing_proxy_without_an_instance_is_on_the_page_of_its_service() {
     user.see("on spare · Probe critical");
     user.see("web on worker passing");
 }
+
+#[test]
+#[ignore = "needs Chromium"]
+fn the_map_shows_no_caller_as_healthy_whose_check_is_unusual_or_whose_proxy_is_hidden() {
+    let mut browser = Browser::start();
+    let server = Agent::alone("one", &["--hcl", DENY]);
+    apply(&server, &[node("home"), service("home", "db"), sidecar("home", "db")]);
+    for (name, checked, status) in [("odd", "odd", "purple"), ("web", "web-sidecar-proxy", "critical")] {
+        // A transaction takes no upstreams.
+        let mut proxy = sidecar(name, name)["Service"]["Service"].take();
+        proxy["Proxy"]["Upstreams"] = json!([{"DestinationName": "db", "LocalBindPort": 82}]);
+        server.call("PUT /v1/catalog/register", &json!({"Node": name, "Address": "192.0.2.1", "Service": proxy}));
+        apply(&server, &[service(name, name), check(name, checked, status)]);
+    }
+    let rules = r#"node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }
+        service "web-sidecar-proxy" { policy = "deny" }"#;
+    let secret = server.token("team", rules, json!({}));
+    let user = &mut User::open(&mut browser, &server, "ui/dc1/services/db/topology");
+    user.log_in(&secret);
+    user.see("odd 1 instance · critical");
+    user.see("web 1 instance · unknown");
+}

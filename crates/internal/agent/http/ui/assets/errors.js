@@ -40,6 +40,7 @@ const TRANSLATIONS = [
     "The lifetime must be a positive number with the unit s, m or h, such as 90m or 1h30m. Write a day as 24h."],
   [/^ExpirationTime cannot be less than (\S+)/, (least) => `A token must live for at least ${duration(least)}. Choose a longer lifetime.`],
   [/^ExpirationTime cannot be more than (\S+)/, (most) => `A token may live for at most ${duration(most)}. Choose a shorter lifetime.`],
+  [/^failed acl (\w+) lookup: index error: /, (kind) => `This is not the ID of a ${kind}. Choose the ${kind} from its list.`],
   [/wildcard character '\*' cannot be used/, () => "A * cannot be a part of a name. Write the whole name, or * alone for all services."],
   [/^service (".*") has protocol (".*"), which is incompatible with L7/s, (name, protocol) =>
     `HTTP rules need an HTTP service, but ${name} has the protocol ${protocol}. Set its Protocol in a service-defaults entry, `

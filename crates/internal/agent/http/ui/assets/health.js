@@ -41,9 +41,9 @@ export const HEALTH_FILTERS = [
 /**
  * Follows the checks of the datacenter that are not passing, whatever their status is. Servers apply the filter, so the response
  * stays small in a large catalog. Lists take their health from here, and never from a dump of all instances.
- * @param {Page} page @returns {Feed<Api.Check[]>}
+ * @param {Page} page @param {FeedOptions} [options] @returns {Feed<Api.Check[]>}
  */
-export const followFailing = (page) => page.follow("health/state/any", { params: { filter: 'Status != "passing"' } });
+export const followFailing = (page, options) => page.follow("health/state/any", { ...options, params: { filter: 'Status != "passing"' } });
 
 /** Joins names to a key. The catalog ignores their letter case. @param {(string | undefined)[]} names */
 export const catalogKey = (...names) => names.join("\n").toLowerCase();

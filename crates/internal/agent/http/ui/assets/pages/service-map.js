@@ -2,6 +2,7 @@
 import { here, href } from "../address.js";
 import { segment } from "../api.js";
 import { h, patch } from "../dom.js";
+import { catalogKey, followFailing, groupBy, healthOf } from "../health.js";
 import { blank, command, compare, count, explain, named, pending, serviceLink } from "../widgets.js";
 import { effect } from "../words.js";
 import { decidingRule, isRespelled, isSameDestination, readMatches } from "./intention-rules.js";
@@ -14,8 +15,8 @@ const [PITCH_PX, GAP_PX] = [72, 12];
 /** Most boxes on a side. Denied and failing neighbours come first. */
 const BOXES_MAX = 50;
 
-/** Interval at which the intentions are read while the topology stays the same. The page has no blocking query left for them. */
-const INTENTIONS_MS = 5000;
+/** Interval at which intentions and checks are read while the topology stays the same. The page has no blocking query left for them. */
+const POLL_MS = 5000;
 
 /**
  * @param {Page} page @param {string} name
@@ -27,6 +28,8 @@ export function mapView(page, name, kindOf) {
   let feed;
   /** @type {Feed<Matches> | undefined} */
   let matches;
+  /** @type {Feed<Api.Check[]> | undefined} */
+  let failing;
   /** @param {FeedReader} read */
   const readBoth = async (read) =>
     ({ inbound: await readMatches(read, "destination", name), outbound: await readMatches(read, "source", name) });
@@ -39,16 +42,39 @@ export function mapView(page, name, kindOf) {
       params.kind = asked;
       feed?.start();
       feed ??= page.follow(`internal/ui/service-topology/${segment(name)}`, { params });
-      matches ??= page.follow(readBoth, { every: INTENTIONS_MS, after: feed, optional: true });
+      matches ??= page.follow(readBoth, { every: POLL_MS, after: feed, optional: true });
+      failing ??= followFailing(page, { every: POLL_MS, after: feed, optional: true });
     }
-    patch(element, !feed?.data || !matches?.isSettled ? pending(feed ?? {}, "service:read") : [
-      drawing(name, feed.data, matches.data),
-      feed.data.FilteredByACLs && h("p.note", "ACLs hide some of the callers or upstreams."),
+    patch(element, !feed?.data || !matches?.isSettled || !failing?.isSettled ? pending(feed ?? {}, "service:read") : [
+      drawing(name, withHealth(feed.data, failing.data), matches.data),
+      feed.data.FilteredByACLs
+        && h("p.note", "ACLs hide some of the callers, upstreams or their proxies, so a service without a visible failure may still fail."),
       !matches.data?.inbound && h("p.note", "Denied callers and upstreams may be missing. ",
         matches.error ? explain(matches.error) : ["They need the permission ", h("code", "intention:read"), "."]),
     ]);
   };
   return { element, draw };
+}
+
+/**
+ * Gives each neighbour its health. A topology counts no check with an unusual status, so those are found among the failing checks.
+ * @param {Api.Topology} topology @param {Api.Check[] | undefined} failing @returns {Api.Topology}
+ */
+function withHealth(topology, failing) {
+  const uncounted = groupBy((failing ?? []).filter((check) => check.Status !== healthOf(check)), (check) => catalogKey(check.Node));
+  /** @param {Api.Neighbour} it @returns {Health} */
+  const health = (it) => {
+    const isHere = !it.PeerName && it.Datacenter === here.dc;
+    const onItsNodes = (isHere && it.Nodes || []).flatMap((node) => uncounted.get(catalogKey(node)) ?? []);
+    const isOwn = (/** @type {Api.Check} */ check) => !check.ServiceID || catalogKey(check.ServiceName) === catalogKey(it.Name);
+    if (it.ChecksCritical || onItsNodes.some(isOwn)) return "critical";
+    if (it.ChecksWarning) return "warning";
+    // Any other service on its nodes may be its proxy.
+    return it.InstanceCount && (onItsNodes.length || topology.FilteredByACLs || !failing) ? "unknown" : "passing";
+  };
+  const [Downstreams, Upstreams] = [topology.Downstreams, topology.Upstreams]
+    .map((side) => (side ?? []).map((it) => ({ ...it, health: health(it) })));
+  return { ...topology, Downstreams, Upstreams };
 }
 
 /**
@@ -118,13 +144,13 @@ const tone = (it) => (isRouted(it) || it.Intention.HasPermissions ? "info" : it.
 const isOnlyDenied = (it) => it.Source === DENIED.Source;
 
 /** Many denied names must not displace a real connection that is in trouble. @param {Api.Neighbour} it */
-const concern = (it) => (isOnlyDenied(it) ? 0.5 : Number(tone(it) === "critical") * 2 + Number(it.ChecksCritical > 0));
+const concern = (it) => (isOnlyDenied(it) ? 0.5 : Number(tone(it) === "critical") * 2 + Number(it.health === "critical"));
 
 /** @param {Api.Neighbour} it @param {Api.Pair} pair */
 function box(it, pair) {
   const isElsewhere = Boolean(it.Datacenter) && it.Datacenter !== here.dc && !it.PeerName;
   const place = it.PeerName ? ` at ${it.PeerName}` : isElsewhere ? ` in ${it.Datacenter}` : "";
-  const health = it.ChecksCritical ? "critical" : it.ChecksWarning ? "warning" : undefined;
+  const health = it.health !== "passing" && it.health;
   return h("li.box",
     h("div",
       it.Name === "*" ? h("span", "All services (*)")
