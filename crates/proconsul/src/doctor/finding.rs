@@ -184,8 +184,6 @@ causes! {
     RefusedPolicy = "refused-policy",
     /// The server of a JWT provider is verified against the system's roots.
     JwtWithoutCa = "jwt-without-ca",
-    /// A default will deny more after the switch.
-    DeniesMore = "denies-more",
     /// proconsul would not start with these files and flags.
     Configuration = "configuration",
     /// A key of the configuration would have no effect.
@@ -200,6 +198,8 @@ causes! {
     ServerHandshake = "server-handshake",
     /// Vault, the CA of the mesh, cannot be used with the stored settings.
     Vault = "vault",
+    /// A default will deny more after the switch.
+    DeniesMore = "denies-more",
     /// A check would have another status than it has now.
     CheckDiffers = "check-differs",
 }
