@@ -1,4 +1,4 @@
-//! Finds the denials that Consul accepts and then ignores, so that a new policy has none.
+//! Finds the restrictions that Consul accepts and then ignores, so that a new policy has none: denials, and exceptions from a wider grant.
 //!
 //! Any other ignored part is accepted. Consul's Helm chart, for example, writes the unknown key `intention`, and blocks of namespaces.
 use std::collections::HashMap;
@@ -10,6 +10,10 @@ use crate::{
     Level, Resource, RulesError,
     language::{Labelled, block_name},
 };
+
+/// Blocks of Consul Enterprise and of other versions of Consul. They have no effect here, but one text may be written for both.
+const FOREIGN_BLOCKS: [&str; 6] =
+    ["namespace", "namespace_prefix", "partition", "partition_prefix", "identity", "identity_prefix"];
 
 /// Checks that the whole text is read. In JSON, a missing comma silently ends the object, and the rest may have a denial.
 pub(crate) fn check_syntax(text: &str) -> Result<(), RulesError> {
@@ -24,12 +28,25 @@ pub(crate) fn check_resources(items: &[Item]) -> Result<(), RulesError> {
     let keys: Vec<_> = plain.into_iter().map(Resource::as_str).collect();
     let is_block = |name: &Name| blocks.iter().any(|block| is_named(name, block));
     let remedy = format!("use one of {}, {}", blocks.join(", "), keys.join(", "));
-    check_keys(items.iter().filter(|item| !is_block(&item.name)), &keys, &remedy)
+    let others = items.iter().filter(|item| !is_block(&item.name));
+    let (foreign, mut own): (Vec<_>, Vec<_>) =
+        others.partition(|item| FOREIGN_BLOCKS.iter().any(|block| is_named(&item.name, block)));
+    check_keys(foreign.into_iter(), &[], "move that rule out of the block")?;
+    check_keys(own.iter().copied(), &keys, &remedy)?;
+
+    // Beside a prefix that may be written, a misspelt block with `read` is probably meant to protect a part of that prefix.
+    let is_prefix = |name: &Name| is_block(name) && name.text.to_ascii_lowercase().ends_with("_prefix");
+    let has_wide_grant = items.iter().any(|item| is_prefix(&item.name) && has_level(&item.value, Level::Write));
+    own.retain(|item| has_wide_grant && !matches!(item.value.form, Form::Scalar(_)));
+    match own.iter().find(|item| has_level(&item.value, Level::Read) || has_level(&item.value, Level::List)) {
+        Some(item) => Err(ignored(&item.name, &format!("is unknown, so it restricts no prefix rule: {remedy}"))),
+        None => Ok(()),
+    }
 }
 
 /// Checks the labels and the body of one rule.
 pub(crate) fn check_rule(resource: Resource, (label, more, value): Labelled<'_>) -> Result<(), RulesError> {
-    if !has_denial(value) {
+    if !has_level(value, Level::Deny) {
         return Ok(());
     }
     if let Some(extra) = more.first() {
@@ -53,7 +70,7 @@ fn check_keys<'a>(
     // The last value of a key counts, so the items are read backwards.
     let mut denies_in_the_end = HashMap::new();
     for Item { name, value, .. } in items.rev() {
-        let (key, denies) = (keys.iter().find(|key| is_named(name, key)), has_denial(value));
+        let (key, denies) = (keys.iter().find(|key| is_named(name, key)), has_level(value, Level::Deny));
         let problem = match (key.map(|key| *denies_in_the_end.entry(key).or_insert(denies)), &value.form) {
             _ if !denies => continue,
             (None, _) => format!("is unknown, so its denial has no effect: {remedy}"),
@@ -68,13 +85,13 @@ fn check_keys<'a>(
     Ok(())
 }
 
-/// Returns true if a value has the level `deny` in any letter case, at any depth. The parser limits that depth.
-fn has_denial(value: &Written) -> bool {
+/// Returns true if a value has this level in any letter case, at any depth. The parser limits that depth.
+fn has_level(value: &Written, level: Level) -> bool {
     match &value.form {
-        Form::Scalar(Value::Text(level)) => level.eq_ignore_ascii_case(Level::Deny.as_str()),
+        Form::Scalar(Value::Text(word)) => word.eq_ignore_ascii_case(level.as_str()),
         Form::Scalar(_) => false,
-        Form::List(elements) => elements.iter().any(has_denial),
-        Form::Items(items) => items.iter().any(|item| has_denial(&item.value)),
+        Form::List(elements) => elements.iter().any(|element| has_level(element, level)),
+        Form::Items(items) => items.iter().any(|item| has_level(&item.value, level)),
     }
 }
 

@@ -121,6 +121,9 @@ fn a_new_policy_with_an_ignored_denial_is_refused_with_its_place_and_remedy() {
         (r#"{"node": [{"a": [{"policy": "Deny"}]}]}"#, r#"write "deny""#),
         (r#"key_prefx "a" { policy = "deny" }"#, "no effect: use one of agent, agent_prefix, key,"),
         (r#"namespace "default" { key_prefix "a" { policy = "deny" } }"#, r#""namespace" is unknown"#),
+        (r#"namespace "a" { acl = "deny" }"#, "move that rule out of the block"),
+        (r#"key_prefix "" { policy = "write" } key_prefx "a" { policy = "read" }"#, "restricts no prefix rule"),
+        (r#"{"node_prefix": {"": {"policy": "write"}}, "nodes": {"a": {"policy": "read"}}}"#, r#""nodes" is unknown"#),
         (r#"partition "a" { namespace_prefix "" { acl = "Deny" } }"#, r#""partition" is unknown"#),
         (r#"{"namespace": [{"a": [{"key": {"b": {"policy": "deny"}}}]}]}"#, r#""namespace" is unknown"#),
         (r#"identity "a" { policy = "read" intentions = "deny" }"#, r#""identity" is unknown"#),
@@ -148,6 +151,7 @@ fn a_new_policy_may_have_ignored_parts_that_deny_nothing() {
     for rules in [
         r#"service "a" { policy = "write" intention = "read" } node "a" { policy = "deny" intentions = "read" }"#,
         r#"key "a" { policy = "Write" } operator = "READ" key_prefx "deny" { policy = "read" }"#,
+        r#"key_prefix "" { policy = "write" } acl = "read" intention = "read" namespace "a" { acl = "read" }"#,
         r#"{"acl": "read", "acl": "deny", "mesh": "deny", "mesh": "deny"}"#,
         r#"partition_prefix "" { namespace_prefix "" { policy = "write" acl = "write" } }"#,
         r#"partition "a" { mesh = "write" } namespace "a" { key "a" { policy = "read" } }"#,
