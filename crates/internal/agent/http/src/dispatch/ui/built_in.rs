@@ -1,11 +1,11 @@
-//! The files of the web UI that are in the binary. Their sources are in the crate's folder `ui`.
+//! The files of the web UI that are in the binary. Their sources are in the crate's folder `ui`, from which `build.rs` copies them.
 use super::INDEX;
 
 const PAGE: &str = include_str!("../../../ui/index.html");
 
 macro_rules! assets {
     ($($name:literal),* $(,)?) => {
-        &[$((concat!("assets/", $name), include_str!(concat!("../../../ui/assets/", $name)))),*]
+        &[$((concat!("assets/", $name), include_str!(concat!(env!("OUT_DIR"), "/assets/", $name)))),*]
     };
 }
 
