@@ -15,7 +15,7 @@ pub const RULES_BYTES_MAX: usize = 2 << 20;
 pub struct Policy(pub(crate) Index);
 
 impl Policy {
-    /// Reads the rules of a new policy: HCL 1, or JSON. Unknown keys and blocks, such as those of Consul Enterprise, have no effect.
+    /// Reads the rules of a new policy: HCL 1, or JSON. Unknown keys and blocks, such as Consul Enterprise's `namespace`, have no effect.
     ///
     /// # Errors
     /// The text is too long or malformed, sets a key twice, names a level that its resource does not have, or has a denial that

@@ -1,7 +1,7 @@
 //! Closes the connections of a listener that its reloaded TLS settings would refuse.
 //!
-//! Only a reload that was asked for closes connections, and not the watch of the files. An expiry alone closes none, also not at a reload. A cluster whose certificates have expired keeps running on its open
-//! connections, as Consul's does.
+//! Only a reload that was asked for closes connections, and not the watch of the files. An expiry alone closes none, even at a reload.
+//! A cluster whose certificates have expired keeps running on its open connections, as Consul's does.
 use std::sync::Arc;
 
 use proconsul_tls::{

@@ -51,7 +51,7 @@ pub(crate) struct Listed {
 pub(crate) struct Usage {
     /// Blocking queries and streams.
     pub(crate) waiting: u32,
-    /// Those of them that would leave a server that is not serving.
+    /// The watches among the waiting calls. A watch leaves a server that is not serving.
     pub(crate) watches: u32,
     /// A call has begun since the last check.
     pub(crate) is_recent: bool,

@@ -1,6 +1,6 @@
 //! The health statuses of a server without the feature `grpc`.
 //!
-//! With that feature, `HealthReporter` and `ServingStatus` are those of tonic-health. The types here have a part of their API, so a program
+//! With that feature, `HealthReporter` and `ServingStatus` are tonic-health's types. The types here have a subset of that API, so a program
 //! still compiles when another crate of its build turns the feature on.
 use std::{collections::BTreeSet, sync::Arc};
 

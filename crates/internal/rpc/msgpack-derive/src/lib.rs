@@ -24,7 +24,7 @@ use proc_macro::TokenStream;
 /// | `embed` | the field's own fields stand in its place; its type derives `Wire` too |
 /// | `omit_empty` | left out when equal to its type's default |
 /// | `nil_when_empty` | written as nil when `is_empty()` |
-/// | `default = "path"` | a missing field gets the value of `path()`, and not that of `Default` |
+/// | `default = "path"` | a missing field gets the value of `path()`, and not its type's default |
 /// | `skip` | not on the wire |
 /// | `rest` | a `Rest` that keeps unknown fields and writes them back; not in embedded structures |
 /// | `carrier` | a `GoStr` to which unknown fields are attached, also the unknown fields of inner structures: see `Carrier`; not in embedded or generic structures |

@@ -19,8 +19,8 @@ const FIELD_BYTES_MAX: usize = 4096;
 const USUAL: &[&str] =
     &[":method", ":scheme", ":authority", "te", "content-type", "accept-encoding", "grpc-accept-encoding"];
 
-/// Headers whose values are shown, apart from gRPC's own: those of HTTP and of traces, and Consul's query options. Any other header may
-/// hold a credential.
+/// Headers whose values are shown, apart from the `grpc-` headers: HTTP headers, trace headers and Consul's query options. Any other
+/// header may hold a credential.
 const SHOWN: &[&str] = &[
     ":path",
     ":status",
