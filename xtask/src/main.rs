@@ -15,7 +15,6 @@ mod documented; // the programs of the released manual
 mod emulators; // the tests of the RPC crates, under Wine and qemu
 mod faults; // fault tests of whole servers
 mod fuzz; // the fuzz targets and their seeds
-mod hot_code; // the order of functions in the release binary
 mod interop; // tests with peers built on HashiCorp's Go modules
 mod licences; // licences, sources and advisories of dependencies
 mod metadata; // the workspace's packages, from `cargo metadata`
@@ -52,7 +51,6 @@ const COMMANDS: &[Command] = &[
     command("cluster", "up: three servers on the loopback, to play with", cluster::run),
     command("package", "package every crate; check the libraries and run the greeter from the archives", package::run),
     command("dist", "an archive and a Debian package of the release binary", dist::run),
-    command("hot-code", "the linker script that keeps few pages of the release binary resident", hot_code::run),
     command("tidy", "layers, code map, cores without tokio, lengths of files, ignored tests, paths", tidy::run),
     command("codegen", "Rust from the .proto files; --check says what is not as generated", codegen::run),
     command("routes", "the routing diagram in docs/rpc, from the route table", routes::run),

@@ -1,4 +1,6 @@
 //! `cargo xtask dist --pgo`: a release binary that is compiled and laid out by what benchmarks run. Decision 0048 has the reasons.
+mod training; // the benchmarks that produce the profile
+
 use std::{
     env::consts::{ARCH, OS},
     fs,
@@ -8,8 +10,8 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 
+use self::training::Training;
 use crate::{
-    hot_code::Training,
     interop::servers::{cargo, workspace_root},
     run::succeed,
 };
@@ -48,7 +50,7 @@ pub(crate) fn build() -> Result<PathBuf> {
     let cache = format!("--thinlto-cache-dir={}", emptied(folder.join("cache"))?.display());
     let linking = [&SPLITTING[..], &[&cache]].concat();
     let order = folder.join("order.txt");
-    fs::write(&order, training.trace(&compile(&folder, &[&using], &linking)?, None)?)?;
+    fs::write(&order, training.trace(&compile(&folder, &[&using], &linking)?)?)?;
     let ordering = format!("--symbol-ordering-file={}", order.display());
     let ordered = compile(&folder, &[&using], &[&linking[..], &[&ordering, "--no-warn-symbol-ordering"]].concat())?;
 

@@ -1,13 +1,13 @@
 //go:build linux && amd64
 
 // Command hotcode finds the functions that servers and client agents run, and prints the order that puts them side by side.
-// `cargo xtask hot-code` and `cargo xtask dist --pgo` run it.
+// `cargo xtask dist --pgo` runs it.
 //
-//	hotcode -proconsul PATH -programs DIRECTORY [-map PATH | -untraced]
+//	hotcode -proconsul PATH -programs DIRECTORY [-untraced]
 //
-// The binary must have its symbols. With the map that LLD wrote for it, the order is a linker script, and otherwise a list of symbols. The
-// directory has the benchmarks that serve as training. They get this program in place of proconsul, and it then runs proconsul with a
-// breakpoint on every function. With -untraced they get proconsul itself, for a build that records its own profile.
+// The binary must have its symbols, and the order is a list of those symbols. The directory has the benchmarks that serve as training.
+// They get this program in place of proconsul, and it then runs proconsul with a breakpoint on every function. With -untraced they get
+// proconsul itself, for a build that records its own profile.
 package main
 
 import (
@@ -46,7 +46,6 @@ func main() {
 	}
 	binary := flag.String("proconsul", "", "proconsul binary, with symbols")
 	programs := flag.String("programs", "", "directory with the benchmark programs")
-	linkMap := flag.String("map", "", "LLD's map of the binary, for a linker script")
 	untraced := flag.Bool("untraced", false, "only run the benchmarks")
 	flag.Parse()
 	if *binary == "" || *programs == "" {
@@ -60,11 +59,7 @@ func main() {
 	records := agentproc.Must(os.MkdirTemp("", "hotcode"))
 	defer os.RemoveAll(records)
 	train(*programs, agentproc.Must(os.Executable()), binaryVariable+"="+*binary, recordsVariable+"="+records)
-	if *linkMap != "" {
-		fmt.Print(script(readMap(agentproc.Must(os.Open(*linkMap))), readRecords(records)))
-	} else {
-		fmt.Print(symbolList(agentproc.Must(agentproc.Must(elf.Open(*binary)).Symbols()), readRecords(records)))
-	}
+	fmt.Print(symbolList(agentproc.Must(agentproc.Must(elf.Open(*binary)).Symbols()), readRecords(records)))
 }
 
 // train runs the benchmarks in a directory on a program, with more variables in their environment.
