@@ -30,8 +30,6 @@ mod error; // errors of calls and builders
 mod error_texts; // errors on net/rpc's wire
 #[cfg(any(doc, doctest))]
 pub mod guide;
-#[cfg(feature = "grpc")]
-mod heap; // free memory that the allocator keeps for compressors
 mod inherited; // a handler's deadline and end, for its own calls
 mod layers; // tower layers on either side
 mod limit_callers; // a layer that gives each caller its own rates

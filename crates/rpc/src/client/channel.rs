@@ -55,7 +55,6 @@ pub struct Channel {
 impl Client {
     /// Returns a channel for the clients that tonic generates. It shares this client's servers, connections and settings.
     pub fn channel(&self) -> Channel {
-        crate::heap::keep_working_memory();
         Channel { client: self.clone(), is_repeatable: false, key: None }
     }
 }

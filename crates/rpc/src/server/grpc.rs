@@ -119,7 +119,6 @@ impl Grpc {
         common: &super::netrpc::Settings,
         stop: watch::Receiver<Stop>,
     ) -> Result<Self, BuildError> {
-        crate::heap::keep_working_memory();
         health::start_serving(health, &services.names()).await;
         let http_layers = GrpcRoutes::around_services(std::mem::take(&mut services.http_layers));
         let shared =
