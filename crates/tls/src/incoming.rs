@@ -4,11 +4,11 @@ use std::sync::Arc;
 use rustls::{
     ServerConfig,
     crypto::CryptoProvider,
-    server::NoServerSessionStorage,
+    server::{NoServerSessionStorage, ProducesTickets},
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use crate::{MinVersion, error::Fault, error_text::in_words, pool::Pool, provider, resumed, verify::Clients};
+use crate::{MinVersion, error::Fault, error_text::in_words, pool::Pool, provider, verify::Clients};
 
 /// Kinds of incoming connections, each with its own rustls configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -38,8 +38,8 @@ pub(crate) const TICKETS: usize = 1;
 
 /// Builds the rustls configuration of one kind of incoming connection.
 ///
-/// Each configuration has its own keys for session tickets. So a session that began without a client certificate cannot be
-/// resumed where one is demanded, and no session outlives the CAs that it was checked against.
+/// Sessions are resumed only where no client is verified. Each such configuration has its own keys for session tickets, so its
+/// sessions are valid nowhere else.
 pub(crate) fn config(
     provider: Arc<CryptoProvider>,
     min: MinVersion,
@@ -58,11 +58,46 @@ pub(crate) fn config(
     };
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(certificate.clone())));
     config.alpn_protocols = alpn.iter().map(|name| name.as_bytes().to_vec()).collect();
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.ticketer = provider::ticketer().map_err(refused)?;
-    config.send_tls13_tickets = TICKETS;
-    if let Some(pool) = client_cas {
-        resumed::verify_sessions(&mut config, pool.clone());
+    decline_expired_sessions(&mut config);
+    if client_cas.is_none() {
+        config.ticketer = provider::ticketer().map_err(refused)?;
+        config.send_tls13_tickets = TICKETS;
     }
     Ok(Arc::new(config))
+}
+
+/// Turns off the session tickets and the session cache of `config`, so that every connection has a full handshake.
+///
+/// rustls verifies no certificate when it resumes a session, and each resumption gives the client a new ticket. So a client could
+/// stay in for ever with a certificate that has expired. Closing such a connection after its handshake would not help: the client
+/// would offer its next ticket again, and never present its renewed certificate.
+///
+/// Call it for a configuration of your own that verifies clients, on your own listener. The configurations of [`Tls`](crate::Tls)
+/// do not need it. A `Port` of `proconsul-mux` and a server of `proconsul-rpc` call this function themselves.
+pub fn decline_expired_sessions(config: &mut ServerConfig) {
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.ticketer = Arc::new(NoTickets);
+    config.send_tls13_tickets = 0;
+}
+
+/// Issues no session ticket, and accepts none.
+#[derive(Debug)]
+struct NoTickets;
+
+impl ProducesTickets for NoTickets {
+    fn enabled(&self) -> bool {
+        false
+    }
+
+    fn lifetime(&self) -> u32 {
+        0
+    }
+
+    fn encrypt(&self, _session: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn decrypt(&self, _ticket: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
 }

@@ -29,7 +29,6 @@ mod presented; // rewrites certificates that Go accepts and webpki refuses
 mod provider; // cryptography and cipher suites
 mod recheck; // verifies the peers of open connections again
 mod renewal; // keeps a valid certificate in place of one outside its dates
-mod resumed; // declines sessions whose certificates are no longer valid
 mod settings; // the `tls` stanza
 mod target; // verifies the targets of health checks
 mod tls; // current configurations, swapped on reload
@@ -46,11 +45,10 @@ pub use {
     error::{DialError, Fault, LoadError, NotAServer, Place},
     error_text::in_words,
     expiry::{Expiry, ExpiryThresholds},
-    incoming::Incoming,
+    incoming::{Incoming, decline_expired_sessions},
     outgoing::{Dial, Outgoing},
     peer::{NotACertificate, PeerCertificate},
     provider::{TICKET_SECS_MAX, cipher_suites, provider},
-    resumed::decline_expired_sessions,
     settings::{BadMinVersion, MinVersion, Policy, Settings},
     tls::Tls,
 };

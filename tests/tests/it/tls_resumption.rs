@@ -78,10 +78,10 @@ async fn a_session_does_not_outlive_the_authority_that_it_began_with() {
         for begin in [Begin::Byte(TLS), Begin::Name(SINGLE)] {
             let config = remembering(Some(&pki.issue(&[CLIENT_NAME])), supported);
             let before = fs::read_to_string(pki.path("ca.pem")).expect("it was written");
-            for again in [false, true] {
+            for _ in 0..2 {
                 let stream =
                     connect_and_ping(PEER_IP, &server, begin, config.clone()).await.expect("it is of the authority");
-                assert_eq!(is_resumed(&stream), again, "{begin:?} in TLS {version}: there is something to take up");
+                assert!(!is_resumed(&stream), "{begin:?} in TLS {version}: the client is verified each time");
             }
             pki.write("ca.pem", &fs::read_to_string(next.path("ca.pem")).expect("it was written"));
             server.reload().await.expect("good files");
@@ -94,7 +94,7 @@ async fn a_session_does_not_outlive_the_authority_that_it_began_with() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_resumes_is_still_who_it_was() {
+async fn a_client_that_returns_is_known_by_its_certificate() {
     let pki = Pki::new();
     let server = start(pki.config(|policy| {
         policy.verify_incoming = true;
@@ -106,19 +106,16 @@ async fn who_resumes_is_still_who_it_was() {
     for (at, (version, supported)) in VERSIONS.into_iter().enumerate() {
         for (identity, is_server) in &certificates {
             let config = remembering(Some(identity), supported);
-            let mut resumed = 0;
             for _ in 0..3 {
                 let stream = connect_and_ping(PEER_IP, &server, Begin::Byte(TLS), config.clone())
                     .await
                     .expect("net/rpc is for all");
-                resumed += usize::from(is_resumed(&stream));
                 let told = server.registry().entries().into_iter().rev().find_map(|entry| entry.tls().cloned());
                 let told = told.expect("the connection is there");
                 assert_eq!(told.resumed, is_resumed(&stream), "TLS {version}");
                 let names = told.certificate.expect("the certificate is known").names;
                 assert_eq!(names.contains(&SERVER_NAME.to_owned()), *is_server, "TLS {version}: {names:?}");
             }
-            println!("TLS {version}: {resumed} of 3 were resumed");
             let from = Ipv4Addr::new(127, 0, 40 + at as u8, 1 + u8::from(*is_server));
             let mut raft = handshake(from, server.rpc_address(), Begin::Byte(TLS), config).await.expect("TLS");
             raft.write_all(&[1]).await.expect("it is open");

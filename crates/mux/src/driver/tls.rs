@@ -202,7 +202,9 @@ impl<'q> Handshake<'q> {
     }
 }
 
-/// Returns a user's configuration without what a port cannot serve: early data, tiny records, and sessions with an expired certificate.
+/// Returns a user's configuration without what a port cannot serve: early data, tiny records, and resumed sessions.
+///
+/// rustls does not tell whether a configuration verifies clients, so resumption is off for all of them.
 pub fn servable(mut config: ServerConfig) -> ServerConfig {
     config.max_early_data_size = 0;
     config.max_fragment_size = config.max_fragment_size.map(|bytes| bytes.max(FRAGMENT_BYTES_MIN));

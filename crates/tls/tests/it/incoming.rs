@@ -149,17 +149,15 @@ fn a_certificate_that_signed_itself_and_stands_among_the_cas_is_known() {
 }
 
 #[test]
-fn a_session_is_resumed_with_the_certificate_that_was_checked() {
+fn a_session_is_resumed_only_where_no_client_is_verified() {
     let lab = Lab::new();
     let (tls, pair) = (lab.load(|policy| policy.verify_incoming = true), lab.client());
     for client in [Client::new(&lab.ca).showing(&pair), Client::new(&lab.ca).showing(&pair).tls12()] {
-        let (config, dials) = (client.config(), |config| {
-            handshake(tls.incoming(Incoming::TypeByte).expect("one"), config, "server.dc1.consul")
-        });
-        assert_eq!(dials(config.clone()).both().1.kind, HandshakeKind::Full);
-        let (_, server) = dials(config).both();
-        assert_eq!(server.kind, HandshakeKind::Resumed);
-        assert_eq!(server.peer, chain(&pair.cert_pem), "a resumed session still says who it is");
+        for (how, second) in [(Incoming::TypeByte, HandshakeKind::Full), (Incoming::Insecure, HandshakeKind::Resumed)] {
+            let config = client.config();
+            let dials = || handshake(tls.incoming(how).expect("one"), config.clone(), "server.dc1.consul");
+            assert_eq!([(); 2].map(|()| dials().both().1.kind), [HandshakeKind::Full, second], "{how:?}");
+        }
     }
 }
 
@@ -207,24 +205,17 @@ fn a_session_does_not_outlive_the_certificate_that_it_began_with() {
     let lab = Lab { ca: create::ca(&CaRequest { now: at(-9), ..CaRequest::default() }).expect("a CA"), ..Lab::new() };
     lab.write("ca.pem", &lab.ca.cert_pem);
     let tls = lab.load(|policy| policy.verify_incoming = true);
-    // A full handshake takes place five days ago, and a session is checked today.
-    let mut config = rustls::ServerConfig::clone(&*tls.incoming(Incoming::TypeByte).expect("one"));
-    config.time_provider = Arc::new(Clock(at(-5)));
-    let config = Arc::new(config);
-    let spare = create::ca(&CaRequest { now: at(-9), days: 1, ..CaRequest::default() }).expect("a CA");
-    for (days, second) in [(3, HandshakeKind::Full), (30, HandshakeKind::Resumed)] {
-        let mut pair = lab.cert(&CertRequest { now: at(-6), days, ..CertRequest::default() });
-        pair.cert_pem += &spare.cert_pem;
-        for client in [Client::new(&lab.ca).showing(&pair), Client::new(&lab.ca).showing(&pair).tls12()] {
-            let client = client.asking(&["h2"]).config();
-            for kind in [HandshakeKind::Full, second] {
-                assert_eq!(
-                    handshake(config.clone(), client.clone(), "server.dc1.consul").both().1.kind,
-                    kind,
-                    "{days} days"
-                );
-            }
-        }
+    let today = tls.incoming(Incoming::TypeByte).expect("one");
+    // A clone shares the keys of tickets and the cache of sessions.
+    let mut five_days_ago = rustls::ServerConfig::clone(&today);
+    five_days_ago.time_provider = Arc::new(Clock(at(-5)));
+    let five_days_ago = Arc::new(five_days_ago);
+    let pair = lab.cert(&CertRequest { now: at(-6), days: 3, ..CertRequest::default() });
+    for client in [Client::new(&lab.ca).showing(&pair), Client::new(&lab.ca).showing(&pair).tls12()] {
+        let client = client.asking(&["h2"]).config();
+        handshake(five_days_ago.clone(), client.clone(), "server.dc1.consul").both();
+        let refused = handshake(today.clone(), client, "server.dc1.consul").server;
+        assert!(matches!(refused, Err(Error::InvalidCertificate(_))));
     }
 }
 

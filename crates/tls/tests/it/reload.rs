@@ -55,13 +55,14 @@ fn sessions_outlive_a_reload_that_changes_nothing_and_none_that_changes_cas() {
         lab.write("ca.pem", &lab.ca.cert_pem);
         tls.reload().expect("as it was");
         let config = client.config();
-        let dials = || handshake(tls.incoming(Incoming::TypeByte).expect("one"), config.clone(), "server.dc1.consul");
-        assert_eq!(dials().both().1.kind, HandshakeKind::Full);
+        let dials = |how| handshake(tls.incoming(how).expect("one"), config.clone(), "server.dc1.consul");
+        assert_eq!(dials(Incoming::Insecure).both().1.kind, HandshakeKind::Full);
         tls.reload().expect("unchanged");
-        assert_eq!(dials().both().1.kind, HandshakeKind::Resumed);
+        assert_eq!(dials(Incoming::Insecure).both().1.kind, HandshakeKind::Resumed);
+        dials(Incoming::TypeByte).both();
         lab.write("ca.pem", &Lab::new().ca.cert_pem);
         tls.reload().expect("another CA");
-        assert!(matches!(dials().server, Err(Error::InvalidCertificate(_))), "the session is not enough");
+        assert!(matches!(dials(Incoming::TypeByte).server, Err(Error::InvalidCertificate(_))), "the session is not enough");
     }
 }
 

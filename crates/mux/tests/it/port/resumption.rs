@@ -1,4 +1,4 @@
-//! A resumed session never fares worse than a full handshake.
+//! A port resumes no session, so an expired certificate is refused and a renewed one is accepted.
 use std::{
     io::{self, Write},
     net::SocketAddr,
@@ -118,14 +118,15 @@ async fn a_session_with_an_expired_certificate_leads_to_a_full_handshake() {
         }
         let address = serve(config, 1).await;
         let [(renewing, identity), (negligent, _)] = [(); 2].map(|()| client(version, issue(1, "")));
-        for kind in [HandshakeKind::Full, HandshakeKind::Resumed] {
-            assert_eq!(call(address, &renewing, 1).await.unwrap(), kind);
-            assert_eq!(call(address, &negligent, 1).await.unwrap(), kind);
+        for _ in 0..2 {
+            assert_eq!(call(address, &renewing, 1).await.unwrap(), HandshakeKind::Full);
+            assert_eq!(call(address, &negligent, 1).await.unwrap(), HandshakeKind::Full);
         }
         *identity.0.lock().unwrap() = issue(9, "");
         *clock.0.lock().unwrap() = 2;
-        for kind in [HandshakeKind::Full, HandshakeKind::Resumed] {
-            assert_eq!(call(address, &renewing, 1).await.unwrap(), kind, "{version:?}, tickets: {has_tickets}");
+        for _ in 0..2 {
+            let kind = call(address, &renewing, 1).await.unwrap();
+            assert_eq!(kind, HandshakeKind::Full, "{version:?}, tickets: {has_tickets}");
             call(address, &negligent, 1).await.unwrap_err();
         }
     }
@@ -151,8 +152,8 @@ async fn early_data_is_not_offered() {
     let mut client = Arc::unwrap_or_clone(client(ALL_VERSIONS[0], issue(9, "")).0);
     client.enable_early_data = true;
     let client = Arc::new(client);
-    for kind in [HandshakeKind::Full, HandshakeKind::Resumed] {
-        assert_eq!(call(address, &client, 1).await.unwrap(), kind);
+    for _ in 0..2 {
+        assert_eq!(call(address, &client, 1).await.unwrap(), HandshakeKind::Full);
     }
 }
 
