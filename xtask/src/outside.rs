@@ -49,11 +49,6 @@ pub(crate) fn build_programs() -> Result<()> {
     let guide = fs::read_to_string(workspace_root().join(METRICS_GUIDE))?;
     let program = fs::read_to_string(workspace_root().join(METRICS_PROGRAM))?;
     for manifest in blocks(&guide, "toml") {
-        let mut program = program.clone();
-        if manifest.contains("metrics-0-25") {
-            program = program
-                .replace("install_recorder()?;", "install_recorder()?;\nproconsul_rpc::forward_metrics_to_0_25()?;");
-        }
         outside.cargo("build", manifest, &program).context(METRICS_GUIDE)?;
     }
     Ok(())

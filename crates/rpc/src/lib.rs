@@ -34,8 +34,6 @@ mod inherited; // a handler's deadline and end, for its own calls
 mod layers; // tower layers on either side
 mod limit_callers; // a layer that gives each caller its own rates
 mod method; // services as lists of methods
-#[cfg(feature = "metrics-0-25")]
-mod newer_metrics; // forwards the metrics to `metrics` 0.25
 mod schema; // methods with their types, and changes that break a peer
 mod server; // the server and its builder
 pub mod shared_bytes;
@@ -62,8 +60,6 @@ pub use inherited::within_call;
 pub use layers::{Next, Response};
 pub use limit_callers::{LimitCallers, LimitedCallers, RateLimited};
 pub use method::{IntoShared, Message, Method, Service};
-#[cfg(feature = "metrics-0-25")]
-pub use newer_metrics::forward_metrics_to_0_25;
 pub use proconsul_layers::{CallerRates, LimitMode};
 pub use proconsul_msgpack::EncodeError;
 pub use proconsul_mux::driver::Registry;

@@ -107,7 +107,7 @@ impl Recorder for MemoryMeter {
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
         match (key.name(), key.labels().next().map(|cause| cause.value())) {
             (REFUSED, Some("full")) => Counter::from_arc(Arc::new(self.clone())),
-            (REFUSED, Some("stalled")) => Counter::from_arc(Arc::clone(&self.stalls)),
+            (REFUSED, Some("stalled")) => Counter::from_arc(self.stalls.clone()),
             _ => Counter::noop(),
         }
     }
