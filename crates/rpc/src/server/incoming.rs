@@ -135,9 +135,9 @@ fn may_be_forwarded(error: &(dyn Error + 'static), has_read_and_waited: bool) ->
 fn outcome_of_call(error: &(dyn Error + 'static)) -> Option<bool> {
     #[cfg(feature = "grpc")]
     if let Some(status) = error.downcast_ref::<tonic::Status>() {
-        // A status that a layer has made itself has neither a cause nor the head of a response.
-        let is_received = status.source().is_some() || status.metadata().contains_key("content-type");
-        return is_received.then(|| CallError::from(status.clone()).may_have_run());
+        // A `Channel` marks each status that it makes. A handler's status has no such mark, but keeps the headers of its response.
+        let is_of_handler = status.metadata().contains_key("content-type");
+        return proconsul_router::internal::may_have_run(status).or(is_of_handler.then_some(true));
     }
     error.downcast_ref().map(CallError::may_have_run)
 }

@@ -158,12 +158,13 @@ async fn a_layer_of_both_systems_that_may_have_forwarded_the_call_does_not_refus
                     "Shop.Reorder" => to_leader.call::<()>("Shop.Order", &1).await.unwrap_err().into(),
                     "Shop.Missing" => to_leader.call::<()>("Shop.Missing", &1).await.unwrap_err().into(),
                     "/echo.Echo/Say" => say(to_leader.channel(), "corrupt").await.unwrap_err().into(),
+                    "Shop.Vault" => Status::from_error(std::io::Error::other("no key file").into()).into(),
                     _ => Status::unauthenticated("no token").into(),
                 })
             }
         })
     });
-    let methods = [("Shop.Order", true), ("Shop.Reorder", true), ("Shop.Missing", false), ("Shop.Secret", false)];
+    let methods = [("Shop.Order", true), ("Shop.Reorder", true), ("Shop.Missing", false), ("Shop.Secret", false), ("Shop.Vault", false)];
     let with_method = |builder: ServerBuilder, (name, _)| builder.service(Method::once(name, async |_, _: u8| Ok(())));
     let follower = methods.into_iter().fold(builder(), with_method).layer(forward).in_memory().await.unwrap();
     let client = follower.client().await.unwrap();
