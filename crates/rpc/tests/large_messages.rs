@@ -1,5 +1,5 @@
 //! The memory that large messages allocate. This binary has one test, because the allocator counts the whole process.
-use std::{alloc::System, future::pending, sync::LazyLock, thread, time::Duration};
+use std::{alloc::System, future::pending, sync::LazyLock, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::join_all};
@@ -91,8 +91,8 @@ async fn kept_by_waiting_calls(client: &FilesClient) -> usize {
     }
 }
 
-/// Checks what large messages allocate. Returns both ends of the connection, and a region that began before the first large message.
-async fn send_large_messages() -> Result<(Server, FilesClient, Region<'static, System>)> {
+#[tokio::test]
+async fn large_messages_reuse_their_buffers_and_an_idle_connection_holds_none() -> Result<()> {
     let server = Server::builder().service(FilesServer::new(())).bind("127.0.0.1:0").await?;
     let client = FilesClient::new(&Client::builder().servers([server.address()]).build().await?);
     // This makes the content, the connection and the buffers of the thread.
@@ -111,25 +111,13 @@ async fn send_large_messages() -> Result<(Server, FilesClient, Region<'static, S
 
     let kept = kept_by_small_items(&client).await?;
     assert!((200_000..600_000).contains(&kept), "small items keep {kept} bytes");
-    Ok((server, client, whole_test))
-}
 
-#[test]
-fn large_messages_reuse_their_buffers_and_an_idle_connection_holds_none() -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    // A thread keeps up to 10 MiB of output buffers, depending on when the socket was full. They are freed when this thread exits,
-    // while the connection stays open.
-    let (_server, _client, whole_test) =
-        thread::scope(|scope| scope.spawn(|| runtime.block_on(send_large_messages())).join().unwrap())?;
-
-    // A thread of the process frees the spare buffers, by the real clock.
+    // A thread of the process frees the spare buffers, by the real clock. This thread lives on, as a worker of a server does.
     let is_idle = async {
         while held(whole_test.change()) >= MIB {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    runtime
-        .block_on(async { tokio::time::timeout(Duration::from_secs(60), is_idle).await })
-        .expect("the buffers are freed");
+    tokio::time::timeout(Duration::from_secs(60), is_idle).await.expect("the buffers are freed");
     Ok(())
 }

@@ -1,14 +1,27 @@
-//! Read and write buffers, one pair for each thread, borrowed by a connection for its turn. An idle connection holds none.
-use std::cell::{Cell, RefCell};
+//! The read and write buffers of a turn. A connection borrows them from its thread, so an idle connection holds none.
+//!
+//! A thread keeps only small buffers. While its connections write more, each turn takes a large output buffer from the process's
+//! [spare buffers](spare), and returns it there. So all large buffers are under that pool's limit, and are freed by its timer.
+use std::{
+    cell::Cell,
+    mem::take,
+    time::{Duration, Instant},
+};
 
+use proconsul_budget::spare;
 use proconsul_yamux::internal::ReadBuffer;
 
-/// Capacity up to which a buffer is kept after the turn; a larger one is shrunk or freed. Large answers come again, and
-/// allocating for each answer costs more than keeping the memory.
-const KEEP_BYTES: usize = 2 * 1024 * 1024;
+use super::now;
 
-/// Number of buffers that a thread keeps for connections whose peers read slowly.
-const SPARE_MAX: usize = 4;
+/// Capacity up to which a thread keeps its output buffer between turns.
+const SMALL_BYTES_MAX: usize = 256 * 1024;
+
+/// Capacity of a large output buffer. A turn seldom writes more, because it then stops serving calls.
+const LARGE_BYTES: usize = 2 * 1024 * 1024;
+
+/// Time for which a thread uses large buffers after a turn has outgrown its small one. It is limited because each such turn takes
+/// the pool's lock twice, which small calls should not pay for.
+const LARGE_PERIOD: Duration = Duration::from_secs(1);
 
 /// The two buffers of a turn.
 #[derive(Default)]
@@ -17,48 +30,32 @@ pub(super) struct Buffers {
     pub(super) input: ReadBuffer,
     /// Bytes to write; empty between turns.
     pub(super) output: Vec<u8>,
+    /// The end of the thread's [`LARGE_PERIOD`].
+    large_until: Option<Instant>,
 }
 
 thread_local! {
     static TURN: Cell<Option<Buffers>> = const { Cell::new(None) };
-    static SPARE: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
 }
 
 impl Buffers {
     /// Takes this thread's buffers.
     pub(super) fn borrow() -> Self {
-        TURN.take().unwrap_or_default()
+        let mut buffers = TURN.take().unwrap_or_default();
+        buffers.large_until = buffers.large_until.filter(|until| now() < *until);
+        if buffers.large_until.is_some() {
+            spare::reserve(&mut buffers.output, LARGE_BYTES);
+        }
+        buffers
     }
 
     /// Returns the buffers to the thread. `output` has been written or moved elsewhere by now.
     pub(super) fn give_back(mut self) {
         self.output.clear();
-        self.output.shrink_to(KEEP_BYTES);
+        if self.output.capacity() > SMALL_BYTES_MAX {
+            self.large_until.get_or_insert_with(|| now() + LARGE_PERIOD);
+            spare::recycle(take(&mut self.output));
+        }
         TURN.set(Some(self));
     }
-}
-
-/// Returns an empty buffer with room for `bytes`, and not much more: a connection may hold it for long.
-pub(super) fn spare(bytes: usize) -> Vec<u8> {
-    let fits = |buffer: &Vec<u8>| fits(buffer.capacity(), bytes) && buffer.capacity() >= bytes;
-    let found = SPARE.with_borrow_mut(|spare| spare.iter().position(fits).map(|at| spare.swap_remove(at)));
-    found.unwrap_or_else(|| Vec::with_capacity(bytes))
-}
-
-/// Returns true if a buffer of this capacity may be held for so few bytes: at least about half of the buffer is used.
-pub(super) fn fits(capacity: usize, bytes: usize) -> bool {
-    capacity / 2 <= bytes
-}
-
-/// Keeps a buffer that is no longer needed for reuse by this thread.
-pub(super) fn recycle(mut buffer: Vec<u8>) {
-    if buffer.capacity() == 0 || buffer.capacity() > KEEP_BYTES {
-        return;
-    }
-    buffer.clear();
-    SPARE.with_borrow_mut(|spare| {
-        if spare.len() < SPARE_MAX {
-            spare.push(buffer);
-        }
-    });
 }

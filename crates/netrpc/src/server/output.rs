@@ -7,14 +7,11 @@ use std::{
 };
 
 use bytes::{Buf, Bytes, buf::Chain};
+use proconsul_budget::spare;
 use proconsul_yamux::{Stall, StreamKey};
 use tokio::io::AsyncWrite;
 
-use super::{
-    End,
-    buffers::{fits, recycle, spare},
-    unbudgeted,
-};
+use super::{End, unbudgeted};
 
 /// Unwritten bytes at which no further call is answered. Requests stay unacknowledged, so that the peer's window closes.
 pub(crate) const OUTPUT_BYTES_STOP_SERVING: usize = 1024 * 1024;
@@ -102,14 +99,14 @@ impl Unsent {
                     count => taken += count,
                 }
             }
-            recycle(std::mem::take(&mut self.bytes));
+            spare::recycle(std::mem::take(&mut self.bytes));
             self.start = 0;
             let left = output.len() - taken;
-            if left > COPY_BYTES_MAX && fits(output.capacity(), left) {
+            if left > COPY_BYTES_MAX && output.capacity() / 2 <= left {
                 // Moved, not copied: the turn goes on with another buffer.
                 (self.bytes, self.start) = (std::mem::take(output), taken);
             } else if left > 0 {
-                self.bytes = spare(left);
+                spare::reserve(&mut self.bytes, left);
                 self.bytes.extend_from_slice(&output[taken..]);
             }
         } else {

@@ -102,17 +102,26 @@ struct Returning(Vec<u8>);
 
 impl Drop for Returning {
     fn drop(&mut self) {
-        if self.0.capacity() != size_class(self.0.capacity()) {
-            return;
-        }
-        let mut pool = pool();
-        pool.has_sweeper = pool.has_sweeper || thread::Builder::new().name("rpc-buffers".into()).spawn(sweep).is_ok();
-        if pool.has_sweeper {
-            let evicted = pool.keep(std::mem::take(&mut self.0));
-            // Freeing a large buffer takes a system call, for which no other thread should wait.
-            drop(pool);
-            drop(evicted);
-        }
+        recycle(std::mem::take(&mut self.0));
+    }
+}
+
+/// Makes a buffer a spare one if it has a size class, and frees it otherwise.
+#[inline]
+pub fn recycle(buffer: Vec<u8>) {
+    if buffer.capacity() > LARGE_REQUEST_BYTES && buffer.capacity() == size_class(buffer.capacity()) {
+        keep(buffer);
+    }
+}
+
+fn keep(buffer: Vec<u8>) {
+    let mut pool = pool();
+    pool.has_sweeper = pool.has_sweeper || thread::Builder::new().name("rpc-buffers".into()).spawn(sweep).is_ok();
+    if pool.has_sweeper {
+        let evicted = pool.keep(buffer);
+        // Freeing a large buffer takes a system call, for which no other thread should wait.
+        drop(pool);
+        drop(evicted);
     }
 }
 
