@@ -10,6 +10,7 @@ mod describe; // description of a session
 mod duplex; // streams that calls have taken over
 mod gather; // one write for the replies of several tasks
 mod input; // reads from the socket, and buffers incomplete frames
+mod input_bytes; // counts the input that streams keep in memory
 mod memory; // the session's part in the server's bound on memory
 mod pressure; // back pressure: queues, rejects and resets streams
 mod sink; // writes responses into frames
@@ -31,7 +32,10 @@ use proconsul_yamux::{
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use self::input::Read;
+use self::{
+    input::Read,
+    input_bytes::{Charge, Input, InputBytes},
+};
 use super::{
     Connection, End, RpcService, Server, Stop,
     buffers::Buffers,
@@ -72,12 +76,7 @@ pub struct SessionServer<IO, S, F> {
     session: Session<StreamEntry>,
     unsent: Unsent,
     timer: Timer,
-    /// Request bytes that all streams together have buffered.
-    held: usize,
-    /// Input that the calls which have taken over their streams have not read, without whole items that they have asked for.
-    piped: usize,
-    /// Extra window that unfinished requests have got and not used.
-    promised: usize,
+    input_bytes: InputBytes,
     /// The server's memory has been told of receive windows that have grown.
     has_growth: bool,
     backlog_check: BacklogCheck,
@@ -112,10 +111,7 @@ struct StreamEntry {
     stream: Stream,
     /// Received bytes that are still buffered, and so have not been credited to the peer's window.
     uncredited: u32,
-    /// This stream's part of [`SessionServer::piped`].
-    piped: u32,
-    /// This stream's part of [`SessionServer::promised`].
-    promised: u32,
+    charge: Charge,
     /// The first byte has come: the stream is net/rpc.
     begun: bool,
     /// The peer will send no more.
@@ -132,6 +128,14 @@ struct StreamEntry {
     is_put_off: bool,
     /// Last arrival of bytes that were not used at once, in milliseconds since the connection began.
     last_data_ms: u32,
+}
+
+impl StreamEntry {
+    /// Charges the bytes that the stream buffers now.
+    #[inline]
+    fn charge_held(&mut self, totals: &InputBytes) {
+        self.charge.set(totals, Input::Held, self.stream.held());
+    }
 }
 
 impl<S> Server<S> {
@@ -154,9 +158,7 @@ impl<S> Server<S> {
             session,
             unsent: Unsent::default(),
             timer: Timer::default(),
-            held: 0,
-            piped: 0,
-            promised: 0,
+            input_bytes: InputBytes::default(),
             has_growth: false,
             backlog_check: BacklogCheck::default(),
             blocked_on_peer: VecDeque::new(),
@@ -248,7 +250,8 @@ where
                 cx.waker().wake_by_ref();
                 break;
             }
-            let (held, silence) = (self.held, now.saturating_duration_since(self.session.last_input()));
+            let held = self.input_bytes.get(Input::Held);
+            let silence = now.saturating_duration_since(self.session.last_input());
             let Read { bytes, wanted, in_input } = match self.poll_read(input, now, cx) {
                 Poll::Pending if self.turn.lookahead.end() && !self.blocked_on_peer.is_empty() => continue,
                 Poll::Pending => break,
@@ -266,7 +269,7 @@ where
                 return Poll::Ready(Err(error));
             }
             self.turn.lookahead.end_if_spent();
-            spend_on_buffering(held, self.held, self.turn.has_own_services());
+            spend_on_buffering(held, self.input_bytes.get(Input::Held), self.turn.has_own_services());
         }
         if self.turn.has_own_services() {
             self.gather.count(pending.saturating_sub(left), self.turn.calls.len().saturating_sub(left));
@@ -407,8 +410,7 @@ where
     fn reset(&mut self, key: StreamKey) {
         self.unsent.copy_shared(key);
         let Some(entry) = self.session.release(key) else { return };
-        self.held -= entry.stream.held();
-        self.release_memory(key, entry.piped, entry.promised);
+        self.end_reservation(key);
         if let Some(number) = entry.stream.pending() {
             self.turn.calls.cancel(number);
         }
@@ -426,12 +428,9 @@ where
         }
         // The entry is moved out while it is served, because serving borrows the whole session to write the response.
         let mut entry = std::mem::take(slot);
-        self.held -= entry.stream.held();
         // A new call is admitted by what the connection holds now, after the cancellations that came before it. Neither its own bytes
         // nor the window that was promised for them count, or a large request would be refused on a connection that has nothing else.
-        self.promised -= entry.promised as usize;
-        self.charge_memory();
-        self.promised += entry.promised as usize;
+        self.charge_memory_except(entry.charge.get(Input::Held) + entry.charge.get(Input::Promised));
         entry.uncredited = entry.uncredited.saturating_add(bytes.len() as u32);
         let unread = self.is_behind() || self.session.backlog_bytes(key) > 0;
         let after = if unread && entry.stream.held() + bytes.len() > 0 {
@@ -446,7 +445,7 @@ where
             }
             after
         };
-        self.held += entry.stream.held();
+        entry.charge_held(&self.input_bytes);
         entry.is_put_off = matches!(after, After::BlockedOnPeer | After::LargePending);
         if !bytes.is_empty() && entry.stream.held() > 0 {
             entry.last_data_ms = self.millis(now);
@@ -536,15 +535,14 @@ where
     /// Half-closes a stream after its last response, cancels its pending call and frees its buffer.
     fn close(&mut self, key: StreamKey) {
         if let Some(entry) = self.session.get_mut(key) {
-            self.held -= entry.stream.held();
             if let Some(number) = entry.stream.pending() {
                 self.turn.calls.cancel(number);
             }
             entry.stream.close();
             let dropped = std::mem::take(&mut entry.uncredited);
-            let (piped, promised) = (std::mem::take(&mut entry.piped), std::mem::take(&mut entry.promised));
+            entry.charge = Charge::default();
             self.session.consumed(key, dropped as usize);
-            self.release_memory(key, piped, promised);
+            self.end_reservation(key);
         }
         self.session.finish(key);
     }

@@ -18,7 +18,7 @@ impl<IO, S, F> SessionServer<IO, S, F> {
         Description {
             calls: self.turn.served,
             errors: self.turn.errors,
-            held_bytes: self.held,
+            held_bytes: self.input_bytes.get(super::Input::Held),
             unsent_bytes: self.unsent.len() + self.session.backlog_bytes_total(),
             streams_total: streams().count(),
             streams: described.collect(),

@@ -7,7 +7,7 @@ use proconsul_yamux::{
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::SessionServer;
+use super::{Input, SessionServer};
 use crate::{
     Answer, Fault,
     server::{
@@ -52,7 +52,7 @@ where
         // Bytes that came before the response come first. Those that arrived together with the request have been credited already,
         // so the call's first reads must not credit them again.
         let mut early = entry.stream.take_held();
-        self.held -= early.len();
+        entry.charge_held(&self.input_bytes);
         entry.uncredited = entry.uncredited.saturating_add(input.len() as u32);
         let mut pipe = pipe.lock();
         let pumped = if early.is_empty() {
@@ -65,7 +65,7 @@ where
         let flow = pipe.pace(self.turn.memory.as_deref_mut(), Some(key), has_window);
         let (unread, charged) = (pipe.unread(), pipe.charged());
         drop(pipe);
-        self.piped = self.piped + charged - std::mem::replace(&mut entry.piped, charged as u32) as usize;
+        entry.charge.set(&self.input_bytes, Input::Piped, charged);
         let is_credited_ahead = flow == Some(Flow::Continue) && !has_window;
         let credit = (entry.uncredited as usize).saturating_sub(if is_credited_ahead { 0 } else { unread });
         entry.uncredited -= credit as u32;

@@ -94,7 +94,7 @@ where
         let Some(entry) = self.session.get_mut(key) else { return };
         entry.stream.begin(now);
         entry.last_data_ms = last_data_ms;
-        self.held += bytes;
+        entry.charge_held(&self.input_bytes);
         entry.uncredited = entry.uncredited.saturating_add(bytes as u32);
         if !std::mem::replace(&mut entry.in_slow, true) {
             self.forget_closed_streams();

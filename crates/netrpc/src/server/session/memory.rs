@@ -6,7 +6,7 @@ use std::{future::Future, task::Context, time::Instant};
 use proconsul_yamux::{StreamKey, internal::GrowthExt as _};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{SessionServer, StreamEntry};
+use super::{Input, SessionServer, StreamEntry};
 use crate::{
     Answer, Fault,
     server::{
@@ -33,7 +33,7 @@ where
     #[inline]
     pub(super) fn credit(&mut self, key: StreamKey, entry: &mut StreamEntry) {
         if self.turn.memory.is_none() || entry.stream.since().is_none() {
-            self.promised -= std::mem::take(&mut entry.promised) as usize;
+            entry.charge.set(&self.input_bytes, Input::Promised, 0);
             self.session.consumed(key, std::mem::take(&mut entry.uncredited) as usize);
         }
     }
@@ -80,9 +80,14 @@ where
     /// Charges what the session holds.
     #[inline]
     pub(super) fn charge_memory(&mut self) {
+        self.charge_memory_except(0);
+    }
+
+    /// Charges what the session holds, except for so many bytes of its input.
+    #[inline]
+    pub(super) fn charge_memory_except(&mut self, bytes: usize) {
         if let Some(account) = &mut self.turn.memory {
-            account
-                .set(self.held + self.promised + self.piped + self.session.backlog_bytes_total() + self.unsent.len());
+            account.set(self.input_bytes.sum() - bytes + self.session.backlog_bytes_total() + self.unsent.len());
             let growth = self.session.promised_bytes();
             if std::mem::replace(&mut self.has_growth, growth > 0) || growth > 0 {
                 account.set_growth(growth);
@@ -111,10 +116,8 @@ where
         }
     }
 
-    /// Stops counting the input of a stream that has ended.
-    pub(super) fn release_memory(&mut self, key: StreamKey, piped: u32, promised: u32) {
-        self.promised -= promised as usize;
-        self.piped -= piped as usize;
+    /// Returns the memory that is reserved for the message of a stream that has ended.
+    pub(super) fn end_reservation(&mut self, key: StreamKey) {
         if let Some(account) = &mut self.turn.memory {
             account.end(Some(key), 0);
         }

@@ -38,7 +38,7 @@ use proconsul_msgpack::GoStr;
 use proconsul_yamux::StreamKey;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{BACKLOG_BYTES_STOP_SERVING, HELD_BYTES_MAX, SessionServer};
+use super::{BACKLOG_BYTES_STOP_SERVING, HELD_BYTES_MAX, Input, SessionServer};
 use crate::{
     Answer, Fault,
     server::{
@@ -200,11 +200,11 @@ where
     /// average are spared: rejecting them would free little memory, and would fail small calls that did not cause the
     /// shortage.
     pub(super) fn refuse_unfinished(&mut self, now: Instant) {
-        while self.held > HELD_BYTES_MAX && self.turn.memory.is_none() {
+        while self.input_bytes.get(Input::Held) > HELD_BYTES_MAX && self.turn.memory.is_none() {
             let here = self.millis(now);
             let idle = |heard: u32| here.wrapping_sub(heard);
             let holding = || self.session.iter().filter(|(_, entry)| entry.stream.held() > 0);
-            let share = self.held / holding().count().max(1) / 2;
+            let share = self.input_bytes.get(Input::Held) / holding().count().max(1) / 2;
             let large = holding().filter(|(_, entry)| entry.stream.held() >= share);
             let Some((key, entry)) = large.max_by_key(|(_, entry)| idle(entry.last_data_ms)) else { return };
             let (bytes, idle) = (entry.stream.held(), Duration::from_millis(idle(entry.last_data_ms).into()));
@@ -240,7 +240,6 @@ where
     pub(super) fn refuse(&mut self, key: StreamKey, text: GoStr) {
         let Some(slot) = self.session.get_mut(key) else { return };
         let mut entry = std::mem::take(slot);
-        self.held -= entry.stream.held();
         entry.stream.give_up(&mut self.turn, &mut self.session, key, text);
         if let Some(slot) = self.session.get_mut(key) {
             *slot = entry;

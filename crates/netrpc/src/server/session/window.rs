@@ -4,7 +4,7 @@
 //! arrive next take its place in that charge. It never exceeds what the request has announced, so none is left for a later request.
 use proconsul_yamux::{StreamKey, internal::GrowthExt as _};
 
-use super::SessionServer;
+use super::{Input, SessionServer};
 use crate::server::memory::HALF_WINDOW_BYTES;
 
 /// Limit on the extra window of one stream.
@@ -19,8 +19,8 @@ impl<IO, S, F> SessionServer<IO, S, F> {
             && bytes > HALF_WINDOW_BYTES
             && account.can_promise(bytes)
         {
-            entry.promised += bytes as u32;
-            self.promised += bytes;
+            let promised = entry.charge.get(Input::Promised) + bytes;
+            entry.charge.set(&self.input_bytes, Input::Promised, promised);
             self.session.reopen_and_grant_ahead(key, bytes as u32);
             return true;
         }
@@ -30,14 +30,14 @@ impl<IO, S, F> SessionServer<IO, S, F> {
     /// Counts the bytes that have arrived against the stream's extra window. Only the bytes beyond it use up the ordinary window.
     #[inline]
     pub(super) fn use_promised_window(&mut self, key: StreamKey) {
-        if self.promised > 0
+        if self.input_bytes.get(Input::Promised) > 0
             && let Some(entry) = self.session.get_mut(key)
         {
-            let used = entry.promised.min(entry.uncredited);
-            entry.promised -= used;
-            entry.uncredited -= used;
-            self.promised -= used as usize;
-            self.session.consumed(key, used as usize);
+            let promised = entry.charge.get(Input::Promised);
+            let used = promised.min(entry.uncredited as usize);
+            entry.charge.set(&self.input_bytes, Input::Promised, promised - used);
+            entry.uncredited -= used as u32;
+            self.session.consumed(key, used);
         }
     }
 }
