@@ -7,6 +7,7 @@ use proconsul_types::RequestSeq;
 use crate::{
     HEADER_BYTES_MAX, MethodTable,
     header::{Additions, read_header_and_additions},
+    methods::Mode,
 };
 
 /// Largest request body that is accepted. Consul has no such limit; the largest legal request, a key's value over RPC,
@@ -106,8 +107,8 @@ impl Partial {
     /// Looks for the end of the body in `bytes`, which start with the body and may go past it.
     #[inline]
     fn look(&mut self, bytes: &[u8], methods: &MethodTable) -> Look {
-        let own_max = methods.own_body_bytes_max;
-        let counted = |length| if own_max.is_some() { proconsul_compact::counted_bytes(bytes, length) } else { length };
+        let (own_max, may_be_compact) = (methods.mode.body_bytes_max(), methods.mode.has_own_services());
+        let counted = |length| if may_be_compact { proconsul_compact::counted_bytes(bytes, length) } else { length };
         if let Body::Scanned { scanner, scanned } = &mut self.body {
             match scanner.feed(bytes.get(*scanned..).unwrap_or_default()) {
                 Ok(Scan::More) if counted(bytes.len()) > own_max.unwrap_or(BODY_BYTES_MAX) => {
@@ -122,7 +123,7 @@ impl Partial {
                 }
                 Ok(Scan::Complete { used }) => return Look::Ends(*scanned + used),
                 // Without a table, no decoder is known that could find the end.
-                Err(error) if methods.takes_any_name => return Look::Refused(error.wire_text().as_ref().into()),
+                Err(error) if methods.mode == Mode::AnyName => return Look::Refused(error.wire_text().as_ref().into()),
                 // The scanner cannot follow this body. The method's decoder produces the error text.
                 Err(_) => self.body = Body::Odd { seen: 0, length: None },
             }
@@ -187,17 +188,16 @@ impl Intake {
             }
         };
         let asked = Asked { method, seq: header.seq, timeout: header.timeout };
-        if methods.takes_any_name {
+        if methods.mode == Mode::AnyName {
             self.additions.get_or_insert_default().method = Some(GoStr::from(header.method.into_owned()));
         }
         let body = &rest[used..];
-        if let Some(max) = methods.own_body_bytes_max
-            && let Some(length) = proconsul_compact::whole_length(body).filter(|length| *length <= max)
+        if let Mode::OwnServices { body_bytes_max } = methods.mode
+            && let Some(length) = proconsul_compact::whole_length(body).filter(|length| *length <= body_bytes_max)
         {
             return self.body(asked, &Look::Ends(length), body, at, methods);
         }
-        let is_standard = methods.own_body_bytes_max.is_some() || methods.takes_any_name;
-        let scanner = if is_standard { Scanner::standard() } else { Scanner::new() };
+        let scanner = if methods.mode == Mode::Consul { Scanner::new() } else { Scanner::standard() };
         let mut partial = Partial { asked, body: Body::Scanned { scanner, scanned: 0 } };
         let look = partial.look(body, methods);
         // A request that arrives whole, as most do, is never boxed.

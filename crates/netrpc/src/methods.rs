@@ -11,10 +11,35 @@ pub struct MethodTable {
     rows: &'static [MethodRow],
     by_name: HashMap<&'static [u8], u16, RandomState>,
     services: HashSet<&'static [u8], RandomState>,
-    /// See [`for_own_services`](crate::registry::RegistryExt::for_own_services).
-    pub(crate) own_body_bytes_max: Option<usize>,
-    /// Every name leads to the first row, and the service tells the methods apart.
-    pub(crate) takes_any_name: bool,
+    pub(crate) mode: Mode,
+}
+
+/// Whose methods a server has, which decides how it reads requests and how closely it imitates Consul.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Consul's own methods. Bodies are in Consul's dialect of MessagePack, and the server behaves as Go's does.
+    Consul,
+    /// The services of `proconsul-rpc`. A body is in the compact form or in standard MessagePack, and has at most so many bytes.
+    OwnServices { body_bytes_max: usize },
+    /// Every name leads to the first row of the table, and the user's service tells the methods apart.
+    AnyName,
+}
+
+impl Mode {
+    /// Returns true for a server of `proconsul-rpc`, whose responses need not equal a Consul server's.
+    #[inline]
+    pub(crate) fn has_own_services(self) -> bool {
+        matches!(self, Self::OwnServices { .. })
+    }
+
+    /// Returns the limit on a body that the user has set.
+    #[inline]
+    pub(crate) fn body_bytes_max(self) -> Option<usize> {
+        match self {
+            Self::OwnServices { body_bytes_max } => Some(body_bytes_max),
+            Self::Consul | Self::AnyName => None,
+        }
+    }
 }
 
 impl MethodTable {
@@ -24,7 +49,7 @@ impl MethodTable {
         let by_name =
             offered().filter_map(|(index, row)| Some((row.name.as_bytes(), u16::try_from(index).ok()?))).collect();
         let services = offered().map(|(_, row)| row.service().as_bytes()).collect();
-        Self { rows, by_name, services, own_body_bytes_max: None, takes_any_name: false }
+        Self { rows, by_name, services, mode: Mode::Consul }
     }
 
     /// Returns all rows, offered by this listener or not.
@@ -45,7 +70,7 @@ impl MethodTable {
         if let Some(index) = self.by_name.get(name) {
             return Ok(*index);
         }
-        if self.takes_any_name {
+        if self.mode == Mode::AnyName {
             return Ok(0);
         }
         Err(match name.iter().rposition(|byte| *byte == b'.') {

@@ -13,7 +13,7 @@ use proconsul_msgpack::{
 use proconsul_types::{CallInfo, Listener, MethodRow};
 use serde::de::DeserializeOwned;
 
-use crate::{Answer, Call, Fault, HandlerFuture, MethodTable, Reply, Unknown};
+use crate::{Answer, Call, Fault, HandlerFuture, MethodTable, Reply, Unknown, methods::Mode};
 
 /// Memory that [`probe`] may decode. It runs on the connection's thread, where 64 KiB of empty structures would otherwise become
 /// 64 MiB and hold up other connections for tens of milliseconds.
@@ -52,7 +52,7 @@ impl Registry {
     pub(crate) fn for_any_name() -> Self {
         static ANY: [MethodRow; 1] = [MethodRow::bare("*.*")];
         let mut registry = Self::new(&ANY, Listener::Rpc);
-        registry.methods.takes_any_name = true;
+        registry.methods.mode = Mode::AnyName;
         registry
     }
 
@@ -102,7 +102,7 @@ pub trait RegistryExt {
 
 impl RegistryExt for Registry {
     fn for_own_services(mut self, body_bytes_max: usize) -> Self {
-        self.methods.own_body_bytes_max = Some(body_bytes_max);
+        self.methods.mode = Mode::OwnServices { body_bytes_max };
         self
     }
 }

@@ -54,7 +54,7 @@ use tower_service::Service;
 pub use waiting::WAITING_BYTES_MAX;
 
 use self::memory::OpenAccount;
-use crate::{Answer, Call, Fault, MethodTable, Registry};
+use crate::{Answer, Call, Fault, MethodTable, Registry, methods::Mode};
 
 /// Returns the time of tokio's clock, which tests can move.
 fn now() -> Instant {
@@ -119,8 +119,7 @@ impl Limits {
     /// yamux's default bound would reset streams where the server only makes their calls wait. A user's server discards no reply of a
     /// handler that has run. Unsent replies delay the connection's new calls, so its running handlers limit that backlog.
     fn with_room_for_responses(self, methods: &MethodTable) -> Self {
-        let is_users = methods.own_body_bytes_max.is_some() || methods.takes_any_name;
-        self.with_backlog(if is_users { usize::MAX } else { CONSUL_BACKLOG_BYTES })
+        self.with_backlog(if methods.mode == Mode::Consul { CONSUL_BACKLOG_BYTES } else { usize::MAX })
     }
 
     /// Raises yamux's bound on backlogs to `bytes`, unless the user has lowered it.

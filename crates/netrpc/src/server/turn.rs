@@ -126,7 +126,7 @@ pub(super) struct Turn<S, F, K> {
 impl<S, F, K> Turn<S, F, K> {
     /// Returns true for the server of services other than Consul's, whose responses need not equal a Consul server's.
     pub(super) fn has_own_services(&self) -> bool {
-        self.server.registry.methods().own_body_bytes_max.is_some()
+        self.server.registry.methods().mode.has_own_services()
     }
 }
 
