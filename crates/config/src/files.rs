@@ -101,7 +101,7 @@ pub(super) fn read(file: &Path) -> Result<String, ConfigError> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(ConfigError::TooLong { file: file.to_owned() });
     }
-    decode_text(&bytes).map_err(|NotText { line, text }| ConfigError::NotText { file: file.to_owned(), line, text })
+    decode_hcl(&bytes).map_err(|NotText { line, text }| ConfigError::NotText { file: file.to_owned(), line, text })
 }
 
 /// Reason why a file is no valid text.
@@ -115,32 +115,45 @@ pub struct NotText {
 /// Decodes a file that people write: by its byte-order mark, or else as UTF-8.
 ///
 /// # Errors
-/// It has a zero byte, or an invalid byte anywhere but in a comment of HCL.
+/// It has a zero byte, or an invalid byte.
 pub fn decode_text(bytes: &[u8]) -> Result<String, NotText> {
+    decode(bytes, |text| line_of(text, char::REPLACEMENT_CHARACTER))
+}
+
+/// As [`decode_text`], for a file in HCL or JSON. A comment may have invalid bytes, as it does if the file is in an older encoding.
+///
+/// # Errors
+/// It has a zero byte, or an invalid byte anywhere but in a comment.
+pub fn decode_hcl(bytes: &[u8]) -> Result<String, NotText> {
+    decode(bytes, |text| match from_hcl::parse(text) {
+        Ok(root) => line_of_replacement(&root),
+        Err(_) => line_of(text, char::REPLACEMENT_CHARACTER),
+    })
+}
+
+/// If the decoder has replaced invalid bytes, `damaged_line` returns the first line in which that matters.
+fn decode(bytes: &[u8], damaged_line: fn(&str) -> Option<usize>) -> Result<String, NotText> {
     let (decoded, encoding, has_invalid_bytes) = encoding_rs::UTF_8.decode(bytes);
     // In a file whose lines end in a bare CR, the first comment would hide all that follows.
     let decoded = if decoded.contains('\n') { decoded } else { decoded.replace('\r', "\n").into() };
-    let line_of = |letter| decoded.lines().position(|line| line.contains(letter)).map(|index| index + 1);
-    if let Some(line) = line_of('\0') {
+    if let Some(line) = line_of(&decoded, '\0') {
         let text =
             "this has a zero byte, so it is UTF-16 without a byte-order mark, or no text: save the file as UTF-8";
         return Err(NotText { line, text });
     }
-    if has_invalid_bytes {
-        let line = match from_hcl::parse(&decoded) {
-            Ok(root) => line_of_replacement(&root),
-            Err(_) => line_of(char::REPLACEMENT_CHARACTER),
+    if has_invalid_bytes && let Some(line) = damaged_line(&decoded) {
+        let text = if encoding == encoding_rs::UTF_8 {
+            "not UTF-8 text: the file is in an older encoding, save it as UTF-8"
+        } else {
+            "damaged UTF-16 text: the file may have been cut short, save it again as UTF-8"
         };
-        if let Some(line) = line {
-            let text = if encoding == encoding_rs::UTF_8 {
-                "not UTF-8 text: the file is in an older encoding, save it as UTF-8"
-            } else {
-                "damaged UTF-16 text: the file may have been cut short, save it again as UTF-8"
-            };
-            return Err(NotText { line, text });
-        }
+        return Err(NotText { line, text });
     }
     Ok(decoded.into_owned())
+}
+
+fn line_of(text: &str, letter: char) -> Option<usize> {
+    text.lines().position(|line| line.contains(letter)).map(|index| index + 1)
 }
 
 /// Returns the line of the first key or value in which the decoder has replaced an invalid byte.

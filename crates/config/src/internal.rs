@@ -8,7 +8,7 @@ pub use crate::{
     duration::{DurationError, parse as parse_duration},
     elsewhere::check_certificates_here,
     entries::parse_entry,
-    files::{NotText, decode_text},
+    files::{NotText, decode_hcl, decode_text},
     flags::{FLAGS, Flag, Flags, Form, parse_bool},
     nearest::distance,
     source::{Source, examine, load_with, read_with},

@@ -21,7 +21,7 @@ use serde_json::json;
 use crate::{
     api::block_on,
     config::internal::parse_entry,
-    input::file_or_stdin,
+    input::hcl_file_or_stdin,
     number::whole,
     operator::{Output, Remote},
     print,
@@ -191,7 +191,7 @@ fn query(remote: &Remote, kind: &ConfigEntryKind, filter: &str) -> ConfigEntryQu
 }
 
 fn load(file: &Path) -> Result<ConfigEntry> {
-    parse_entry(&file_or_stdin(file)?)
+    parse_entry(&hcl_file_or_stdin(file)?)
         .map_err(|fault| anyhow!("Failed to decode config entry input: {}", fault.trim_end()))
 }
 

@@ -10,25 +10,44 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use proconsul_config::internal::decode_text;
+use proconsul_config::internal::{NotText, decode_hcl, decode_text};
 
 /// Longest text that is read.
 const TEXT_BYTES_MAX: u64 = 16 << 20;
 
+/// Turns a file's bytes into text.
+type Decode = fn(&[u8]) -> Result<String, NotText>;
+
 /// Reads a file, or the standard input for `-`.
 pub(crate) fn file_or_stdin(path: &Path) -> Result<String> {
-    if path == Path::new("-") {
-        return bounded(io::stdin()).context("failed to read the standard input");
-    }
-    File::open(path).map_err(Into::into).and_then(bounded).with_context(|| format!("failed to read {}", path.display()))
+    read(path, decode_text)
+}
+
+/// As [`file_or_stdin`], for HCL, whose comments may be in an older encoding.
+pub(crate) fn hcl_file_or_stdin(path: &Path) -> Result<String> {
+    read(path, decode_hcl)
 }
 
 /// Reads the file behind `@`, or the standard input for `-`. Any other value is the text itself.
 pub(crate) fn inline_or_file(value: &str) -> Result<String> {
-    match value.strip_prefix('@').or((value == "-").then_some(value)) {
-        Some(path) => file_or_stdin(Path::new(path)),
-        None => Ok(value.to_owned()),
+    path_in(value).map_or_else(|| Ok(value.to_owned()), file_or_stdin)
+}
+
+/// As [`inline_or_file`], for HCL, whose comments may be in an older encoding.
+pub(crate) fn inline_or_hcl_file(value: &str) -> Result<String> {
+    path_in(value).map_or_else(|| Ok(value.to_owned()), hcl_file_or_stdin)
+}
+
+fn path_in(value: &str) -> Option<&Path> {
+    value.strip_prefix('@').or((value == "-").then_some(value)).map(Path::new)
+}
+
+fn read(path: &Path, decode: Decode) -> Result<String> {
+    if path == Path::new("-") {
+        return bounded(io::stdin(), decode).context("failed to read the standard input");
     }
+    let text = File::open(path).map_err(Into::into).and_then(|file| bounded(file, decode));
+    text.with_context(|| format!("failed to read {}", path.display()))
 }
 
 /// As [`inline_or_file`], for any bytes and with a limit of the caller's choice.
@@ -74,9 +93,9 @@ fn read_token() -> Result<Option<String>> {
         .transpose()
 }
 
-fn bounded(source: impl Read) -> Result<String> {
+fn bounded(source: impl Read, decode: Decode) -> Result<String> {
     let mut bytes = Vec::new();
     source.take(TEXT_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     ensure!(bytes.len() as u64 <= TEXT_BYTES_MAX, "it has more than {} MiB", TEXT_BYTES_MAX >> 20);
-    Ok(decode_text(&bytes)?)
+    Ok(decode(&bytes)?)
 }

@@ -35,7 +35,7 @@ impl ExpiryThresholds {
         let tenth = expiry.not_after.duration_since(expiry.not_before).unwrap_or_default() / 10;
         Some(match expiry.not_after.duration_since(now).unwrap_or_default() {
             left if left < critical.min(tenth) => Urgency::Critical,
-            left if left < warning.min(tenth * 3) => Urgency::Warning,
+            left if left < warning.min(expiry.renewal_margin()) => Urgency::Warning,
             _ => Urgency::None,
         })
     }
@@ -93,11 +93,15 @@ impl Expiry {
     }
 
     /// Returns true if the certificate should be replaced: it has less than 28 days left, or less than 30 % of its validity if
-    /// that is shorter. The usual issuers renew a certificate when a third of its validity is left, so by then a renewal has been missed.
+    /// that is shorter.
     pub fn soon(&self, now: SystemTime) -> bool {
-        let life = self.not_after.duration_since(self.not_before).unwrap_or_default();
-        let warn = Self::WARN_BEFORE.min(life / 10 * 3);
+        let warn = Self::WARN_BEFORE.min(self.renewal_margin());
         self.seconds_left(now) < i64::try_from(warn.as_secs()).unwrap_or(i64::MAX)
+    }
+
+    /// Returns 30 % of the validity. The usual issuers renew a certificate when a third is left, so by then a renewal has been missed.
+    fn renewal_margin(&self) -> Duration {
+        self.not_after.duration_since(self.not_before).unwrap_or_default() / 10 * 3
     }
 }
 

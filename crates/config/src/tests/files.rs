@@ -1,6 +1,6 @@
 //! Files and directories: their order, and errors in reading them.
 use super::*;
-use crate::files::decode_text;
+use crate::files::{decode_hcl, decode_text};
 
 #[test]
 fn files_are_told_apart_by_their_names() {
@@ -40,12 +40,13 @@ fn a_byte_order_mark_decides_the_encoding_and_only_a_comment_may_have_an_invalid
         assert!(error.starts_with("line 1: damaged UTF-16"), "{error}");
     }
     assert_eq!(decode_text(b"# a\rb = 1").unwrap(), "# a\nb = 1");
-    assert!(decode_text(b"# \xe4\na = 1 /* \xe4 */ // \xe4").is_ok());
+    assert!(decode_hcl(b"# \xe4\na = 1 /* \xe4 */ // \xe4").is_ok());
     for value in [&b"a = \"# \xe4\""[..], b"a \"\xe4\" {}", b"a = [{ b = \"\xe4\" }]", b"a = <<E\n# \xe4\nE\n"] {
-        let error = decode_text(&[b"# \xe4\n", value].concat()).unwrap_err().to_string();
+        let error = decode_hcl(&[b"# \xe4\n", value].concat()).unwrap_err().to_string();
         assert!(error.starts_with("line 2: not UTF-8"), "{error}");
     }
-    assert!(decode_text(b"{\"a\": \"\xe4\"}").is_err() && decode_text(b"secret\xe4").is_err());
+    assert!(decode_hcl(b"{\"a\": \"\xe4\"}").is_err());
+    assert!(decode_text(b"#secret\xe4").is_err(), "a token is no HCL, and has no comments");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 use std::{
     collections::BTreeMap,
     fs, io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Weak},
 };
 
@@ -92,7 +92,7 @@ impl Settings {
 
     /// Returns the headers of a request. While the token file is missing or empty, as during its replacement, its last token stays.
     pub(super) fn headers(&self) -> HeaderMap {
-        let in_file = self.token_file.as_ref().and_then(|file| fs::read_to_string(file).ok());
+        let in_file = self.token_file.as_ref().and_then(|file| read_token(file).ok());
         let mut headers = self.headers.lock();
         if let Some(token) = in_file.as_deref().and_then(secret_value).filter(|token| !token.is_empty()) {
             headers.insert(TOKEN_HEADER, token);
@@ -163,7 +163,7 @@ pub(super) fn without_token(text: &str, headers: &HeaderMap) -> String {
 
 fn first_headers(endpoint: &Endpoint, variable: impl Fn(&'static str) -> Option<String>) -> Result<HeaderMap, Error> {
     // The error leaves out the path, which may be a token in the wrong variable.
-    let in_file = variable("CONSUL_HTTP_TOKEN_FILE").map(fs::read_to_string).transpose();
+    let in_file = variable("CONSUL_HTTP_TOKEN_FILE").map(read_token).transpose();
     let in_file = in_file.map_err(|error| unusable("CONSUL_HTTP_TOKEN_FILE", error))?;
     let token = in_file.into_iter().chain(variable("CONSUL_HTTP_TOKEN")).find(|token| !token.trim().is_empty());
     let user = variable("CONSUL_HTTP_AUTH").map(|text| if text.contains(':') { text } else { text + ":" });
@@ -180,6 +180,14 @@ fn first_headers(endpoint: &Endpoint, variable: impl Fn(&'static str) -> Option<
         headers.insert(name, secret_value(&value).ok_or_else(|| unusable(setting, "write it as one line"))?);
     }
     Ok(headers)
+}
+
+/// Reads a token's file by its byte-order mark, or else as UTF-8.
+fn read_token(file: impl AsRef<Path>) -> io::Result<String> {
+    match encoding_rs::UTF_8.decode(&fs::read(file)?) {
+        (text, _, false) => Ok(text.into_owned()),
+        _ => Err(io::Error::other("it is not UTF-8: save it as UTF-8")),
+    }
 }
 
 fn secret_value(text: &str) -> Option<HeaderValue> {

@@ -27,7 +27,8 @@ async fn a_rotated_token_file_is_read_again_even_after_the_old_token_is_gone() {
     let shop = RawCaller::new(&datacenter, Some("shop")).await;
     let status = async || shop.status(instance.address(), "GET /", &[]).await;
 
-    fs::write(&file, &second).unwrap();
+    // Editors on Windows begin a file with a byte-order mark.
+    fs::write(&file, format!("\u{feff}{second}\r\n")).unwrap();
     datacenter.delete_token(&first).await;
     throughout("shop is served", async || status().await == Some(200)).await;
     // The agent writes this to the catalog with the token of the registration.

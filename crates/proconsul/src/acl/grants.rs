@@ -11,7 +11,7 @@ use proconsul_structs::{
 };
 
 use super::{flags::Common, policy};
-use crate::input::file_or_stdin;
+use crate::input::hcl_file_or_stdin;
 
 /// Policies and identities of a token or a role.
 #[derive(Debug, Args)]
@@ -176,7 +176,7 @@ fn templated(template_name: GoStr, template_variables: Option<AclTemplatedPolicy
 }
 
 fn from_file(file: &Path) -> Result<Vec<AclTemplatedPolicy>> {
-    from_text(&file_or_stdin(file)?)
+    from_text(&hcl_file_or_stdin(file)?)
         .with_context(|| format!("the templated policies in {} cannot be read", file.display()))
 }
 

@@ -17,7 +17,7 @@ use super::{
     ids,
     text_output::{TextOutput, joined},
 };
-use crate::{input::inline_or_file, operator::Output};
+use crate::{input::inline_or_hcl_file, operator::Output};
 
 /// Subcommands of `proconsul acl policy`.
 #[derive(Debug, Subcommand)]
@@ -110,7 +110,7 @@ async fn read(One { which, common }: &One) -> Result<AclPolicy> {
 async fn store(common: &Common, mut policy: AclPolicy, fields: &Fields) -> Result<Output> {
     assign(&mut policy.description, &fields.description);
     assign(&mut policy.datacenters, &fields.valid_datacenter);
-    assign(&mut policy.rules, &fields.rules.as_deref().map(inline_or_file).transpose()?);
+    assign(&mut policy.rules, &fields.rules.as_deref().map(inline_or_hcl_file).transpose()?);
     let (datacenter, write_request) = common.write();
     let request = AclPolicySetRequest { policy, datacenter, write_request };
     common.one(&common.remote.call::<PolicySet>(&request).await?, describe)

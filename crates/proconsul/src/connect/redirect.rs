@@ -187,8 +187,9 @@ fn user(text: &str) -> Result<Range> {
     let is_name = text.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.@$".contains(&byte));
     ensure!(is_name, "{text:?} is neither a user ID nor a user's name");
-    let found = Command::new("id").args(["-u", text]).output().context("failed to run `id`: give the user's ID")?;
-    let id = Range::users(String::from_utf8_lossy(&found.stdout).trim()).filter(|_| found.status.success());
+    let found = nix::unistd::User::from_name(text);
+    let found = found.with_context(|| format!("failed to look up the user {text:?}: give the user's ID"))?;
+    let id = found.and_then(|user| Range::users(&user.uid.to_string()));
     id.with_context(|| format!("there is no user {text:?}: give the user's ID"))
 }
 

@@ -13,7 +13,7 @@ use self::definition::{full_name, json_of};
 use super::output::line;
 use crate::{
     api::{QueryFlags, Request},
-    input::file_or_stdin,
+    input::hcl_file_or_stdin,
     print,
 };
 
@@ -108,7 +108,7 @@ impl Definition {
 }
 
 fn load(file: &str) -> Result<Resource> {
-    file_or_stdin(Path::new(file))
+    hcl_file_or_stdin(Path::new(file))
         .and_then(|text| definition::parse(&text))
         .context("Failed to decode resource from input file")
 }

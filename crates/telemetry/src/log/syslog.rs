@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
 };
 
-use chrono::{Local, TimeZone};
+use jiff::{Timestamp, tz::TimeZone};
 use time::{OffsetDateTime, UtcOffset};
 use tracing::Level;
 
@@ -27,7 +27,8 @@ pub(super) fn facility(name: &str) -> Option<u8> {
 /// Converts a time to the zone of `TZ` or of the system. A header has no field for the zone, so a daemon reads it as local time
 /// (RFC 3164, section 4.1.2).
 pub(super) fn local(time: OffsetDateTime) -> OffsetDateTime {
-    let seconds = Local.timestamp_opt(time.unix_timestamp(), 0).single().map(|local| local.offset().local_minus_utc());
+    let seconds =
+        Timestamp::from_second(time.unix_timestamp()).ok().map(|at| TimeZone::system().to_offset(at).seconds());
     seconds.and_then(|seconds| time.checked_to_offset(UtcOffset::from_whole_seconds(seconds).ok()?)).unwrap_or(time)
 }
 

@@ -62,7 +62,10 @@ fn sessions_outlive_a_reload_that_changes_nothing_and_none_that_changes_cas() {
         dials(Incoming::TypeByte).both();
         lab.write("ca.pem", &Lab::new().ca.cert_pem);
         tls.reload().expect("another CA");
-        assert!(matches!(dials(Incoming::TypeByte).server, Err(Error::InvalidCertificate(_))), "the session is not enough");
+        assert!(
+            matches!(dials(Incoming::TypeByte).server, Err(Error::InvalidCertificate(_))),
+            "the session is not enough"
+        );
     }
 }
 

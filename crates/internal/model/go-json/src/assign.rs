@@ -321,8 +321,11 @@ fn time(json: &Json<'_>) -> Result<Value, String> {
     Ok(Value::Str(binary[..length].into()))
 }
 
-/// Decodes base64, in which line breaks do not count. The error is the offset that Go reports.
-fn decode_base64(text: &str) -> Result<Vec<u8>, usize> {
+/// Decodes base64, in which line breaks do not count.
+///
+/// # Errors
+/// The offset at which the text stops being base64, as Go reports it.
+pub fn decode_base64(text: &str) -> Result<Vec<u8>, usize> {
     BASE64.decode(text).or_else(|_| BASE64.decode(text.replace(['\r', '\n'], ""))).map_err(|error| {
         let is_foreign = |byte: u8| !(byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte));
         text.bytes().position(is_foreign).unwrap_or(match error {

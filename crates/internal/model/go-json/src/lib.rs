@@ -14,6 +14,7 @@ mod text; // strings, numbers and indentation
 mod tokens; // the syntax of msgpack
 mod transcode; // from the wire to JSON
 
+pub use assign::decode_base64;
 pub use body::{BodyError, parse, to_wire, untyped_object, untyped_value};
 pub use client::ClientRules;
 pub use document::{Document, EncodeError, Style, raw};

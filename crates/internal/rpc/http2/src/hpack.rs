@@ -9,6 +9,7 @@ mod table; // the static and the dynamic table
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use super::frame::{ErrorCode, Violation};
+pub use huffman::decode as decode_huffman;
 use table::Table;
 
 /// Size of the peer's dynamic table at most, and initial size of both tables: the protocol's default.
@@ -59,14 +60,33 @@ pub struct Decoder {
 impl Decoder {
     /// Decodes a whole block, and passes each name and value to `sink`.
     /// After an error the decoder is out of step with the peer, and the connection must close.
+    #[inline]
     pub fn decode(
         &mut self,
+        block: &[u8],
+        sink: &mut impl FnMut(&[u8], &[u8]) -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        self.decode_within(TABLE_BYTES, block, sink)
+    }
+
+    /// As [`decode`](Self::decode), for a captured connection, whose receiver may have allowed a table of up to 64 KiB.
+    pub fn decode_captured(
+        &mut self,
+        block: &[u8],
+        sink: &mut impl FnMut(&[u8], &[u8]) -> Result<(), Violation>,
+    ) -> Result<(), Violation> {
+        self.decode_within(table::BYTES_MAX, block, sink)
+    }
+
+    fn decode_within(
+        &mut self,
+        table_bytes_max: usize,
         mut block: &[u8],
         sink: &mut impl FnMut(&[u8], &[u8]) -> Result<(), Violation>,
     ) -> Result<(), Violation> {
         // Changes of the table's size come before the first field.
         while let [0x20..0x40, ..] = block {
-            let size = integer(&mut block, 0x1f).filter(|size| *size <= TABLE_BYTES).ok_or(INVALID)?;
+            let size = integer(&mut block, 0x1f).filter(|size| *size <= table_bytes_max).ok_or(INVALID)?;
             self.table.resize(size);
         }
         let mut name_buffer = Vec::new();

@@ -164,7 +164,13 @@ async fn a_layer_of_both_systems_that_may_have_forwarded_the_call_does_not_refus
             }
         })
     });
-    let methods = [("Shop.Order", true), ("Shop.Reorder", true), ("Shop.Missing", false), ("Shop.Secret", false), ("Shop.Vault", false)];
+    let methods = [
+        ("Shop.Order", true),
+        ("Shop.Reorder", true),
+        ("Shop.Missing", false),
+        ("Shop.Secret", false),
+        ("Shop.Vault", false),
+    ];
     let with_method = |builder: ServerBuilder, (name, _)| builder.service(Method::once(name, async |_, _: u8| Ok(())));
     let follower = methods.into_iter().fold(builder(), with_method).layer(forward).in_memory().await.unwrap();
     let client = follower.client().await.unwrap();

@@ -116,7 +116,7 @@ impl Ownership {
             if text.is_empty() { Ok(None) } else { parse(text).map(Some).ok_or_else(invalid) }
         };
         Ok(Self {
-            user: field("user", &permissions.user, "a numeric ID, or a name from /etc/passwd", user_id)?,
+            user: field("user", &permissions.user, "a numeric ID, or the name of a user", user_id)?,
             group: field("group", &permissions.group, "a numeric ID", |text| text.parse().ok())?,
             mode: field("mode", &permissions.mode, "an octal number such as \"0660\"", |text| {
                 u32::from_str_radix(text, 8).ok()
@@ -126,9 +126,5 @@ impl Ownership {
 }
 
 fn user_id(user: &str) -> Option<u32> {
-    user.parse().ok().or_else(|| {
-        let users = fs::read_to_string("/etc/passwd").ok()?;
-        let fields = users.lines().find_map(|line| line.strip_prefix(user)?.strip_prefix(':'))?;
-        fields.split(':').nth(1)?.parse().ok()
-    })
+    user.parse().ok().or_else(|| Some(nix::unistd::User::from_name(user).ok()??.uid.as_raw()))
 }

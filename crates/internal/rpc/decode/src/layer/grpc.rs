@@ -180,19 +180,7 @@ impl Values {
 
 /// Decodes a status message in a header, in which gRPC escapes unprintable bytes as `%0a`.
 fn unescaped(text: &str) -> String {
-    let mut bytes = text.bytes();
-    let mut plain = Vec::with_capacity(text.len());
-    while let Some(byte) = bytes.next() {
-        let escaped = (byte == b'%').then(|| {
-            let mut ahead = bytes.clone();
-            let digits = [ahead.next()?, ahead.next()?];
-            let value = u8::from_str_radix(std::str::from_utf8(&digits).ok()?, 16).ok()?;
-            bytes = ahead;
-            Some(value)
-        });
-        plain.push(escaped.flatten().unwrap_or(byte));
-    }
-    String::from_utf8_lossy(&plain).into_owned()
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use loona_hpack::Decoder as Hpack;
+use proconsul_http2::hpack;
 
 use crate::{
     Direction, EventKind, Http2Kind,
@@ -16,9 +16,6 @@ use crate::{
 
 /// Largest block of headers that is assembled from frames.
 pub const HEADER_BLOCK_BYTES_MAX: usize = 256 * 1024;
-
-/// Largest HPACK table that a peer may use. The default is 4 KiB, which gRPC's peers do not change.
-const HEADER_TABLE_BYTES_MAX: usize = 64 * 1024;
 
 const PREFACE: &[u8] = proconsul_mux::internal::HTTP2_PREFACE;
 const FRAME_HEADER_BYTES: usize = 9;
@@ -49,7 +46,7 @@ struct Half {
     frame: Option<Frame>,
     /// The preface is expected.
     preface: bool,
-    hpack: Hpack<'static>,
+    hpack: hpack::Decoder,
     /// The HPACK table equals the peers' one. It does not if the beginning of the connection is missing.
     headers: bool,
     /// An incomplete block of headers.
@@ -73,9 +70,7 @@ struct Block {
 
 impl Half {
     fn new(preface: bool, headers: bool) -> Self {
-        let mut hpack = Hpack::new();
-        hpack.set_max_allowed_table_size(HEADER_TABLE_BYTES_MAX);
-        Self { held: Values::default(), frame: None, preface, hpack, headers, block: None }
+        Self { held: Values::default(), frame: None, preface, hpack: hpack::Decoder::default(), headers, block: None }
     }
 }
 
@@ -217,16 +212,17 @@ impl Http2 {
             return Ok(());
         }
         let mut fields = Vec::new();
-        let read = half.hpack.decode_with_cb(&block.bytes, |name, value| {
+        let read = half.hpack.decode_captured(&block.bytes, &mut |name, value| {
             // Only some headers are kept: by HPACK, a small block may expand to very many.
-            if let Some(field) = Field::of(&name, &value, &fields) {
+            if let Some(field) = Field::of(name, value, &fields) {
                 fields.push(field);
             }
+            Ok(())
         });
         if let Err(error) = read {
             // Without the connection's beginning, the HPACK table is unknown. Frames and messages can still be decoded.
             if half.headers {
-                return Err(format!("headers that cannot be read: {error:?}"));
+                return Err(format!("headers that cannot be read: {}", error.reason));
             }
         }
         let Block { stream, ends_stream, .. } = block;

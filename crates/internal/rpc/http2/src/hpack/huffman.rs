@@ -62,7 +62,7 @@ static CODE: Code = {
 };
 
 /// Appends the decoded string to `text`. `None`: it contains the end-of-string symbol, or its padding is invalid.
-pub(super) fn decode(mut coded: &[u8], text: &mut Vec<u8>) -> Option<()> {
+pub fn decode(mut coded: &[u8], text: &mut Vec<u8>) -> Option<()> {
     text.reserve(coded.len() * 8 / SHORTEST_BITS);
     // The highest `held` bits of `window` are the next bits of the string, and the others are zero.
     let (mut window, mut held) = (0u64, 0);

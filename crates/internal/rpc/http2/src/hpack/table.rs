@@ -5,6 +5,9 @@ use std::collections::VecDeque;
 
 use super::{FIELD_OVERHEAD_BYTES, TABLE_BYTES};
 
+/// Largest size of a table. Its text is shorter by at least one entry's overhead, so positions and lengths fit 16 bits.
+pub(super) const BYTES_MAX: usize = 1 << 16;
+
 /// Dynamic table. All names and values share one buffer, so the table takes no more memory than about its nominal size.
 #[derive(Debug)]
 pub(super) struct Table {
@@ -14,7 +17,7 @@ pub(super) struct Table {
     entries: VecDeque<Entry>,
     /// Bytes that have been evicted from `text`, modulo 65,536.
     evicted: u16,
-    /// Current limit of the table's size, at most [`TABLE_BYTES`].
+    /// Current limit of the table's size, at most [`BYTES_MAX`].
     bytes_max: usize,
 }
 

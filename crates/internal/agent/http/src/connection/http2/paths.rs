@@ -6,7 +6,7 @@
 //! Source: RFC 9113, section 6.2, and RFC 7541.
 use std::collections::VecDeque;
 
-use loona_hpack::{encoder::encode_integer, huffman::HuffmanDecoder};
+use proconsul_http2::hpack::{decode_huffman, put_string};
 
 use crate::connection::head::escape_target;
 
@@ -169,13 +169,15 @@ impl Table {
                 output.push(0);
                 output.extend_from_slice(string(block)?.0);
             }
-            index @ 1..=STATIC_ENTRIES => output.extend(encode_integer(index, 4)),
+            // The index has a prefix of four bits, and the static table is so short that one more byte always suffices.
+            index @ 1..15 => output.push(index as u8),
+            index @ 15..=STATIC_ENTRIES => output.extend([15, index as u8 - 15]),
             index => output.extend_from_slice(self.get(index).map(|entry| &entry.literal[..entry.name_bytes])?),
         }
         let name_bytes = output.len() - start;
         let (encoded, text) = string(block)?;
         match PATH_NAMES.contains(&&output[start..]).then(|| escaped(text, encoded[0] >= 0x80)).flatten() {
-            Some(path) => output.extend(encode_integer(path.len(), 7).into_iter().chain(path)),
+            Some(path) => put_string(output, &path),
             None => output.extend_from_slice(encoded),
         }
         if is_added {
@@ -200,7 +202,11 @@ fn escaped(text: &[u8], is_huffman: bool) -> Option<Vec<u8>> {
     match is_huffman {
         _ if text.len() > PATH_BYTES_MAX => None,
         true if has_only_common_codes(text) => None,
-        true => escape_target(&HuffmanDecoder::new().decode(text).ok()?),
+        true => {
+            let mut plain = Vec::new();
+            decode_huffman(text, &mut plain)?;
+            escape_target(&plain)
+        }
         false => escape_target(text),
     }
 }
@@ -303,7 +309,7 @@ mod tests {
     #[test]
     fn a_block_is_limited_as_it_arrives_and_as_it_expands() {
         let endless = [frame(HEADERS, 0, b""), frame(CONTINUATION, 0, b"").repeat(1 << 17)].concat();
-        let large_entry = [&b"\x41"[..], &encode_integer(4000, 7), &[b'a'; 4000]].concat();
+        let large_entry = [&b"\x41"[..], &loona_hpack::encoder::encode_integer(4000, 7), &[b'a'; 4000]].concat();
         let expanding = frame(HEADERS, END_HEADERS, &[large_entry, vec![0xbe; 1000]].concat());
         let interrupted = [frame(HEADERS, 0, b""), frame(0, 0, b"")].concat();
         for input in [endless, expanding, interrupted] {

@@ -5,6 +5,7 @@ use base64::{
     Engine,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
+use pem::{EncodeConfig, LineEnding, Pem};
 use proconsul_entries::key_servers::{needs_system_roots, own_ca};
 use proconsul_envoy::{
     cluster::{
@@ -32,15 +33,12 @@ use crate::translate::{
 /// Longest time for which a new listener may wait for remote keys, in milliseconds. Until then the old intentions stay in force.
 const KEYS_WAIT_MS_MAX: i64 = 2000;
 
-/// Bytes that one line of PEM encodes.
-const PEM_LINE_BYTES: usize = 48;
-
 /// The system's roots as PEM, which are read when a provider first needs them. Envoy has no default roots, and a path on this node may not
 /// exist beside the proxy. A certificate that cannot be parsed is left out, because Envoy would reject all of them.
 static SYSTEM_ROOTS: LazyLock<String> = LazyLock::new(|| {
     let roots = proconsul_agent::system_roots().into_iter().filter(|der| parse_x509_certificate(der).is_ok());
-    let lines = |der: &[u8]| der.chunks(PEM_LINE_BYTES).map(|line| STANDARD.encode(line) + "\n").collect::<String>();
-    roots.map(|der| ["-----BEGIN CERTIFICATE-----\n", &lines(&der), "-----END CERTIFICATE-----\n"].concat()).collect()
+    let lines = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    roots.map(|der| pem::encode_config(&Pem::new("CERTIFICATE", &*der), lines)).collect()
 });
 
 /// Returns a sidecar's clusters for the providers with a remote key set, whether or not an intention names them.

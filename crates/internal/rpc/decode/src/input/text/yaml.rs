@@ -3,53 +3,58 @@
 use std::{net::SocketAddr, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use yaml_rust2::parser::{Event, Parser};
 
 use super::section::{Origin, Piece, Section};
 
 /// Reads all conversations.
 ///
+/// It reads YAML's events and builds no document, because several conversations repeat their keys, which a document does not allow.
+///
 /// # Errors
-/// Names the line that is no base64.
+/// Names the line that is no YAML, or no base64.
 pub(super) fn read(text: &str) -> Result<Vec<Section>, String> {
-    let mut sections = vec![Section { followed: true, ..Section::default() }];
+    let followed = || Section { followed: true, ..Section::default() };
+    let (mut sections, mut section) = (Vec::new(), followed());
     // Facts about the next piece, or about a peer.
-    let (mut party, mut host, mut at) = (0, "", None);
-    let mut within = false;
-    for (number, line) in text.lines().enumerate() {
-        let line = line.trim().trim_start_matches("- ");
-        let line = if line.starts_with('#') { "" } else { line };
-        let Some(section) = sections.last_mut() else { break };
-        let Some((key, value)) = line.split_once(':') else {
-            if let Some(piece) = section.pieces.last_mut().filter(|_| within) {
-                let bytes = BASE64_STANDARD.decode(line).map_err(|_| format!("line {} is no base64", number + 1))?;
-                piece.bytes.extend(bytes);
+    let (mut party, mut host, mut at) = (0, String::new(), None);
+    // The key whose value comes next.
+    let mut pending: Option<String> = None;
+    let mut parser = Parser::new_from_str(text);
+    loop {
+        let (event, place) = parser.next_token().map_err(|error| {
+            format!("it is not valid YAML: {error}; export it again, or print it with tshark's option -q")
+        })?;
+        let (key, value) = match (pending.take(), event) {
+            (_, Event::StreamEnd) => break,
+            (Some(key), Event::Scalar(value, ..)) => (key, value),
+            (None, Event::Scalar(key, ..)) => {
+                if key == "peers" && !section.pieces.is_empty() {
+                    sections.push(std::mem::replace(&mut section, followed()));
+                }
+                pending = Some(key);
+                continue;
             }
-            continue;
+            _ => continue,
         };
-        within = false;
-        let value = value.trim();
-        match key {
-            "peers" if !section.pieces.is_empty() => {
-                sections.push(Section { followed: true, ..Section::default() });
-            }
+        let piece = |party| {
+            let bytes = BASE64_STANDARD.decode(value.split_ascii_whitespace().collect::<String>());
+            let bytes = bytes.map_err(|_| format!("line {} is no base64", place.line()))?;
+            Ok::<_, String>(Piece { at, by: Origin::Party(party), bytes })
+        };
+        match key.as_str() {
             "peer" => party = usize::from(value == "1"),
-            "host" => host = value.trim_matches('"'),
-            "port" => section.peers[party] = address(host, value),
+            "host" => host = value,
+            "port" => section.peers[party] = address(&host, &value),
             "timestamp" => at = value.parse().ok().and_then(|at| Duration::try_from_secs_f64(at).ok()),
-            _ => {
-                let Some(content) = value.strip_prefix("!!binary") else { continue };
-                // An older form has the peer in the name: `peer1_0`.
-                let by = match key.strip_prefix("peer").and_then(|name| name.split_once('_')) {
-                    Some((peer, _)) => Origin::Party(usize::from(peer == "1")),
-                    None => Origin::Party(party),
-                };
-                let content = content.trim().trim_start_matches(['|', '>', '-', '+']).trim_matches('"');
-                let bytes = BASE64_STANDARD.decode(content).map_err(|_| format!("line {} is no base64", number + 1))?;
-                section.pieces.push(Piece { at, by, bytes });
-                within = true;
-            }
+            "data" => section.pieces.push(piece(party)?),
+            // An older form has the peer in the key, as in `peer1_0`.
+            key if key.starts_with("peer0_") => section.pieces.push(piece(0)?),
+            key if key.starts_with("peer1_") => section.pieces.push(piece(1)?),
+            _ => {}
         }
     }
+    sections.push(section);
     Ok(sections)
 }
 

@@ -1,5 +1,4 @@
 //! `Internal.KeyringOperation`.
-mod key; // keys in base64
 mod pools; // asks the members of gossip pools
 
 use std::collections::BTreeMap;
@@ -61,7 +60,10 @@ fn stays_here(request: &KeyringRequest) -> bool {
 
 /// Key to install, use or remove; empty for a list. The error is the offset at which the key stops being base64.
 fn key_of(request: &KeyringRequest) -> Result<Vec<u8>, usize> {
-    if request.operation == KeyringOp::List { Ok(Vec::new()) } else { key::decode(request.key.reveal()) }
+    if request.operation == KeyringOp::List {
+        return Ok(Vec::new());
+    }
+    proconsul_go_json::decode_base64(&String::from_utf8_lossy(request.key.reveal()))
 }
 
 /// Reply of a pool whose only node reports that it has no keyring.
