@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from statistics import median
+from statistics import median, quantiles
 
 from faults.lab import Failure, wait_for
 from faults.lab.agents import Agent
@@ -81,10 +81,21 @@ def replies_through_a_congested_link(programs: Programs) -> Verdict:
 
 
 def clients_all_connect(programs: Programs) -> Verdict:
-    """150 gRPC clients with TLS connect at once through a link of 256 kbit/s, as after a restart."""
-    pair = programs.pair(Rig(Shape(60, 32e3, 1000)), "grpc", tls=True)
-    calls = [pair.begin(client=client) for client in range(150)]
-    return _all_succeed([call.outcome(deadline=30) for call in calls])
+    """150 gRPC clients with TLS connect at once through a link of 256 kbit/s, as after a restart.
+
+    Every call succeeds, and nine in ten take at most 1.25 times as long as tonic's do on the same link.
+    """
+    rig = Rig(Shape(60, 32e3, 1000))
+
+    def connect_all(system: str) -> list[Outcome]:
+        pair = programs.pair(rig, system, tls=True)
+        calls = [pair.begin(client=client) for client in range(150)]
+        return [call.outcome() for call in calls]
+
+    ours, tonics = connect_all("grpc"), connect_all("tonic")
+    our_p90, tonics_p90 = (quantiles((call.seconds for call in calls), n=10)[-1] for calls in (ours, tonics))
+    succeed, seen = _all_succeed(ours)
+    return succeed and our_p90 <= 1.25 * tonics_p90, f"p90 is {our_p90:.1f} s, and tonic's {tonics_p90:.1f} s; {seen}"
 
 
 def reply_survives_narrowing(programs: Programs) -> Verdict:
