@@ -5,7 +5,7 @@
 extern crate syn2 as syn;
 
 mod affected; // the tests that a change can reach
-mod bench; // our server compared with Consul and with the Go floor server
+mod bench; // our server compared with Consul
 mod ci; // the steps of the build machine
 mod cluster; // three servers to play with
 mod codegen; // Rust from .proto files
@@ -47,7 +47,7 @@ const COMMANDS: &[Command] = &[
     command("test", "all cross-crate tests: recorded behaviour, fuzz corpora", cross::run),
     command("affected", "only the tests that the changed files can reach", affected::run),
     command("interop", "Go peers made of HashiCorp's modules against proconsul, and the reverse", interop::run),
-    command("bench", "proconsul beside Consul or a minimal Go server, as tables", bench::run),
+    command("bench", "proconsul beside Consul, as tables", bench::run),
     command("cluster", "up: three servers on the loopback, to play with", cluster::run),
     command("package", "package every crate; check the libraries and run the greeter from the archives", package::run),
     command("dist", "an archive and a Debian package of the release binary", dist::run),

@@ -1,4 +1,4 @@
-//! `--report` and `--only datacenter`: whole servers beside Consul, measured by Go programs that start the servers themselves.
+//! Runs the parts of the report. Each is a Go program that starts the servers itself.
 //!
 //! Each program prints markdown, which goes straight to the standard output. The report is the source of `docs/performance.md`.
 
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{Options, table};
+use super::{Options, machine};
 use crate::interop::go::Go;
 use crate::interop::servers::{Profile, build_proconsul, workspace_root};
 use crate::run::succeed;
@@ -114,18 +114,18 @@ fn module() -> PathBuf {
 /// Describes the run: date, commit, versions and machine.
 fn head(ours: &Path, consul: Option<&Path>, quick: bool) -> Result<String> {
     let version = |binary: &Path| {
-        let line = table::first_line(Command::new(binary).arg("--version"));
+        let line = machine::first_line(Command::new(binary).arg("--version"));
         line.with_context(|| format!("{} does not print its version", binary.display()))
     };
     let versions = [ours].into_iter().chain(consul).map(version).collect::<Result<Vec<_>>>()?.join(" and ");
-    let system = table::first_line(Command::new("uname").arg("-sr")).unwrap_or_else(|| std::env::consts::OS.to_owned());
+    let system = machine::first_line(Command::new("uname").arg("-sr")).unwrap_or_else(|| std::env::consts::OS.to_owned());
     let memory = memory_gib().map(|gib| format!(", {gib:.0} GiB of memory")).unwrap_or_default();
     let warning = if quick { "\n**A quick run:** the loads are smaller than their names say.\n" } else { "" };
     Ok(format!(
         "Measured on {} at commit `{}`: {versions}.\nMachine: {}{memory}, {system}.\n{warning}",
-        table::date()?,
-        table::commit(),
-        table::machine(),
+        machine::date()?,
+        machine::commit(),
+        machine::machine(),
     ))
 }
 

@@ -17,8 +17,8 @@ const EXCERPTS: [(&str, &str); 2] = [
 const SELF_CONTAINED: [&str; 8] =
     ["balancer", "failover", "from_tonic", "hello", "jobs", "own_rpc_system", "plugin", "whole_server"];
 
-/// Examples that are tools of the project's own tests and benchmarks, and no part of the manual.
-const TEST_TOOLS: [&str; 4] = ["bad_input", "directory_memory", "pool_load", "wire_samples"];
+/// Examples that are tools of the project's own tests, and no part of the manual.
+const TEST_TOOLS: [&str; 2] = ["bad_input", "wire_samples"];
 
 /// Returns the programs of the commit. `members` say which crates are supported, and which features they have.
 ///

@@ -18,9 +18,6 @@ pub(crate) struct Go;
 pub(crate) struct Peers {
     pub(crate) client: PathBuf,
     pub(crate) server: PathBuf,
-    pub(crate) load: PathBuf,
-    /// Caller of servers through a pool with the rules of Consul's agents.
-    pub(crate) pool: PathBuf,
     /// Clients of a cluster whose servers are restarted.
     pub(crate) rolling: PathBuf,
     pub(crate) structs: PathBuf,
@@ -55,8 +52,6 @@ impl Go {
             "./cmd/client",
             "./cmd/greeter",
             "./cmd/server",
-            "./cmd/load",
-            "./cmd/pool",
             "./cmd/rolling",
             "./cmd/serfpeer",
             "./cmd/structs",
@@ -68,8 +63,6 @@ impl Go {
         Ok(Peers {
             client: program("client"),
             server: program("server"),
-            load: program("load"),
-            pool: program("pool"),
             rolling: program("rolling"),
             structs: program("structs"),
             serfpeer: program("serfpeer"),

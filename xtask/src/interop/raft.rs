@@ -16,7 +16,7 @@ const NAME: &str = "raft";
 const EXAMPLE: &str = "kv_server";
 
 /// Returns the driver's arguments for `--only raft` or `--only raft/PART,PART`; `None` for any other value.
-pub(crate) fn selection(only: &str) -> Option<Vec<&str>> {
+pub(super) fn selection(only: &str) -> Option<Vec<&str>> {
     match only.strip_prefix(NAME)? {
         "" => Some(Vec::new()),
         parts => Some(vec!["-only", parts.strip_prefix('/')?]),
@@ -40,20 +40,9 @@ impl Mixed {
     /// Checks the clusters under faults.
     pub(super) fn check(&self, selection: &[&str]) -> Result<()> {
         heading("proconsul's Raft servers in clusters with hashicorp/raft");
-        let mut driver = driver(&self.bin, "mixed", &self.ours);
+        let mut driver = driver(&self.bin, &self.ours);
         succeed(logged(driver.args(selection))).context("clusters of Go and Rust servers")
     }
-}
-
-/// Measures a cluster of each kind, and prints the table. `ours` is the example, if it is built already.
-pub(crate) fn bench(go: &Go, ours: Option<&Path>, selection: &[&str], rounds: usize, quick: bool) -> Result<()> {
-    let ours = ours.map_or_else(|| servers::build_example("proconsul-raft", EXAMPLE), |path| Ok(path.into()))?;
-    // The temporary folder may be in memory, where fsync costs nothing.
-    let data = workspace_root().join("target/tmp");
-    std::fs::create_dir_all(&data).with_context(|| format!("making {}", data.display()))?;
-    let mut driver = driver(&build_go(go)?, "bench", &ours);
-    driver.arg("-dir").arg(data).args(["-rounds", &rounds.to_string()]).args(quick.then_some("-quick"));
-    succeed(driver.args(selection))
 }
 
 /// Builds the driver and the Go server, and returns their folder.
@@ -64,8 +53,8 @@ fn build_go(go: &Go) -> Result<PathBuf> {
     Ok(bin)
 }
 
-fn driver(bin: &Path, command: &str, ours: &Path) -> Command {
+fn driver(bin: &Path, ours: &Path) -> Command {
     let mut driver = Command::new(bin.join("raftdriver"));
-    driver.args([command, "-go"]).arg(bin.join("raftserver")).arg("-rust").arg(ours);
+    driver.args(["mixed", "-go"]).arg(bin.join("raftserver")).arg("-rust").arg(ours);
     driver
 }

@@ -1,14 +1,14 @@
 //! Server processes for tests and measurements. Dropping a [`Server`] kills its process.
 
 use std::fmt;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{BufRead, BufReader, Read};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 use super::lanes;
@@ -24,9 +24,6 @@ pub(crate) const GO_GREETER_VAR: &str = "PROCONSUL_GO_GREETER";
 
 /// Environment variable with the path of grpc-go's interoperability peer, for the Rust tests.
 pub(crate) const GO_CONFORMANCE_VAR: &str = "PROCONSUL_GO_CONFORMANCE";
-
-/// Longest time for a Consul agent to become leader.
-const CONSUL_START_LIMIT: Duration = Duration::from_secs(30);
 
 /// Cargo profile that our server is built in.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -94,11 +91,6 @@ pub(crate) fn build_proconsul(profile: Profile) -> Result<PathBuf> {
         &["--package=proconsul", "--features=proconsul/otlp"]
     };
     build(&[scope, &["--bin", "proconsul"]].concat(), "proconsul", profile)
-}
-
-/// Builds a crate's example in the release profile and returns the path of its binary.
-pub(crate) fn build_example(package: &str, example: &str) -> Result<PathBuf> {
-    build(&["-p", package, "--example", example], example, Profile::Release)
 }
 
 /// Runs `cargo build` with the arguments in `what`, and returns the path of the binary named `target`.
@@ -191,50 +183,10 @@ impl Server {
 
     /// Starts the Go server on a free loopback port.
     pub(crate) fn start_floor(binary: &Path) -> Result<Self> {
-        Self::start_floor_with(binary, &[])
-    }
-
-    /// Starts the Go server with further arguments. Relative paths in `more` start at `tests/golden`.
-    pub(crate) fn start_floor_with(binary: &Path, more: &[&str]) -> Result<Self> {
-        let args = [&["-addr", "127.0.0.1:0", "-grpc-addr", "127.0.0.1:0"], more].concat();
+        let args = ["-addr", "127.0.0.1:0", "-grpc-addr", "127.0.0.1:0"];
         Self::start(binary, &args, |line| {
             let (addr, grpc) = line.strip_prefix("listening ")?.split_once(" grpc ")?;
             Some(Listening { addr: addr.to_owned(), grpc: grpc.to_owned(), grpc_tls: String::new() })
-        })
-    }
-
-    /// Starts a Consul agent in its development mode, and waits until it leads.
-    pub(crate) fn start_consul(binary: &Path, more: &[&str]) -> Result<Self> {
-        let [server, http, serf] = free_ports()?.map(|port| port.to_string());
-        let args = [
-            ["-server-port", &server],
-            ["-http-port", &http],
-            ["-serf-lan-port", &serf],
-            ["-serf-wan-port", "-1"],
-            ["-dns-port", "-1"],
-            ["-grpc-port", "-1"],
-            ["-grpc-tls-port", "-1"],
-            ["-bind", "127.0.0.1"],
-            ["-log-level", "err"],
-            ["-hcl", "disable_update_check = true"],
-        ];
-        let args = [&["agent", "-dev"], args.as_flattened(), more].concat();
-        let addr = format!("127.0.0.1:{server}");
-        let listening = |_: &str| Some(Listening { addr: addr.clone(), ..Listening::default() });
-        let consul = Self::start(binary, &args, listening)?;
-        let end = Instant::now() + CONSUL_START_LIMIT;
-        while !leads(&format!("127.0.0.1:{http}")).unwrap_or_default() {
-            ensure!(Instant::now() < end, "Consul does not lead {CONSUL_START_LIMIT:?} after its start");
-            thread::sleep(Duration::from_millis(20));
-        }
-        Ok(consul)
-    }
-
-    /// Starts a server whose only port is for gRPC.
-    pub(crate) fn start_bare(binary: &Path) -> Result<Self> {
-        Self::start(binary, &[], |line| {
-            let addr = line.strip_prefix("listening ")?.to_owned();
-            Some(Listening { grpc: addr.clone(), addr, grpc_tls: String::new() })
         })
     }
 
@@ -316,24 +268,4 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// Ports of the loopback that nobody listens on.
-fn free_ports() -> Result<[u16; 3]> {
-    let mut listeners = Vec::new(); // all at once, so that no two are alike
-    for _ in 0..3 {
-        listeners.push(TcpListener::bind("127.0.0.1:0")?);
-    }
-    let ports = listeners.iter().map(|listener| Ok(listener.local_addr()?.port())).collect::<Result<Vec<_>>>()?;
-    ports.try_into().map_err(|_| anyhow!("there are three"))
-}
-
-/// Asks a Consul's HTTP port whether there is a leader.
-fn leads(http: &str) -> Result<bool> {
-    let mut tcp = TcpStream::connect(http)?;
-    tcp.set_read_timeout(Some(Duration::from_secs(1)))?;
-    tcp.write_all(b"GET /v1/status/leader HTTP/1.0\r\n\r\n")?;
-    let mut answer = String::new();
-    tcp.read_to_string(&mut answer)?;
-    Ok(answer.starts_with("HTTP/1.0 200") && answer.contains("\"127.0.0.1:"))
 }

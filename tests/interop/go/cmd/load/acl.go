@@ -8,9 +8,6 @@ import (
 	"proconsul.test/interop/peer"
 )
 
-// tokensPerPolicy is the number of tokens that share a policy of their own in the scenario tokens.
-const tokensPerPolicy = 10
-
 // otherRules is the number of further keys, and of further services, that the common policy has rules for.
 const otherRules = 25
 
@@ -70,49 +67,4 @@ func workerToken(o options) (string, error) {
 	m := manager{Caller: w, token: o.management}
 	token := m.newToken(m.policy("", commonRules("write")), m.ownPolicy(0))
 	return token, m.err
-}
-
-// tokens makes so many tokens and uses each. Then it changes the policy that all have, and uses each again.
-func tokens(o options, r *result) error {
-	w, err := writer(o)
-	if err != nil {
-		return err
-	}
-	defer w.Close()
-	m := manager{Caller: w, token: o.management}
-	before := settled(o.pid, 0)
-	common, own := m.policy("", commonRules("deny")), ""
-	secrets := make([]string, o.units)
-	for i := range secrets {
-		if i%tokensPerPolicy == 0 {
-			own = m.ownPolicy(i)
-		}
-		secrets[i] = m.newToken(common, own)
-	}
-	if m.err != nil {
-		return m.err
-	}
-	read := func(key string, secrets []string) error {
-		request := peer.Get(key, 0, 0)
-		for _, request.Token = range secrets {
-			if err := w.Call("KVS.Get", request, nil); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	if err := read("team-0/key", secrets); err != nil {
-		return err
-	}
-	r.Units, r.RSSUnit = o.units, float64(settled(o.pid, o.settle)-before)/float64(o.units)
-	window := open(0, o.pid)
-	m.policy(common, commonRules("read"))
-	// Only the new rules allow this key.
-	if err := read(smallKey, secrets[:1]); err != nil {
-		return err
-	}
-	r.FirstMs = time.Since(window.at).Seconds() * 1000
-	err = read(smallKey, secrets[1:])
-	window.close(int64(o.units), r)
-	return err
 }

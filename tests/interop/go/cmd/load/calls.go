@@ -66,9 +66,7 @@ func prepare(o options) error {
 		args := peer.Put(smallKey, smallValue)
 		args.Token = o.token
 		return o.unlessRefused(w.Call("KVS.Apply", args, nil))
-	case "kv-get-64k":
-		return put(w, largeKey, largeValue)
-	case "service-nodes", "health":
+	case "health":
 		for i := range serviceInstances {
 			args := struct {
 				peer.RegisterRequest

@@ -13,8 +13,10 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"proconsul.test/interop/counts"
@@ -39,7 +41,6 @@ type options struct {
 	returning bool
 	refusals  bool
 	others    int
-	rate      int
 	duration  time.Duration
 	warmup    time.Duration
 	settle    time.Duration
@@ -72,7 +73,6 @@ type result struct {
 	WakeCPU     float64 `json:"wake_cpu_us_per_unit,omitempty"`
 	OtherCPU    float64 `json:"other_write_cpu_us,omitempty"`
 	FirstMs     float64 `json:"first_ms,omitempty"`
-	AllMs       float64 `json:"all_ms,omitempty"`
 	Changes     int     `json:"changes,omitempty"`
 	LastMs      float64 `json:"last_event_ms,omitempty"`
 	EventCPU    float64 `json:"event_cpu_us,omitempty"`
@@ -82,12 +82,6 @@ type result struct {
 	ResidentMB  float64 `json:"rss_mb,omitempty"`
 	AnonymousMB float64 `json:"anonymous_rss_mb,omitempty"`
 	WritesPS    float64 `json:"writes_per_s,omitempty"`
-	State       int64   `json:"state_bytes,omitempty"`
-	File        int64   `json:"file_bytes,omitempty"`
-	SaveMB      float64 `json:"save_mb_per_s,omitempty"`
-	SaveCPU     float64 `json:"save_cpu_ms,omitempty"`
-	RestMB      float64 `json:"restore_mb_per_s,omitempty"`
-	RestCPU     float64 `json:"restore_cpu_ms,omitempty"`
 	Error       string  `json:"error,omitempty"`
 
 	// Counts are those of one event for one subscriber.
@@ -96,31 +90,18 @@ type result struct {
 
 // scenarios by name. Each prepares its own data.
 var scenarios = map[string]func(options, *result) error{
-	"status-ping":      calls,
-	"kv-get":           calls,
-	"kv-get-64k":       calls,
-	"kv-put":           calls,
-	"service-nodes":    calls,
-	"health":           calls,
-	"catalog-fill":     fillCatalog,
-	"catalog-write":    catalogCalls,
-	"list-services":    catalogCalls,
-	"topology":         catalogCalls,
-	"kv-load":          kvLoad,
-	"tokens":           tokens,
-	"snapshot":         snapshot,
-	"large-writes":     largeWrites,
-	"unread":           unread,
-	"reads-and-writes": readsAndWrites,
-	"accept":           accept,
-	"idle":             idle,
-	"idle-used-stream": idle,
-	"parked":           parked,
-	"subscribers":      subscribers,
-	"grpc-features":    calls,
-	"grpc-health":      calls,
-	"grpc-stream":      calls,
-	"grpc-idle":        grpcIdle,
+	"status-ping":   calls,
+	"kv-get":        calls,
+	"kv-put":        calls,
+	"health":        calls,
+	"catalog-fill":  fillCatalog,
+	"catalog-write": catalogCalls,
+	"list-services": catalogCalls,
+	"topology":      catalogCalls,
+	"accept":        accept,
+	"parked":        parked,
+	"subscribers":   subscribers,
+	"grpc-features": calls,
 }
 
 func main() {
@@ -151,24 +132,22 @@ func parse(args []string) (o options) {
 	set := flag.NewFlagSet("load", flag.ExitOnError)
 	set.StringVar(&o.addr, "addr", "127.0.0.1:8300", "the server")
 	set.IntVar(&o.pid, "server-pid", 0, "the server's process, for CPU and memory")
-	set.StringVar(&o.scenario, "scenario", "status-ping", "status-ping, kv-get, kv-get-64k, kv-put, service-nodes, health, accept, idle, "+
-		"idle-used-stream, parked, subscribers, kv-load, tokens, catalog-fill, catalog-write, list-services, topology, snapshot, large-writes, unread, reads-and-writes, grpc-features, grpc-health, grpc-stream or grpc-idle")
+	set.StringVar(&o.scenario, "scenario", "status-ping", "one of "+strings.Join(slices.Sorted(maps.Keys(scenarios)), ", "))
 	set.StringVar(&o.grpcBy, "grpc-by", grpcByPort, "grpc-*: port: -addr is a gRPC port, in TLS with -tls alpn; byte: it is the server port, and byte 8 comes first")
 	set.StringVar(&o.client, "client", clientRaw, "raw: requests encoded beforehand, one writer and reader; hashicorp: its yamux and codec")
 	set.StringVar(&o.keys, "keys", keysIdentical, "parked: identical or distinct")
 	set.IntVar(&o.conns, "conns", 1, "connections; accept: workers; parked: sessions")
 	set.IntVar(&o.inflight, "inflight", 1, "calls in flight on each connection")
-	set.IntVar(&o.units, "n", 10000, "idle: connections; parked: queries; subscribers: subscriptions; kv-load, snapshot: keys; large-writes: writes; unread: callers; tokens: tokens; catalog-fill and its calls: instances")
-	set.BoolVar(&o.anew, "anew", false, "service-nodes, health: no request like the one before, so that no answer can be used again")
+	set.IntVar(&o.units, "n", 10000, "parked: queries; subscribers: subscriptions; catalog-fill and its calls: instances")
+	set.BoolVar(&o.anew, "anew", false, "health: no request like the one before, so that no answer can be used again")
 	set.BoolVar(&o.changing, "changing", false, "list-services, topology: an instance changes before each read; kv-put by HashiCorp's client: each write changes its key")
 	set.BoolVar(&o.own, "own", false, "subscribers: a connection for each subscription")
 	set.BoolVar(&o.returning, "returning", false, "subscribers: all come at once, with an index of before the server's restart")
 	set.IntVar(&o.others, "others", 0, "parked: how many writes that concern no query are made before the one that does")
-	set.IntVar(&o.rate, "rate", 10000, "reads-and-writes: writes a second")
 	set.DurationVar(&o.duration, "duration", 5*time.Second, "how long to measure")
 	set.DurationVar(&o.warmup, "warmup", time.Second, "how long to load before")
 	set.DurationVar(&o.settle, "settle", 4*time.Second, "how long to rest before memory is read")
-	set.StringVar(&o.management, "management", "", "a management token. The calls of kv-get, kv-put, service-nodes, health and tokens get a token of their own by it")
+	set.StringVar(&o.management, "management", "", "a management token. The calls of kv-get, kv-put and health get a token of their own by it")
 	set.StringVar(&o.token, "token", "", "the token of those calls, without -management")
 	set.BoolVar(&o.refusals, "refusals", false, "with HashiCorp's client: a call that a rate limit refuses counts as made")
 	o.tls.flags(set)
@@ -179,7 +158,7 @@ func parse(args []string) (o options) {
 		fmt.Fprintln(os.Stderr, "load: -tls is none, byte or alpn, and -resume is of the latter two; see -help")
 		os.Exit(2)
 	}
-	if !known || o.conns < 1 || o.inflight < 1 || o.units < o.conns || o.others < 0 || o.rate < 1 ||
+	if !known || o.conns < 1 || o.inflight < 1 || o.units < o.conns || o.others < 0 ||
 		!slices.Contains([]string{grpcByPort, grpcByByte}, o.grpcBy) ||
 		!slices.Contains([]string{clientRaw, clientHashicorp}, o.client) || !slices.Contains([]string{keysIdentical, keysDistinct}, o.keys) {
 		fmt.Fprintln(os.Stderr, "load: no such scenario; see -help")
@@ -198,10 +177,8 @@ const (
 // Keys and values that the scenarios read.
 const (
 	smallKey = "bench/small"
-	largeKey = "bench/64k"
 	watchKey = "bench/watch"
 	otherKey = "bench/other"
-	loadTree = "bench/load/"
 	// The service that is asked for, and how many instances it has.
 	serviceName      = "bench"
 	serviceInstances = 100
@@ -209,7 +186,6 @@ const (
 
 var (
 	smallValue = bytes.Repeat([]byte("v"), 64)
-	largeValue = bytes.Repeat([]byte("V"), 64<<10)
 )
 
 // writer is a connection for the data that a scenario needs.
@@ -228,14 +204,10 @@ func request(o options, i int) (method string, args any) {
 		args := peer.Get(smallKey, 0, 0)
 		args.Token = o.token
 		return "KVS.Get", args
-	case "kv-get-64k":
-		return "KVS.Get", peer.Get(largeKey, 0, 0)
 	case "kv-put":
 		args := peer.Put(fmt.Sprintf("bench/put/%d", i), smallValue)
 		args.Token = o.token
 		return "KVS.Apply", args
-	case "service-nodes":
-		return "Catalog.ServiceNodes", instances(o)
 	case "health":
 		return "Health.ServiceNodes", instances(o)
 	}

@@ -14,49 +14,6 @@ import (
 // dialers is how many connections are opened side by side.
 const dialers = 16
 
-// idle opens yamux connections that rest after one answered yamux ping and, in idle-used-stream, after one call on a
-// stream that stays open.
-func idle(o options, r *result) error {
-	r.Conns, r.Units = o.units, o.units
-	ping := peer.Request(1, "Status.Ping", peer.Empty{})
-	usedStream := o.scenario == "idle-used-stream"
-	conns := make([]*rawConn, o.units)
-	before := peer.RSS(o.pid)
-	err := sharedOut(o.units, func(i int) error {
-		c, err := dialRaw(o, peer.Source(i))
-		if err != nil {
-			return err
-		}
-		conns[i] = c
-		c.buf = make([]byte, 512)
-		done := !usedStream
-		c.answered = func(*rawStream, time.Time) { done = true }
-		c.out = frame(c.out, typePing, flagSYN, 0, 7)
-		if usedStream {
-			c.open(ping)
-		}
-		for c.pings == 0 || !done {
-			c.SetReadDeadline(time.Now().Add(answerLimit))
-			if err := c.turn(); err != nil {
-				return err
-			}
-		}
-		c.SetReadDeadline(time.Time{})
-		go func() { // keeps answering the server's pings
-			for c.turn() == nil {
-			}
-		}()
-		return nil
-	})
-	r.RSSUnit = float64(settled(o.pid, o.settle)-before) / float64(o.units)
-	for _, c := range conns {
-		if c != nil {
-			c.Close()
-		}
-	}
-	return err
-}
-
 // sharedOut runs f(0) to f(n-1) on the dialers and gives the first error.
 func sharedOut(n int, f func(i int) error) error {
 	var next atomic.Int64

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"os"
 	"time"
-
-	"proconsul.test/interop/peer"
 )
 
 const (
@@ -17,38 +15,6 @@ const (
 	// tick is how long calls that are due wait for others that will be.
 	tick = time.Millisecond
 )
-
-// readsAndWrites times reads of one key while others are written, as many as there are writes in flight at once. Both come at their rates whether or not the ones before are
-// answered, so that a server that stalls is seen to stall.
-func readsAndWrites(o options, r *result) error {
-	w, err := writer(o)
-	if err != nil {
-		return err
-	}
-	defer w.Close()
-	if err := put(w, smallKey, smallValue); err != nil {
-		return err
-	}
-	var p phase
-	reads, writes := &stats{}, &stats{}
-	value := append([]byte(serialMark), smallValue[len(serialMark):]...)
-	ended := make(chan error, 2)
-	go func() {
-		ended <- paced(o, o.rate, &p, writes, func(stream int) []byte {
-			return peer.Request(1, "KVS.Apply", peer.Put(fmt.Sprintf("bench/paced/%d", stream), value))
-		})
-	}()
-	go func() {
-		ended <- paced(o, readRate, &p, reads, func(int) []byte {
-			return peer.Request(1, "KVS.Get", peer.Get(smallKey, 0, 0))
-		})
-	}()
-	measure(o, r, &p, []*stats{reads, writes})
-	err = errors.Join(<-ended, <-ended)
-	r.WritesPS = float64(writes.n) / r.Seconds
-	quantiles(r, []*stats{reads})
-	return err
-}
 
 // paced makes so many calls a second on one connection until the load is over, and then waits for the last answers.
 func paced(o options, rate int, p *phase, st *stats, request func(stream int) []byte) error {

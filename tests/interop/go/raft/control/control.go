@@ -45,8 +45,6 @@ type Server struct {
 //	restore    Index, Count, Bytes              (the state becomes Count keys "restored/N", each with Bytes times "r")
 //	state                                       Index, Chain, Values
 //	entries    Index, Count                     Entries: up to Count without a gap, the last of which has Index
-//	writes     Callers, Count, Millis, Bytes    Count, Seconds, P50, P99; ends with Count calls or after Millis
-//	reads      Callers, Count, Millis           the same, of consistent reads
 type Request struct {
 	Op         string   `json:"op"`
 	Key        string   `json:"key"`
@@ -57,8 +55,6 @@ type Request struct {
 	Index      uint64   `json:"index"`
 	Count      int      `json:"count"`
 	Bytes      int      `json:"bytes"`
-	Callers    int      `json:"callers"`
-	Millis     int64    `json:"millis"`
 }
 
 // Reply is the result of a Request, or its Error.
@@ -75,10 +71,6 @@ type Reply struct {
 	// Chain is the CRC-32 of index, data and extensions of all commands, in their order.
 	Chain   uint32  `json:"chain"`
 	Entries []Entry `json:"entries"`
-	Count   int     `json:"count"`
-	Seconds float64 `json:"seconds"`
-	P50     float64 `json:"p50_seconds"`
-	P99     float64 `json:"p99_seconds"`
 }
 
 // Entry has every field of a log entry. Data and Extensions are in hex.

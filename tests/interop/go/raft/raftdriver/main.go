@@ -1,7 +1,6 @@
 // Command raftdriver runs clusters of raftserver and of its Rust twin, the example kv_server of crates/raft.
 //
 //	raftdriver mixed -go PATH -rust PATH    checks clusters of both kinds under faults
-//	raftdriver bench -go PATH -rust PATH    measures a cluster of each kind, and prints a Markdown table
 package main
 
 import (
@@ -40,11 +39,10 @@ var (
 
 func main() {
 	log.SetFlags(0)
-	commands := map[string]func() error{"mixed": mixed, "bench": bench}
-	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
-		log.Fatal("usage: raftdriver mixed|bench -go PATH -rust PATH [-help]")
+	if len(os.Args) < 2 || os.Args[1] != "mixed" {
+		log.Fatal("usage: raftdriver mixed -go PATH -rust PATH [-help]")
 	}
-	if err := commands[os.Args[1]](); err != nil {
+	if err := mixed(); err != nil {
 		log.Fatal(err)
 	}
 }

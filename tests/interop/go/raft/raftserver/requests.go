@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -10,18 +9,11 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strings"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 
 	"proconsul.test/raft/control"
 )
-
-// loadKeys is the number of keys that a load writes or reads in turn.
-const loadKeys = 10_000
 
 type server struct {
 	raft    *raft.Raft
@@ -87,15 +79,6 @@ func (s *server) answer(r control.Request) (reply control.Reply, err error) {
 		}
 	case "entries":
 		reply.Entries, err = s.entries(r.Index, r.Count)
-	case "writes":
-		value := strings.Repeat("v", r.Bytes)
-		return load(r, func(key string) error { return s.raft.Apply([]byte(key+"="+value), 0).Error() })
-	case "reads":
-		return load(r, func(key string) error {
-			err := s.raft.VerifyLeader().Error()
-			s.machine.get(key)
-			return err
-		})
 	default:
 		err = fmt.Errorf("no operation %q", r.Op)
 	}
@@ -154,36 +137,4 @@ func (s *server) entries(last uint64, count int) (entries []control.Entry, err e
 	}
 	slices.Reverse(entries)
 	return entries, nil
-}
-
-// load runs callers that each make one call after the other.
-func load(r control.Request, call func(key string) error) (control.Reply, error) {
-	var calls atomic.Int64
-	var callers sync.WaitGroup
-	latencies, failures := make([][]time.Duration, r.Callers), make([]error, r.Callers)
-	begun := time.Now()
-	end := begun.Add(time.Duration(r.Millis) * time.Millisecond)
-	for caller := range r.Callers {
-		callers.Add(1)
-		go func() {
-			defer callers.Done()
-			for failures[caller] == nil {
-				number, now := calls.Add(1), time.Now()
-				if number > int64(r.Count) || now.After(end) {
-					return
-				}
-				failures[caller] = call(fmt.Sprint("load/", number%loadKeys))
-				latencies[caller] = append(latencies[caller], time.Since(now))
-			}
-		}()
-	}
-	callers.Wait()
-	seconds := time.Since(begun).Seconds()
-	all := slices.Concat(latencies...)
-	if len(all) == 0 {
-		return control.Reply{}, errors.New("no call was made")
-	}
-	slices.Sort(all)
-	p50, p99 := all[len(all)/2], all[len(all)*99/100]
-	return control.Reply{Count: len(all), Seconds: seconds, P50: p50.Seconds(), P99: p99.Seconds()}, cmp.Or(failures...)
 }
