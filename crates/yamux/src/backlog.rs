@@ -36,7 +36,7 @@ impl Chunk {
 pub(crate) struct Backlog {
     chunks: VecDeque<Chunk>,
     len: usize,
-    /// Time when bytes last left the backlog; until then, the time when it began.
+    /// Time at which bytes last left the backlog, or at which the backlog was created if none have left yet.
     pub(crate) moved: Instant,
 }
 
@@ -64,7 +64,8 @@ impl Backlog {
         self.chunks.push_back(Chunk::Shared(bytes));
     }
 
-    /// Takes the first `count` bytes without a copy, if they are many and lie in one shared chunk.
+    /// Removes the first `count` bytes without a copy. Returns `None` unless they lie in one shared chunk and exceed
+    /// [`COPIED_CHUNK_BYTES`].
     pub(crate) fn pop_shared(&mut self, count: usize) -> Option<Bytes> {
         let Some(Chunk::Shared(front)) = self.chunks.front_mut() else { return None };
         let taken = (COPIED_CHUNK_BYTES < count && count <= front.len()).then(|| front.split_to(count))?;

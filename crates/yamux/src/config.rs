@@ -1,35 +1,38 @@
-//! Named bounds and timeouts. Defaults are HashiCorp's where it has such a setting.
+//! Limits and timeouts. Where HashiCorp's implementation has the same setting, the default is the same.
 
 use crate::window::INITIAL_WINDOW_BYTES;
 use std::fmt;
 use std::time::Duration;
 
-/// The default of [`Config::window_bytes`]: windows begin at 256 KiB, and grow with the link. The value is one byte
-/// less, so that 256 KiB can be set as a fixed size.
+/// The default of [`Config::window_bytes`]: windows start at 256 KiB, and grow as the link requires.
+///
+/// This marker value is one byte less than 256 KiB, so that exactly 256 KiB can still be set as a fixed size.
 pub const ADAPTIVE_WINDOW: u32 = INITIAL_WINDOW_BYTES - 1;
-/// Largest number of streams started by this side that the peer has not acknowledged. A HashiCorp peer resets further ones.
+/// Maximum number of outgoing streams that the peer has not acknowledged yet. A HashiCorp peer resets further ones.
 pub const ACCEPT_BACKLOG: u32 = 256;
 /// Largest number of streams in a session, started by either side. A further one is reset; the session goes on.
 pub const STREAMS_MAX: u32 = 16_384;
-/// Bytes that a session keeps for streams that wrote beyond their windows. See [`Config::backlog_bytes_max`].
+/// Maximum number of bytes that a session buffers for streams that wrote beyond their send windows. See
+/// [`Config::backlog_bytes_max`].
 pub const BACKLOG_BYTES_MAX: usize = 64 << 20;
 /// Largest number of unanswered pings of this side; when one more is sent, the oldest is forgotten.
 pub const PINGS_PENDING_MAX: usize = 64;
 /// Time without input after which the peer is pinged.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
-/// Longest time that a keepalive ping may stay unanswered once it has left. A session adds three times the round trip of
-/// its last ping, up to twice this time.
+/// Time to wait for the pong after a keepalive ping has been written. A session adds three times the round trip of its
+/// last ping, and waits at most three times this value in total.
 ///
-/// A write may stall for the keepalive's interval and this time together, because a link that narrows or drops out stalls
-/// it too. Without a keepalive, or with a value below the default, this time alone is the limit.
+/// The value also limits how long a write may stall. Because a link that slows down or drops out stalls writes too,
+/// that limit is the keepalive interval plus the wait for a pong. Without a keepalive, or with a value below the
+/// default, the limit is the wait for a pong alone.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest time that a stream started by this side may stay unacknowledged; after it, the stream is reset. A session
-/// without a keepalive ends instead, if the peer has sent nothing in that time.
+/// Time after which an outgoing stream that the peer has not acknowledged is reset. A session without a keepalive is
+/// closed instead, if the peer has sent nothing at all in that time.
 pub const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(75);
-/// Longest time that a stream may stay half-closed after this side finished it; after it, the stream is reset.
+/// Time after which a stream is reset if this side has sent FIN and the peer has not.
 pub const STREAM_CLOSE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
-/// End of the connection. It decides the parity of the IDs of streams that this side starts, nothing else.
+/// Which end of the connection a session is. It decides only whether outgoing streams get odd or even IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Side {
     /// The end that dialled: ids 1, 3, 5, …
@@ -84,7 +87,7 @@ impl fmt::Display for Code {
     }
 }
 
-/// Bounds and timeouts of a session. Share one among many sessions with an `Arc`.
+/// Limits and timeouts of a session. Many sessions can share one in an `Arc`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// Receive window of each stream in bytes. The minimum is 256 KiB, the initial window that a peer assumes; a lower value is
@@ -94,8 +97,10 @@ pub struct Config {
     pub accept_backlog: u32,
     /// See [`STREAMS_MAX`].
     pub streams_max: u32,
-    /// Bytes, over all streams, kept of writes beyond send windows. The bound is checked before a write, so one write of any size
-    /// succeeds while the session is below it. A stream that writes beyond its window when the bound is reached is reset.
+    /// Maximum number of bytes that all streams together may buffer beyond their send windows.
+    ///
+    /// The limit is checked before a write, so one write of any size succeeds while the session is below it. Once the
+    /// limit is reached, a stream that writes beyond its window is reset.
     pub backlog_bytes_max: usize,
     /// See [`KEEPALIVE_INTERVAL`]; `None` sends no keepalive pings.
     pub keepalive_interval: Option<Duration>,
@@ -128,7 +133,8 @@ impl Config {
         self.window_bytes.max(INITIAL_WINDOW_BYTES)
     }
 
-    /// Returns the time that the peer is assumed to wait for a pong. It may have the default, however patient this side is.
+    /// Returns how long the peer is assumed to wait for a pong. This is never more than the default, because the peer
+    /// may use the default even if this side's timeout is longer.
     pub(crate) fn peer_timeout(&self) -> Duration {
         self.write_timeout.min(WRITE_TIMEOUT)
     }

@@ -1,14 +1,15 @@
-//! Queue of timers of one fixed length, in the order in which they expire.
+//! A queue of timers that all have the same duration, and so expire in the order in which they were added.
 
 use crate::session::StreamKey;
 use std::collections::VecDeque;
 use std::time::Instant;
 
-/// Queue length below which stale entries are not searched for.
+/// Queue length from which stale entries are swept out.
 const SWEEP_FROM: usize = 32;
 
-/// Queue of streams and their deadlines. Entries of streams that no longer wait stay until they reach the front or outnumber the
-/// live ones. So adding and dropping are cheap, and the queue stays below about twice the number of the session's streams.
+/// Streams and their deadlines, with lazy deletion. The entry of a stream that no longer waits stays until it reaches
+/// the front, or until a sweep. So adding and cancelling are cheap, and the queue holds at most about twice as many
+/// entries as the session has streams.
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines {
     queue: VecDeque<(Instant, StreamKey)>,
@@ -35,7 +36,7 @@ impl Deadlines {
         self.queue.front().map(|(at, _)| *at)
     }
 
-    /// Returns a stream's deadline, if it is the next.
+    /// Returns the deadline of `stream`, if its entry is at the front of the queue.
     pub(crate) fn next_of(&self, stream: StreamKey) -> Option<Instant> {
         self.queue.front().filter(|(_, key)| *key == stream).map(|(at, _)| *at)
     }

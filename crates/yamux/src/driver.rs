@@ -1,7 +1,7 @@
 //! Tokio driver: one task owns the connection, and streams are handles to the session that it drives.
 //!
-//! Reading does not depend on writing: while the connection takes no bytes, the task still reads. It stops reading only when
-//! [`OUTPUT_BYTES_MAX`] bytes are queued.
+//! Reading does not depend on writing: the task keeps reading while the socket is not writable. It stops reading only
+//! when [`OUTPUT_BYTES_MAX`] bytes of output are queued.
 
 mod batch;
 pub(crate) mod control;
@@ -39,37 +39,40 @@ pub use stream::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
-/// Bytes waiting to be written to a connection at which the streams' writers have to wait. Streams take turns within
-/// them: each adds as much to a write as the connection takes in a short time, which is 16 KiB on a narrow link. The
-/// requests of a net/rpc client get as many bytes again for their first frames, and for their further frames.
+/// Amount of unwritten output at which writes to streams start to wait.
+///
+/// Streams share this space round robin. In each write to the connection, one stream gets as many bytes as the
+/// connection accepts in a short time, which is 16 KiB on a slow link. The requests of a net/rpc client have two
+/// further allowances of the same size: one for their first frames, and one for their later frames.
 pub const OUTPUT_WRITERS_MAX: usize = 256 * 1024;
-/// Bytes waiting to be written to a connection at which nothing is read from it. The room above the streams' data is for
-/// answers to pings, refusals and window updates.
+/// Amount of unwritten output at which the driver stops reading from the connection. The space above the streams' data
+/// is for pongs, resets of refused streams, and window updates.
 pub const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 
-/// Bytes that are read or written before other tasks of the thread get their turn. tokio wakes a second worker for a task that
-/// yields, so a window's worth of data must not be enough for that.
+/// Bytes that the driver reads or writes before it yields to the thread's other tasks. This is well above one window,
+/// because tokio wakes a second worker thread whenever a task yields.
 const BYTES_PER_POLL: usize = 1024 * 1024;
-/// Number of reads before other tasks of the thread get their turn, however small the reads are.
+/// Number of reads after which the driver yields, however small the reads are.
 const READS_PER_POLL: usize = 16;
-/// Average size of the data for each reader up to which the readers' next writes are gathered.
+/// The driver waits to gather its readers' next writes only if one read has brought each reader at most this many bytes
+/// on average. See [`Driver::receive`].
 const GATHERED_BYTES_MAX: usize = 16 * 1024;
 
 thread_local! {
     /// The read buffer belongs to the thread, so an idle connection owns none.
     static READ_BUFFER: Cell<Option<ReadBuffer>> = const { Cell::new(None) };
-    /// Room for the tasks that one read wakes.
+    /// A reusable list of the tasks to wake after a read.
     static READERS: Cell<Vec<Waker>> = const { Cell::new(Vec::new()) };
 }
 
-/// Reason why a connection ended other than by a close of either side.
+/// The error with which a connection has failed. An orderly close by either side is no error.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectionError {
     /// The session ended with an error.
     #[error("the yamux session ended")]
     Session(#[from] SessionError),
-    /// The byte stream below failed.
+    /// The underlying byte stream failed.
     #[error("the connection below yamux failed")]
     Io(#[from] io::Error),
 }
@@ -111,9 +114,10 @@ pub struct Driver<IO> {
     io: IO,
     shared: Shared,
     writing: Batch,
-    /// The connection has left a part of the last batch. That part waits in the shared state, where requests can be withdrawn from it.
+    /// The connection has accepted only a part of the last batch. The rest waits in the shared state, so that cancelled
+    /// requests can be withdrawn from it.
     is_blocked: bool,
-    /// The connection has taken bytes that it may still hold, as a TLS session does until a flush completes.
+    /// The connection may still buffer bytes that it has accepted, as a TLS session does until a flush completes.
     needs_flush: bool,
     stall: Stall,
     sleep: Option<(Instant, Pin<Box<Sleep>>)>,
@@ -130,8 +134,8 @@ struct Ending {
     deadline: Instant,
     /// The output is written, and the sending half is closed.
     is_shut_down: bool,
-    /// Input is read and dropped until the peer closes. TCP answers data for a closed socket with a reset, which
-    /// would discard the output that the peer has not read yet.
+    /// A lingering close: input is read and discarded until the peer closes. If the socket were closed earlier, TCP
+    /// would respond to further input with RST, and the peer would lose the output that it has not read yet.
     lingers: bool,
 }
 
@@ -168,6 +172,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         if order == Order::Wait {
             return Ok(());
         }
+        // During a burst of calls, yield once so that the other callers can add their requests to this write.
         if order == Order::Usual && status.begins_exchange && self.gather.yields() {
             cx.waker().wake_by_ref();
             return Ok(());
@@ -185,6 +190,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             let reads_on = read.is_ready() && total <= BYTES_PER_POLL && reads < READS_PER_POLL;
             let has_output =
                 status.waiting > 0 || status.has_writers || status.can_frame || self.is_blocked || self.needs_flush;
+            // With `ReadFirst`, all input is read before anything is written, because it may show that the peer has
+            // closed the connection.
             if has_output && !(reads_on && order == Order::ReadFirst) {
                 let frames_requests = status.can_frame;
                 status = self.poll_output(cx).map_err(|error| Some(error.into()))?;
@@ -204,14 +211,15 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         self.poll_timers(cx, status)
     }
 
-    /// Reads once, and returns the number of bytes. Ready if there may be more to read. Pending while the output is full.
+    /// Reads once, and returns the number of bytes. `Ready` means that there may be more to read. Returns `Pending`
+    /// without reading while the output is full.
     fn poll_input(&mut self, cx: &mut Context<'_>, space: &mut [u8], status: &mut Status) -> Result<Poll<usize>, End> {
         let room = OUTPUT_BYTES_MAX.saturating_sub(status.waiting);
         if room == 0 {
             // Reading resumes when [`Self::poll_output`] makes room.
             return Ok(Poll::Pending);
         }
-        // Each ping in the input adds its own length to the output.
+        // The read is also limited to the `room` in the output, because each ping adds a pong of its own length.
         let wanted = if status.next_read == Some(NextRead::Header) { HEADER_BYTES } else { ReadBuffer::BYTES };
         let polled = match self.poll_read_in_place(cx, status.next_read, space) {
             Some(polled) => polled,
@@ -232,7 +240,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         }
     }
 
-    /// Reads a large frame into its reply's buffer, if it has one. Returns the number of bytes, and of those that are left in `space`.
+    /// Reads a large frame directly into the buffer of its reply. Returns `None` if there is no such buffer. Otherwise
+    /// returns the number of bytes read, and how many of them were moved to `space` and still need parsing.
     #[inline]
     fn poll_read_in_place(
         &mut self,
@@ -250,9 +259,9 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
 
     /// Passes input to the streams, and wakes their readers.
     ///
-    /// A reader usually writes next, which wakes this task. tokio runs the task that was woken last first, so each of those writes
-    /// would get a system call of its own. After waking several readers, this task therefore queues itself behind them, and then
-    /// finds all their writes at once.
+    /// A reader usually writes next, which wakes the driver. tokio's LIFO slot runs the most recently woken task first,
+    /// so each of those writes would get a system call of its own. When the driver wakes several readers, it therefore
+    /// queues itself behind them, and then sends all their writes at once.
     fn receive(&mut self, input: &[u8], cx: &Context<'_>) -> Result<Status, SessionError> {
         let mut readers = READERS.take();
         let mut inner = self.shared.lock();
@@ -271,11 +280,12 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         (!is_clean).then(|| io::Error::from(io::ErrorKind::UnexpectedEof).into())
     }
 
-    /// Writes the output that waits now, as far as the connection takes it.
+    /// Writes as much of the pending output as the connection accepts.
     fn poll_output(&mut self, cx: &mut Context<'_>) -> io::Result<Status> {
         let (was_blocked, mut total) = (std::mem::take(&mut self.is_blocked), 0);
         if was_blocked {
-            // After a failed write, the batch stays here, because nobody knows how much of it has left.
+            // If the write fails, the batch is not put back. It is unknown how much of it was sent, so no request may
+            // be withdrawn from it as unsent.
             self.writing = std::mem::take(&mut self.shared.lock().blocked_batch);
             total = self.writing.write(&mut self.io, cx)?;
         }
@@ -295,7 +305,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         if was_blocked || inner.writing > 0 {
             self.stall.after_write(total, inner.writing, now());
         }
-        // Frames that streams have added during the write wait for the connection only if it is full.
+        // Streams may have added frames during the write. Those count as unwritten only if the connection is full.
         let unwritten = if inner.writing > 0 { inner.output_waiting() } else { 0 };
         inner.session.after_write(total, unwritten, now);
         inner.wake_writers();
@@ -394,7 +404,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
         Poll::Ready(())
     }
 
-    /// Drops the input of a lingering close. Ready when the peer has closed, or the connection has failed.
+    /// Reads and discards input during a lingering close. Ready when the peer has closed, or the connection has failed.
     fn poll_discard(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(ending) = self.ending.as_mut().filter(|ending| ending.lingers) else { return Poll::Ready(()) };
         let mut space = [0; 4096];

@@ -1,4 +1,4 @@
-//! The 12-byte frame header.
+//! The 12-byte frame header, as the section "Framing" of the yamux specification defines it.
 //!
 //! Version, type, flags (16 bits), stream id (32 bits), length (32 bits), all big endian. Only a data frame is followed
 //! by `length` bytes; in the other types the field carries a value.
@@ -43,11 +43,13 @@ impl Flags {
 
     // The following flags are proconsul's. HashiCorp's implementation ignores them.
 
-    /// On a ping, each offers a version of the embedder's extension. On its pong, it accepts that version.
+    /// One flag for each version of the embedder's extension. A ping offers a version with it, and the pong accepts
+    /// that version with the same flag.
     pub(crate) const EXTENSIONS: [Self; 2] = [Self(0x0100), Self(0x0800)];
-    /// As a frame's only flag, resets a stream whose RST cannot be sent yet, because it would end the session of a Consul server.
+    /// Means RST to a proconsul peer, if it is a frame's only flag. It is sent while a real RST could still make a
+    /// Consul server close the session.
     pub(crate) const CANCEL: Self = Self(0x0200);
-    /// On a go-away: the sender has responded to every request that it has begun, and begins no other.
+    /// On a go-away: the sender has responded to every request that it began to handle, and will handle no other.
     pub(crate) const DRAINED: Self = Self(0x0400);
 
     /// Returns true if all bits of `other` are set here.

@@ -4,10 +4,10 @@
 //! `--no-default-features` and has no socket, task or clock. The driver (feature `tokio`, on by default) adds those. Start at
 //! [`Session::receive`]; [`StreamState`] lists the states of a stream.
 //!
-//! Not here: TLS, the byte that selects yamux on Consul's server port, net/rpc.
+//! TLS, net/rpc, and the byte that selects yamux on Consul's server port belong to other crates.
 #![cfg_attr(feature = "tokio", doc = include_str!("../README.md"))]
 mod backlog; // queue of bytes beyond a stream's send window
-mod config; // named bounds and timeouts, with their defaults
+mod config; // limits and timeouts, with their defaults
 mod deadlines; // queue of timers of one fixed length
 #[cfg(feature = "tokio")]
 mod driver; // tokio driver: connection task and stream handles

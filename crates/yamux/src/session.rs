@@ -42,7 +42,7 @@ pub struct StreamKey {
 
 #[cfg(feature = "tokio")]
 impl StreamKey {
-    /// The key of no stream: a session has fewer slots.
+    /// A key that matches no stream, because a session never has that many slots.
     pub(crate) const NONE: Self = Self { slot: u32::MAX, generation: NonZeroU32::MAX };
 }
 
@@ -50,21 +50,22 @@ impl StreamKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PingId(pub u32);
 
-/// One end of a yamux connection, without the connection.
+/// The protocol state of one end of a yamux connection. It does no I/O.
 ///
-/// `T` is the embedder's data for each stream, e.g. the state of the protocol spoken on it.
+/// The *embedder* is the code that owns the connection and drives the session. `T` is its data for each stream, for
+/// example the state of the protocol that is spoken on the stream.
 ///
-/// # A turn
+/// # Driving a session
 /// Pass received bytes to [`receive`](Self::receive) until it returns `None`, act on each event, then write the output
 /// ([`output_mut`](Self::output_mut), or a buffer lent with [`swap_output`](Self::swap_output)) to the connection. Call
 /// [`handle_timeout`](Self::handle_timeout) at the time that [`poll_timeout`](Self::poll_timeout) returns.
 ///
-/// # What the embedder must bound
-/// A peer can make a session write: each ping, refused stream or window update that it sends may add 12 bytes of output or
-/// release a window's worth of backlog. A peer that sends without reading would grow the output. So stop reading while
-/// [`output_len`](Self::output_len) is above a limit of yours, and end the session when the connection takes no bytes for
-/// [`Config::write_timeout`]; [`crate::Stall`] measures that time. The session bounds everything else: streams, windows,
-/// backlogs, pings, and the one partial header.
+/// # What the embedder must limit
+/// A peer can make a session produce output: each ping, refused stream or window update may add 12 bytes, or release up
+/// to a window of buffered data. A peer that sends without reading would thus grow the output without limit. So stop
+/// reading while [`output_len`](Self::output_len) is above a limit of your choice, and close the session when the
+/// connection accepts no bytes for [`Config::write_timeout`]; [`crate::Stall`] measures that time. The session limits
+/// everything else itself: streams, windows, backlogs, pings, and the one partial header.
 ///
 /// # Lifetime of a stream
 /// A stream exists from [`Event::Opened`] or [`open`](Self::open) until both sides have finished, until [`reset`](Self::reset) or
@@ -87,7 +88,8 @@ pub struct Session<T> {
     round_trip_ms: u32,
     transfers: Option<Box<writes::Transfers>>,
     windows: ReceiveWindows,
-    /// Received bytes of all streams that have not been consumed. The sum saturates, far beyond the windows' budget.
+    /// Received bytes of all streams that have not been consumed. The sum saturates, but only far above the budget with
+    /// which it is compared.
     unread_bytes: u32,
     /// See [`defer_large_writes`](send::BatchingExt::defer_large_writes).
     defers_large_writes: bool,
@@ -191,8 +193,10 @@ impl<T> Session<T> {
         self.stream(stream).map_or(0, Stream::backlog_len)
     }
 
-    /// Returns the time when bytes last left the stream's backlog, or when the backlog began; `None` without a backlog. If it is
-    /// long ago, the stream's reader is slow or gone. A backlog that has window, and waits only for its turn, counts as moving.
+    /// Returns the time at which the stream's backlog last made progress or was created, or `None` without a backlog.
+    ///
+    /// An old time means that the peer's reader is slow or gone. A backlog that has send window, and only waits for its
+    /// turn in the output, counts as making progress now.
     pub fn backlog_moved(&self, stream: StreamKey) -> Option<Instant> {
         let stream = self.stream(stream)?;
         let moved = stream.backlog.as_ref()?.moved;
@@ -237,8 +241,10 @@ impl<T> Session<T> {
         self.over
     }
 
-    /// Returns the time at which the peer's last bytes came; before any have come, the time of the session's creation.
-    /// The peer's own ping does not count while that peer owes the response to a [`ping`](Self::ping).
+    /// Returns the time of the last input from the peer, or of the session's creation if there has been none.
+    ///
+    /// While a [`ping`](Self::ping) of this side is unanswered, a ping from the peer does not count as input. It shows
+    /// only that one direction of the connection works.
     pub fn last_input(&self) -> Instant {
         self.last_input
     }
@@ -270,7 +276,8 @@ impl<T> Session<T> {
         &mut self.output
     }
 
-    /// Swaps the output buffer with `buffer`. An idle session then owns none: lend a thread's buffer for a turn.
+    /// Swaps the output buffer with `buffer`. Use it to lend a thread's buffer to the session while it handles input,
+    /// so that an idle session owns no buffer.
     pub fn swap_output(&mut self, buffer: &mut Vec<u8>) {
         std::mem::swap(&mut self.output, buffer);
     }
@@ -296,8 +303,11 @@ impl<T> Session<T> {
         self.control(Kind::GoAway, Flags::NONE, 0, code.to_wire());
     }
 
-    /// Sends a normal go-away, and still takes streams that the peer starts, which may be on their way. The answer to a
-    /// [`ping`](Self::ping) that is sent next comes behind them; call [`refuse_streams`](Self::refuse_streams) then.
+    /// Starts a graceful shutdown: sends a normal go-away, but still accepts new streams, which may already be in
+    /// flight.
+    ///
+    /// Send a [`ping`](Self::ping) next. Its pong arrives after every stream that the peer opened before it saw the
+    /// go-away, so call [`refuse_streams`](Self::refuse_streams) then. HTTP/2 servers shut down in the same two steps.
     pub fn announce_go_away(&mut self) {
         self.control(Kind::GoAway, Flags::NONE, 0, Code::Normal.to_wire());
     }

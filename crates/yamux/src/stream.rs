@@ -107,7 +107,7 @@ pub struct Violation {
     pub flag: Flag,
 }
 
-/// Returns a stream's next state when `flag` arrives. Total: every pair has an answer here and nowhere else.
+/// Returns a stream's next state when `flag` arrives. This is the whole transition table for received flags.
 ///
 /// SYN is valid only for an unused ID, so it is a violation on a known stream; so is a second FIN. A late or repeated ACK changes
 /// nothing. Source: HashiCorp's `processFlags` and `incomingStream`.
@@ -130,11 +130,11 @@ pub(crate) fn on_flag(state: StreamState, flag: Flag) -> Result<StreamState, Vio
 /// How a stream's data is read, which decides how its window is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reading {
-    /// At the reader's own pace.
+    /// A stream of items, which the reader consumes at its own pace.
     Items,
     /// The stream carries calls whose replies are read whole.
     Replies,
-    /// The same, and the peer's window has room for the rest of the current reply, so no update is due.
+    /// As `Replies`, and the peer already has credit for the rest of the current reply, so no window update is due.
     ReplyWithinWindow,
 }
 

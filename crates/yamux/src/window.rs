@@ -48,7 +48,7 @@ impl Default for SendWindow {
 
 /// Bytes that the peer may still send, and received bytes that the reader still holds.
 ///
-/// `granted + held` exceeds the stream's full window only by what was granted ahead, until the peer has used that up.
+/// `granted + held` is at most the stream's full window, plus any advance grant that the peer has not used yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecvWindow {
     granted: u32,

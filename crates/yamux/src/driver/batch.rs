@@ -1,4 +1,4 @@
-//! Output that the driver has taken from the session, until the connection has it.
+//! Output that the driver has taken from the session, and has not yet written to the connection.
 
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
@@ -13,7 +13,7 @@ const KEPT_BYTES: usize = 4 * 1024;
 /// Number of parts in one vectored write.
 const PARTS_PER_WRITE: usize = 32;
 
-/// Output in several buffers: the large pieces of requests, and the bytes before each.
+/// Output for a vectored write: large pieces of requests, which are not copied, and the bytes between them.
 #[derive(Debug, Default)]
 pub(super) struct Parts {
     queue: VecDeque<Bytes>,
@@ -51,12 +51,12 @@ impl Parts {
     }
 }
 
-/// `parts` are written first, and then `frames`.
+/// The output for one write to the connection: first `parts`, then `frames`.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     pub(super) parts: Parts,
     pub(super) frames: Vec<u8>,
-    /// Bytes of `frames` that are on the connection.
+    /// Number of bytes of `frames` that have been written.
     written: usize,
 }
 

@@ -29,13 +29,18 @@ impl Control {
         Self { shared }
     }
 
-    /// Opens a stream without waiting for the peer's acknowledgement. It waits only while [`crate::Config::accept_backlog`]
-    /// streams are unacknowledged, or while [`OUTPUT_WRITERS_MAX`](crate::OUTPUT_WRITERS_MAX) bytes wait to be written: a stream
-    /// that is given up before its first byte makes some peers end the session. If this process has paused for about as long as
-    /// the keepalive allows, it also waits until a pong shows that the peer still has the session. Dropping the future has no effect.
+    /// Opens a stream without waiting for the peer's acknowledgement. Dropping the future has no effect.
+    ///
+    /// It waits in three cases:
+    ///
+    /// - [`crate::Config::accept_backlog`] streams are unacknowledged.
+    /// - [`OUTPUT_WRITERS_MAX`](crate::OUTPUT_WRITERS_MAX) bytes wait to be written. The new stream could send nothing
+    ///   then, and some peers close the session if a stream is abandoned before its first byte.
+    /// - This process has been paused for about as long as the keepalive allows. It then waits for a pong, which shows
+    ///   that the peer has not closed the session.
     ///
     /// # Errors
-    /// See [`OpenError`]; [`OpenError::Unacknowledged`] is not among them.
+    /// Any [`OpenError`] except [`OpenError::Unacknowledged`].
     pub async fn open(&self) -> Result<Stream, OpenError> {
         let id = poll_fn(|cx| self.shared.lock().poll_open(cx, now())).await?;
         Ok(Stream::new(self.shared.clone(), id))
@@ -71,8 +76,8 @@ impl Control {
         self.closed().await;
     }
 
-    /// As [`close`](Self::close), without waiting for the peer, which may lose the output that it has not read yet.
-    /// This suits a client that has all the responses that it wants.
+    /// As [`close`](Self::close), but does not wait for the peer, which may therefore lose output that it has not read
+    /// yet. Use it in a client that has received all the responses that it needs.
     pub async fn abandon(&self) {
         self.shared.lock().close(false);
         self.closed().await;
@@ -83,7 +88,7 @@ impl Control {
         poll_fn(|cx| self.shared.lock().poll_ended(cx)).await;
     }
 
-    /// Returns whether the peer takes new streams: the session goes on, and the peer has not sent a go-away.
+    /// Returns true if the peer accepts new streams: the session is running, and the peer has not sent a go-away.
     pub fn takes_streams(&self) -> bool {
         self.shared.lock().takes_streams()
     }
@@ -93,7 +98,7 @@ impl Control {
         self.shared.lock().session.is_remote_gone()
     }
 
-    /// Returns when the peer's last bytes came; before the first ones, when the session began.
+    /// Returns the time of the last input from the peer, or the start of the session if there has been none.
     pub fn last_input(&self) -> Instant {
         self.shared.lock().session.last_input()
     }
@@ -106,8 +111,11 @@ impl Control {
 
 /// The methods of a [`Control`] for net/rpc's client.
 pub trait ControlExt {
-    /// Returns a stream that its [first request](super::stream::ExchangeExt::begin) opens, so that a call that is dropped earlier leaves
-    /// no trace. `is_unary`: each reply is read whole, and so gets the connection's remembered window in advance.
+    /// Returns a stream that is opened only by its [first request](super::stream::ExchangeExt::begin), so that the peer
+    /// sees nothing of a call that is dropped before then.
+    ///
+    /// Set `is_unary` if each reply is read into memory whole. Such a stream is granted the window that earlier replies
+    /// on this connection have needed.
     fn unopened_stream(&self, is_unary: bool) -> Stream;
 
     /// See the session's [`offer_extension`](crate::session::additions::AdditionsExt::offer_extension).

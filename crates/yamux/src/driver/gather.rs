@@ -1,10 +1,11 @@
 //! Gathers the requests of a burst, so that they leave in few writes.
 //!
-//! A request wakes the driver, and tokio runs the task that was woken last first. So the driver would write each request alone, while
-//! the tasks of the other calls wait in the queue. During a burst it yields once before each write, which puts it behind those tasks.
-//! grpc-go's writer yields for the same reason.
+//! A request wakes the driver, and tokio's LIFO slot runs the most recently woken task first. So the driver would write
+//! each request alone, while the other callers' tasks still wait in the run queue. During a burst, the driver therefore
+//! yields once before each write, which puts it behind those tasks. grpc-go's writer yields for the same reason.
 
-/// Writes of new requests without any input between them, after which the driver assumes a burst. A lone call never waits.
+/// The driver assumes a burst after this many writes of new requests without any input in between. A single call is
+/// therefore never delayed.
 const BURST_WRITES: u8 = 2;
 
 #[derive(Debug, Default)]

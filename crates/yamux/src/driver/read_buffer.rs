@@ -6,10 +6,11 @@ use std::ops::{Deref, DerefMut};
 
 const PAGE_BYTES: usize = 4096;
 
-/// Room for a frame with a stream's whole initial window, so that such a frame takes one system call.
+/// A buffer that holds a frame as large as a stream's initial window, so that one system call can read such a frame.
 ///
-/// The room begins at a page boundary. Linux copies from its own pages with `rep movsb`, which AMD's Zen 3 runs twelve times slower if
-/// the destination is 1 to 31 bytes further into its page than the source. glibc begins every large allocation 16 bytes into a page.
+/// The buffer is aligned to a page. Linux copies from its own pages with `rep movsb`, which AMD's Zen 3 runs twelve
+/// times slower if the destination's offset in its page is 1 to 31 bytes larger than the source's. An unaligned buffer
+/// would hit that case, because glibc starts every large allocation 16 bytes into a page.
 #[derive(Debug)]
 pub struct ReadBuffer {
     bytes: Box<[u8]>,
@@ -17,7 +18,7 @@ pub struct ReadBuffer {
 }
 
 impl ReadBuffer {
-    /// The length of the room.
+    /// The length of the buffer.
     pub const BYTES: usize = HEADER_BYTES + INITIAL_WINDOW_BYTES as usize;
 }
 

@@ -4,20 +4,20 @@ use super::batch::Parts;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// Size from which a piece of a request is written from where it is, and not copied into the output.
+/// Size from which a piece of a request is written from its own buffer, instead of being copied into the output.
 const SHARED_BYTES_MIN: usize = 16 * 1024;
 
-/// Factor by which a buffer may be larger than the piece that a frame shares. A piece keeps its whole buffer alive until it is
-/// written, also after a reset of its stream. So a smaller piece is copied.
+/// A piece is copied anyway if its buffer is more than this many times larger. A shared piece keeps its whole buffer
+/// alive until the piece is written, even after its stream has been reset.
 const BUFFER_PER_PIECE_MAX: usize = 256;
 
 /// A whole request, which a stream [hands to the driver](super::stream::ExchangeExt::begin).
 #[derive(Debug, Default)]
 pub struct Request {
     head: Vec<u8>,
-    /// What is left of the further parts.
+    /// The unframed rest of the parts that follow the head.
     parts: VecDeque<Bytes>,
-    /// Bytes of the first of them that are framed.
+    /// Number of bytes that have been framed from the first of `parts`.
     framed: usize,
     bytes: usize,
 }
@@ -43,7 +43,10 @@ impl Request {
         self.head.len()
     }
 
-    /// Moves the first `count` bytes behind `output`. With `shared`, which precedes the output, large pieces are not copied.
+    /// Moves the first `count` bytes to the end of `output`.
+    ///
+    /// `shared` is the list of buffers that are written before `output`. If it is given, a large piece is appended to
+    /// that list without a copy, after the bytes that `output` holds so far.
     pub(super) fn pop_into(&mut self, mut count: usize, output: &mut Vec<u8>, mut shared: Option<&mut Parts>) {
         self.bytes -= count;
         let of_head = count.min(self.head.len());
@@ -71,7 +74,7 @@ impl Request {
             }
         }
         if self.is_empty() {
-            // A blocking query waits for minutes, and holds no buffer meanwhile.
+            // Free the buffers now, because a blocking query may wait minutes for its response.
             *self = Self::default();
         }
     }

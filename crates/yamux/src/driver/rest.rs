@@ -1,8 +1,9 @@
-//! A driver whose runtime may have rested.
+//! Detects a closed connection before a request is written, on a runtime that may have been suspended.
 //!
-//! A runtime with one thread runs only inside `block_on`. The peer may close the connection between two such calls, and tokio learns that
-//! only when it next polls the operating system. A request that is written before then is lost, and nobody can tell that it was not read.
-//! So after a silence the driver lets the runtime poll first, and reads all input before it writes a new request.
+//! A current-thread runtime runs only inside `block_on`, and rests between two such calls. If the peer closes the
+//! connection meanwhile, tokio notices that only when it next polls the operating system. A request that is written
+//! before then is lost, and the caller cannot know that the peer never read it. So after a time without input, the
+//! driver lets the runtime poll first, and reads all input before it writes a new request.
 
 use super::shared::Shared;
 use std::future::Future;
@@ -12,15 +13,15 @@ use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Time without input from which the runtime may have rested.
+/// Time without input after which the driver assumes that the runtime may have been suspended.
 const SILENCE_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(super) enum Rest {
-    /// The runtime has threads of its own.
+    /// The runtime has worker threads, so it is never suspended.
     Never,
     Possible,
-    /// The driver has yielded. The runtime has polled once the waker is gone.
+    /// The driver has yielded. When the waker has been dropped, the runtime has polled the operating system.
     Yielded(Weak<ResumeDriver>),
 }
 
@@ -58,7 +59,8 @@ impl Rest {
     }
 }
 
-/// Wakes the driver when it is dropped. So the driver also goes on if `block_on` returns, and discards the waker.
+/// A waker that wakes the driver when it is dropped. The driver thus also resumes if `block_on` returns and discards
+/// the waker without calling it.
 #[derive(Debug)]
 pub(super) struct ResumeDriver(Shared);
 

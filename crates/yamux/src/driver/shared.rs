@@ -26,7 +26,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// Size from which a write is large: it waits for its turn at a full output.
+/// Size from which a write counts as large. When the output is nearly full, only large writers keep waiting.
 const LARGE_WRITE_BYTES: usize = 16 * 1024;
 
 /// Index of a [`Cell`]. The session stores it for each stream; `None` once the stream's handle is gone.
@@ -65,7 +65,7 @@ impl Shared {
 
     #[inline]
     pub(super) fn lock(&self) -> MutexGuard<'_, Inner> {
-        // A panic under the lock leaves nothing half done that others depend on.
+        // Poisoning is ignored: a panic under the lock leaves no state that other handles depend on half updated.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -74,7 +74,7 @@ impl Shared {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// [`super::Control::close`] was called or, without `lingers`, [`super::Control::abandon`].
+    /// [`super::Control::close`] was called if `lingers` is true, and [`super::Control::abandon`] otherwise.
     Closing {
         lingers: bool,
     },
@@ -84,7 +84,8 @@ enum Phase {
     Ended,
 }
 
-/// What the driver last saw. A handle that changes any of it wakes the driver, so the driver needs no lock to look again.
+/// The driver's snapshot of the shared state. A handle that changes any of this wakes the driver, so the driver can
+/// rely on the snapshot without taking the lock again.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Status {
     /// Bytes that wait to be written to the connection.
@@ -97,7 +98,7 @@ pub(super) struct Status {
     pub(super) request_bytes: usize,
     pub(super) next_read: Option<NextRead>,
     pub(super) is_closing: bool,
-    /// The next batch will have the beginning of an exchange.
+    /// The next batch will contain the first frame of a request.
     pub(super) begins_exchange: bool,
     pub(super) timeout: Option<Instant>,
 }
@@ -169,29 +170,29 @@ pub(super) struct Inner {
     is_driver_woken: bool,
     /// Tasks that wait to open a stream.
     openers: wakers::WakerQueue,
-    /// The driver's current poll has woken some of them.
+    /// The driver's current poll has already woken some of the `openers`.
     has_woken_openers: bool,
     /// Streams whose writers wait for output to be written, oldest first, with the bytes that each would write.
     output_waiters: Vec<(CellId, usize)>,
     requests: requests::Requests,
     pongs: Vec<(PingId, oneshot::Sender<Duration>)>,
     end_waiters: Vec<Waker>,
-    /// Output that comes before the session's output.
+    /// Buffers that are written before the session's own output.
     parts: Parts,
-    /// The connection takes several parts in one write.
+    /// The connection supports vectored writes.
     is_vectored: bool,
     /// Length of the session's output when the driver last took it.
     last_output_bytes: usize,
     /// Bytes that the driver took from the session's output and has not written yet.
     pub(super) writing: usize,
-    /// Those bytes, between two of the driver's attempts to write them.
+    /// The unwritten rest of the driver's batch, kept here between two attempts to write it.
     pub(super) blocked_batch: Batch,
-    /// Bytes of requests with which the driver's batch ends.
+    /// Number of bytes at the end of the driver's batch that belong to requests.
     request_bytes: usize,
     /// Number of the batch that the driver takes next.
     batch_number: u64,
     exchanges: exchanges::Exchanges,
-    /// Dropped streams whose peers have used up their windows, with the times of their resets.
+    /// Dropped streams whose peers have exhausted their send windows, each with the time at which it will be reset.
     blocked: Deadlines,
     phase: Phase,
 }
@@ -212,8 +213,8 @@ fn was_reset() -> io::Error {
 
 /// Operations of [`super::Control`] and [`super::Incoming`].
 impl Inner {
-    /// Opens a stream. Pending while the limit of unacknowledged streams is reached, while nothing could be written to
-    /// it, or while the session is [in doubt](Self::check_pause).
+    /// Opens a stream. Pending while the limit of unacknowledged streams is reached, while the output is full, or while
+    /// the session is [in doubt](Self::check_pause) after a pause of this process.
     pub(super) fn poll_open(&mut self, cx: &mut Context<'_>, now: Instant) -> Poll<Result<CellId, OpenError>> {
         if !self.is_running() {
             return Poll::Ready(Err(OpenError::Over));

@@ -11,13 +11,15 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A stream of a yamux connection.
 ///
-/// Reading ends with 0 bytes when the peer has finished. It fails with `ConnectionReset` when the peer reset the stream, or
-/// `ConnectionAborted` when the session ended; earlier data can be read first. A write takes as many bytes as the stream's window
-/// and its [turn in the output](crate::OUTPUT_WRITERS_MAX) have room for; a flush returns at once. Shutting down sends FIN and leaves the reading half open.
+/// A read returns 0 bytes when the peer has sent FIN. It fails with `ConnectionReset` when the peer has reset the
+/// stream, or with `ConnectionAborted` when the session has ended; data that arrived earlier can be read first.
 ///
-/// Dropping a stream finishes it, and discards its unread and later data; [`reset`](Self::reset) cuts it off. A dropped
-/// stream is reset half a second after the peer has used up its window, so that the peer's writes fail. A Go peer then
-/// discards what it has not read yet.
+/// A write accepts as many bytes as fit into both the stream's send window and its [share of the
+/// output](crate::OUTPUT_WRITERS_MAX). A flush returns at once. A shutdown sends FIN and leaves the reading half open.
+///
+/// Dropping a stream sends FIN, and discards unread and later data. Use [`reset`](Self::reset) to abort it instead. If
+/// the peer keeps writing to a dropped stream, the stream is reset half a second after the peer has exhausted its
+/// window, so that the peer's writes fail. A Go peer then discards what it has not read yet.
 #[derive(Debug)]
 pub struct Stream {
     shared: Shared,
@@ -75,12 +77,14 @@ pub trait ExchangeExt {
         reply_buffer: Option<ReplyBuffer>,
     ) -> Poll<io::Result<usize>>;
 
-    /// Returns true if an idle stream may carry another exchange. It may not if it has bytes or an end to read, or if an earlier reply has
-    /// left it a larger window than the next reply should begin with: yamux cannot take a window back.
+    /// Returns true if an idle stream may carry another exchange.
+    ///
+    /// It may not if it has unread bytes, or has been closed or reset. It also may not if an earlier reply has left it
+    /// a larger window than the next reply should start with, because yamux cannot take granted credit back.
     fn is_reusable(&self) -> bool;
 
-    /// As [`reset`](Stream::reset), for an exchange whose caller has gone. A request that has not begun to leave is withdrawn, and a Consul server gets the
-    /// reset only when that cannot end its session.
+    /// Cancels an exchange whose caller has gone. Unlike [`reset`](Stream::reset), it withdraws a request that is still
+    /// unsent, and it delays RST until that cannot make a Consul server close the session.
     fn cancel(&mut self);
 }
 
@@ -124,7 +128,7 @@ impl ExchangeExt for Stream {
     }
 }
 
-/// Refers to the request of one exchange, for as long as its stream exists and has begun no other.
+/// A handle to the request of one exchange. It is valid until its stream is dropped or begins another exchange.
 #[derive(Debug)]
 pub struct RequestHandle {
     shared: Shared,
@@ -137,8 +141,8 @@ impl RequestHandle {
         self.shared.lock().is_unsent(self.id)
     }
 
-    /// Ends the exchange and returns true, if no byte of the request has left. Otherwise, or if the driver is writing it at this moment,
-    /// the exchange goes on.
+    /// Withdraws the request and returns true, if no byte of it has been sent. Otherwise, or if the driver is writing
+    /// it at this moment, returns false and lets the exchange continue.
     pub fn withdraw(&self) -> bool {
         self.shared.lock().withdraw(self.id)
     }

@@ -1,12 +1,14 @@
-//! What proconsul adds to yamux, in flags that other implementations ignore: cancellation, the end of a drain, and one extension.
+//! proconsul's additions to yamux: cancellation, the end of a drain, and the negotiation of one extension. They use
+//! flags that other implementations ignore.
 
 use super::Session;
 use crate::config::Code;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
 
-/// The version of an extension of the protocol on the streams that both sides know. Each version includes the earlier ones, and 0 is none.
+/// The negotiated version of an extension to the protocol that is spoken on the streams. Each version includes the
+/// earlier ones, and 0 means no extension.
 ///
-/// Every idle session has this value, so the version and the state of the offer share one byte.
+/// The version and the state of the offer share one byte, to keep idle sessions small.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Extension(u8);
 
@@ -41,7 +43,7 @@ impl Extension {
         }
     }
 
-    /// Returns the flag of each version that this side supports and that `flags` have.
+    /// Returns the flags in `flags` that stand for versions that this side supports, from the first version up.
     fn shared(self, flags: Flags) -> impl Iterator<Item = Flags> {
         Flags::EXTENSIONS.into_iter().take(self.version().into()).take_while(move |flag| flags.contains(*flag))
     }
@@ -57,8 +59,10 @@ impl<T> Session<T> {
 
 /// The methods of a [`Session`] for proconsul's own flags.
 pub trait AdditionsExt {
-    /// Sends a ping whose ID is a blank line. An HTTP server waits silently for the end of a request line, and responds to
-    /// this one with an error. So it can be told from a yamux server that is paused.
+    /// Sends a ping whose ID is the bytes of a blank line, to detect a peer that is an HTTP server.
+    ///
+    /// An HTTP server waits silently for the end of a request line, and so looks like a paused yamux server. This ping
+    /// ends the line, and the HTTP server responds with an error.
     fn provoke_http_server(&mut self);
 
     /// Returns true if the peer has responded to any ping.
@@ -73,7 +77,8 @@ pub trait AdditionsExt {
     /// Returns the version of the [offer](Self::offer_extension) that the peer has accepted, or 0.
     fn accepted_extension(&self) -> u8;
 
-    /// Sends the last frame of a graceful stop. It promises that every request without a response was not begun, and never will be.
+    /// Sends the last frame of a graceful stop. It promises the peer that no request without a response has been
+    /// handled or ever will be, so the peer can safely retry those requests.
     fn announce_drained(&mut self);
 
     /// Returns true if `input`, the next bytes for [`receive`](Session::receive), has a frame that resets a stream.
@@ -109,7 +114,8 @@ impl<T> AdditionsExt for Session<T> {
 
     fn has_reset(&self, input: &[u8]) -> bool {
         if self.partial_len > 0 {
-            // A header in two pieces is rare, and the caller only takes more care.
+            // The input starts within a header, which is rare. Report a reset without parsing: a false positive only
+            // makes the caller more cautious.
             return true;
         }
         let mut rest = input.get(self.body.remaining()..).unwrap_or_default();
@@ -127,7 +133,7 @@ impl<T> AdditionsExt for Session<T> {
 
 #[cfg(feature = "tokio")]
 impl<T> Session<T> {
-    /// Tells a proconsul peer that a stream is given up. The stream stays until it is [reset](Self::reset).
+    /// Tells a proconsul peer that a stream is cancelled. The stream stays until it is [reset](Self::reset).
     pub(crate) fn announce_cancel(&mut self, stream: super::StreamKey) {
         if let Some(id) = self.stream_id(stream) {
             self.control(Kind::WindowUpdate, Flags::CANCEL, id.0, 0);

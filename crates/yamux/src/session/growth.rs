@@ -1,8 +1,9 @@
-//! Lets receive windows grow with the link, by the rule of `proconsul-flow`.
+//! Grows receive windows to suit the link. `proconsul-flow` computes their sizes.
 //!
-//! yamux cannot take credit back. So a stream of items begins with the initial window, and gets more only once it is
-//! being read. Only the reply of a unary call gets the remembered window in advance: its caller reads it into memory
-//! whole anyway, so that credit costs nothing, however long the call is parked.
+//! yamux cannot take granted credit back. So a streaming call starts with the initial window, and gets more only once
+//! it is being read. Only the reply of a unary call is granted, in advance, the window that earlier replies have
+//! needed. Its caller reads the whole reply into memory anyway, so that credit costs nothing extra, however long the
+//! call waits.
 use std::time::{Duration, Instant};
 
 use proconsul_flow::Progress;
@@ -12,7 +13,8 @@ use crate::config::ADAPTIVE_WINDOW;
 use crate::stream::Reading;
 
 impl<T> Session<T> {
-    /// Prepares a stream for another reply. Small replies hardly use its window, so they rarely cause an update.
+    /// Tops up a reused stream's window for its next reply. Small replies use little of the window, so they rarely make
+    /// this send a window update.
     #[cfg(feature = "tokio")]
     #[inline]
     pub(crate) fn expect_reply(&mut self, key: StreamKey) {
@@ -25,10 +27,11 @@ impl<T> Session<T> {
         }
     }
 
-    /// Notes that the current reply lacks so many bytes.
+    /// Records that `missing` bytes of the current reply have not arrived yet.
     ///
-    /// Each window update wakes the peer. So once the window's size covers those bytes, at most one more update is sent. It leaves the
-    /// initial window for the next reply, and no excess that would keep the stream from being reused.
+    /// Each window update wakes the peer. So once the missing bytes fit into the window's size, at most one more update
+    /// is sent. It grants the rest of this reply plus an initial window for the next reply. A larger grant would keep
+    /// the stream from being reused.
     #[cfg(feature = "tokio")]
     pub(crate) fn expect_rest(&mut self, key: StreamKey, missing: usize) {
         let Some(stream) = self.stream(key).filter(|stream| stream.reading == Reading::Replies) else { return };
@@ -72,7 +75,8 @@ impl<T> Session<T> {
         self.windows.remembered(self.config.window(), self.unread_bytes as usize)
     }
 
-    /// Takes the time from a stream's SYN to its ACK as a round trip. The open timeout tells when the SYN was sent.
+    /// Uses the time from a stream's SYN to its ACK as a round-trip sample. The time of the SYN is not stored, but
+    /// follows from the deadline of the open timeout.
     pub(super) fn observe_acknowledgement(&mut self, key: StreamKey) {
         if let (Some(deadline), Some(timeout)) = (self.opens.next_of(key), self.config.stream_open_timeout) {
             self.observe_round_trip(timeout.saturating_sub(deadline.saturating_duration_since(self.clock)));
@@ -88,12 +92,15 @@ impl<T> Session<T> {
 
 /// The methods of a [`Session`] with which its embedder lets receive windows grow.
 pub trait GrowthExt {
-    /// Lets the peer send `bytes` beyond the window, once. The same update restores the configured window. So no other one follows before `bytes`
-    /// have arrived, which would wake the sender once more.
+    /// Grants the peer `bytes` beyond the window, once. The same window update also restores the configured window, so
+    /// that no further update has to wake the sender before `bytes` have arrived.
     fn reopen_and_grant_ahead(&mut self, stream: StreamKey, bytes: u32);
 
-    /// As [`consumed`](Session::consumed), and fits the stream's window to its reader's rate, with a [`least`](Progress::least) size.
-    /// `circumstances` is called once for many bytes. It returns the time, and the limit on [`promised_bytes`](Self::promised_bytes).
+    /// As [`consumed`](Session::consumed), and also resizes the stream's window to suit its reader's rate. See
+    /// [`Progress::least`] for `least`.
+    ///
+    /// `circumstances` returns the current time and the limit on [`promised_bytes`](Self::promised_bytes). It is called
+    /// about once for every 16 KiB, so most small reads need no clock.
     fn consumed_adaptively(
         &mut self,
         key: StreamKey,
@@ -102,7 +109,7 @@ pub trait GrowthExt {
         circumstances: impl FnOnce() -> (Instant, usize),
     );
 
-    /// Returns the bytes by which growth lets the unread data of all streams exceed their initial windows.
+    /// Returns the credit that all streams together have granted beyond their initial windows.
     fn promised_bytes(&self) -> usize;
 
     /// Pings the peer once, if the round trip is needed and unknown. A side that opens streams learns it from ACKs.

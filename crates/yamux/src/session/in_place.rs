@@ -1,7 +1,8 @@
 //! Lets an embedder read the payload of a large frame into its message's own buffer, instead of copying it there from a read buffer.
 //!
-//! Such a read also takes the header of the next frame, so a series of large frames needs one read each. That header and the payload's
-//! last byte go through [`Session::receive`] as usual. So a frame always ends there, with all its events.
+//! Such a read also takes the header of the next frame, so a series of large frames needs only one read for each. That
+//! header and the payload's last byte go through [`Session::receive`] as usual. The end of a frame and its events are
+//! therefore always handled in that one place.
 use std::time::Instant;
 
 use super::{Session, StreamKey};
@@ -15,17 +16,20 @@ pub(super) const LARGE_FRAME_BYTES: u32 = 128 * 1024;
 pub enum NextRead {
     /// Only a header, because another large frame is likely.
     Header,
-    /// So many bytes: the rest of this stream's frame, and a header.
+    /// The given number of bytes, which are the rest of this stream's frame and the next header.
     Payload(StreamKey, usize),
 }
 
 /// The methods of a [`Session`] for reading large frames in place.
 pub trait InPlaceExt {
-    /// Returns what to read next. `None`: as much as there is.
+    /// Returns what to read next, or `None` if the next read should take whatever is available.
     fn next_read(&self) -> Option<NextRead>;
 
-    /// Takes note of the bytes that were `read` for a [`NextRead::Payload`], and returns how many of them stay where they are. They count
-    /// as an [`Event::Data`](super::Event::Data) with `more`. Pass the others to [`receive`](Session::receive).
+    /// Records that `read` bytes were read for a [`NextRead::Payload`], and returns how many of them stay in the
+    /// message's buffer.
+    ///
+    /// Treat those like an [`Event::Data`](super::Event::Data) with `more` set. Pass the remaining bytes to
+    /// [`receive`](Session::receive).
     fn receive_in_place(&mut self, read: usize, now: Instant) -> usize;
 }
 

@@ -18,7 +18,7 @@ impl<T> Session<T> {
         self.open_as(now, data, false)
     }
 
-    /// As [`open`](Self::open). The SYN of a stream for unary calls grants the window that the connection remembers.
+    /// As [`open`](Self::open). If `is_unary`, the SYN grants the window that earlier replies have needed.
     pub(crate) fn open_as(&mut self, now: Instant, data: T, is_unary: bool) -> Result<StreamKey, OpenError> {
         self.clock = now;
         let id = self.next_stream_id()?;
@@ -56,7 +56,8 @@ impl<T> Session<T> {
         if self.streams.len() >= self.config.streams_max as usize {
             return Err(OpenError::TooManyStreams(self.config.streams_max));
         }
-        // A peer may use IDs of this side's parity. They are skipped: at most as many as there are streams.
+        // Skip IDs that are in use, because a peer may open streams with this side's parity. The number of streams
+        // limits the loop.
         while self.ids.contains_key(&self.next_id) {
             self.next_id = self.next_id.saturating_add(2);
         }

@@ -25,7 +25,7 @@ pub enum Event<'i> {
         /// More of the same frame will follow. In HashiCorp's implementation, readers see a frame only once it is complete.
         more: bool,
     },
-    /// The stream can be written to again: its backlog is empty and its window is open, after either had blocked it.
+    /// A blocked stream can be written to again: its backlog is empty, and its send window is open.
     Writable(StreamKey),
     /// The peer will send nothing more on this stream. If this side has finished too, the key is valid until the next call of
     /// [`Session::receive`], which frees the stream.
@@ -68,7 +68,8 @@ impl Body {
     }
 }
 
-/// Events of a frame's header, in the order of the fields; `finished` waits until the frame's data has been returned.
+/// The events of the current frame that have not been returned yet. They are returned in the order of the fields, and
+/// `finished` only after the frame's data.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Pending {
     stream: Option<StreamKey>,
@@ -124,7 +125,7 @@ impl<T> Session<T> {
     /// As [`receive`](Session::receive), with `make` for the data of streams that the peer starts.
     ///
     /// # Errors
-    /// As there.
+    /// The same as for [`receive`](Session::receive).
     pub fn receive_with<'i>(
         &mut self,
         input: &mut &'i [u8],
@@ -162,8 +163,10 @@ impl<T> Session<T> {
         }
     }
 
-    /// Reports that the embedder has used up `bytes` of [`Event::Data`]. A window update is sent when it grants at least half the
-    /// window, as HashiCorp's implementation does: once per data frame, after its end.
+    /// Reports that the embedder has consumed `bytes` of [`Event::Data`].
+    ///
+    /// As in HashiCorp's implementation, a window update is sent only if it grants at least half the window, and never
+    /// while a data frame of the stream is still arriving.
     pub fn consumed(&mut self, stream: StreamKey, bytes: usize) {
         let Some(entry) = self.stream_mut(stream) else { return };
         let read = bytes.min(entry.recv.held() as usize) as u32;
@@ -287,8 +290,10 @@ impl<T> Session<T> {
         }
     }
 
-    /// Returns true if the input is only a ping, from a peer that has sent nothing since this side's ping. Packets may be
-    /// lost in one direction, and the peer's keepalive must not postpone the end of such a connection.
+    /// Returns true if the input is only a ping, from a peer that has sent nothing since this side's last ping.
+    ///
+    /// Such a peer may not be receiving anything, because packets can be lost in one direction only. Its keepalive
+    /// pings must not keep that broken connection open.
     fn is_ping_of_deaf_peer(&self, input: &[u8]) -> bool {
         self.pings.last().is_some_and(|(_, sent)| self.last_input < *sent)
             && self.body.is_empty()
@@ -322,6 +327,7 @@ impl<T> Session<T> {
         if header.flags.contains(Flags::SYN) && !self.accept(StreamId(header.stream), make)? {
             return Ok(());
         }
+        // Frames for an unknown stream are ignored. They may have been in flight when this side reset the stream.
         let Some(&slot) = self.ids.get(&header.stream) else { return Ok(()) };
         let Some(stream) = self.streams.get(slot as usize) else { return Ok(()) };
         let key = StreamKey { slot, generation: stream.generation };
@@ -416,7 +422,7 @@ impl<T> Session<T> {
         let had_window = stream.send.available() > 0;
         stream.send.grant(delta);
         if defers && stream.backlog.is_some() {
-            // A backlog that had window is in the queue already.
+            // A backlog that already had window is in the queue of deferred streams, and must not be added twice.
             if !had_window && delta > 0 {
                 self.defer(key);
             }

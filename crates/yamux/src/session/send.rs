@@ -23,7 +23,8 @@ pub enum Written {
     Closed,
 }
 
-/// A data frame that is being written into the output. Pass it to [`Session::end_data`] in the same turn.
+/// A data frame that is being written into the output. Pass it to [`Session::end_data`] as soon as its payload is
+/// appended.
 #[derive(Debug)]
 #[must_use = "the frame's header is not complete before end_data"]
 pub struct FrameStart {
@@ -44,7 +45,8 @@ impl<T> Session<T> {
     /// As [`write`](Self::write), but the backlog shares the bytes instead of copying them.
     pub fn write_shared(&mut self, stream: StreamKey, mut bytes: Bytes) -> Written {
         if bytes.len() > self.frame_length(bytes.len()) && self.is_open_for_write(stream) {
-            // The backlog is needed anyway, and it can send the first frame without a copy too.
+            // The bytes need a backlog anyway. Put all of them there, so that the first frame is sent without a copy
+            // too.
             return self.keep(stream, bytes.len(), |backlog| backlog.push_shared(bytes));
         }
         match self.frame_prefix(stream, &bytes) {
@@ -85,7 +87,7 @@ impl<T> Session<T> {
             let mut output = std::mem::take(&mut self.output);
             let written =
                 self.keep(stream, length - allowed, |backlog| backlog.push_copy(&output[payload + allowed..]));
-            // A reset of the stream, if the backlog overflowed, was put into the empty output.
+            // If the backlog overflowed, `keep` has written a RST into the temporary output. It must follow this frame.
             let after = std::mem::take(&mut self.output);
             output.truncate(payload + allowed);
             if allowed == 0 {
@@ -125,7 +127,8 @@ impl<T> Session<T> {
         if !self.defers_large_writes {
             return length;
         }
-        // While the backlog is full, a deferred rest would cost the stream a reset that its own window does not explain.
+        // Deferring the rest of a write needs backlog space. If the backlog is full, that would reset a stream whose
+        // own window has room, so frame up to an initial window at once instead.
         let is_full = self.backlog_bytes >= self.config.backlog_bytes_max;
         length.min(if is_full { INITIAL_WINDOW_BYTES as usize } else { self.frame_bytes_max() })
     }
@@ -183,7 +186,8 @@ impl<T> Session<T> {
         let Some(entry) = self.stream_mut(stream) else { return false };
         let Some(mut backlog) = entry.backlog.take() else { return false };
         let (id, count) = (entry.id, entry.send.take(backlog.len().min(frame_bytes_max)));
-        // FIN would get between the header and the payload.
+        // If FIN is to follow, the payload must be copied into the output. The caller sends a separate payload after
+        // the output, which would put FIN between the header and its payload.
         let payload = payload.filter(|_| !entry.finishing);
         if count > 0 {
             self.output.extend_from_slice(&data_header(id, count).encode());
@@ -239,23 +243,26 @@ pub trait BatchingExt {
     /// granted. The rest waits in the stream's backlog for [`send_deferred`](Self::send_deferred).
     fn defer_large_writes(&mut self);
 
-    /// Returns the bytes that a stream may send in one turn. They follow the [writes](super::writes::WritesExt::after_write) of the connection.
+    /// Returns the number of bytes that a stream may send in one turn. It adapts to the speed of the connection's
+    /// [writes](super::writes::WritesExt::after_write).
     fn frame_bytes_max(&self) -> usize;
 
-    /// Returns true if the next batch of data is due, and not yet full. The embedder holds `unwritten` bytes beside the output.
+    /// Returns true if more data may be added to the current batch. `unwritten` is the number of bytes that the
+    /// embedder has taken from the output and not yet written.
     fn has_room(&self, unwritten: usize) -> bool;
 
     /// Returns false if [`send_deferred`](Self::send_deferred) certainly has nothing to send.
     fn has_deferred(&self) -> bool;
 
-    /// Queues a stream for a turn in [`send_deferred`](Self::send_deferred). The embedder does that once for output
-    /// that it holds itself.
+    /// Queues a stream for a turn in [`send_deferred`](Self::send_deferred). An embedder that buffers a stream's output
+    /// itself calls this once to get a turn for that output.
     fn defer(&mut self, stream: StreamKey);
 
-    /// Sends one frame of the backlog whose turn it is, and returns its stream, which may have no backlog or be gone.
+    /// Sends one frame from the backlog of the next deferred stream, and returns that stream. The stream may have had
+    /// no backlog, or may no longer exist.
     ///
-    /// With `payload`, a large shared payload goes there instead of the output. The embedder
-    /// must send it right behind the output, before the session adds anything to that.
+    /// If `payload` is given, a large shared payload is stored there instead of being copied into the output. The
+    /// embedder must send it directly after the output, before the session adds any further output.
     fn send_deferred(&mut self, payload: Option<&mut Bytes>) -> Option<StreamKey>;
 }
 

@@ -5,7 +5,8 @@ use crate::error::SessionError;
 use crate::frame::{Flags, Kind};
 use std::time::{Duration, Instant};
 
-/// Part of the keepalive interval or of the peer's timeout, whichever is shorter, by which the peer's next ping may be late.
+/// Divisor for the grace period by which the peer's next ping may be late. The period is this fraction of the keepalive
+/// interval or of the peer's timeout, whichever is shorter.
 const PING_GRACE_PART: u32 = 10;
 
 /// State of the keepalive.
@@ -25,7 +26,8 @@ enum Phase {
     Pinged {
         sent: Instant,
         id: PingId,
-        /// Unwritten bytes up to the end of the ping. The first write after the ping tells their number.
+        /// Number of unwritten bytes up to the end of the ping. It is `u32::MAX` until the first write after the ping
+        /// reports the real number.
         ahead: u32,
     },
 }
@@ -46,7 +48,8 @@ impl<T> Session<T> {
         earliest(self.next_keepalive_check(), earliest(self.opens.next(), self.closes.next()))
     }
 
-    /// The timeout may be longer than the interval, so a ping that has been answered must not delay the next one.
+    /// Returns the time of the next keepalive check. After an answered ping, that is at most one interval later, even
+    /// if the ping's timeout is longer than the interval.
     #[inline]
     fn next_keepalive_check(&self) -> Option<Instant> {
         match self.keepalive? {
@@ -113,14 +116,16 @@ impl<T> Session<T> {
         limit.saturating_add((Duration::from_millis(self.round_trip_ms.into()) * 3).min(limit.saturating_mul(2)))
     }
 
-    /// Returns the silence after which the keepalive gives a peer up.
+    /// Returns how long the peer may be silent before the keepalive closes the session.
     pub(super) fn keepalive_time(&self) -> Option<Duration> {
         self.config.keepalive_interval.map(|interval| interval.saturating_add(self.patience()))
     }
 
-    /// Moves the deadline of a keepalive ping that waits behind other output. A peer cannot answer a ping that has not
-    /// left, so it is given up only when it has taken nothing for the keepalive's whole time. The wait for the pong begins
-    /// when the ping leaves, and the progress of later bytes excuses nothing.
+    /// Extends the deadline of a keepalive ping that is queued behind other output.
+    ///
+    /// A peer cannot respond to a ping that has not been sent. While the ping is queued, the session therefore times
+    /// out only if the peer accepts no bytes for the whole keepalive time. The wait for the pong starts when the ping
+    /// is written, and later writes do not extend it.
     #[inline]
     pub(super) fn follow_ping(&mut self, written: usize, unwritten: usize, has_progressed: bool) {
         let Some(Keepalive { at, phase: Phase::Pinged { sent, id, ahead: ahead @ 1.. } }) = self.keepalive else {
@@ -129,7 +134,7 @@ impl<T> Session<T> {
         if self.last_input >= sent {
             return;
         }
-        // The minimum is at most the earlier value, so it fits.
+        // The result is at most the previous `ahead`, so the cast cannot truncate.
         let ahead = (ahead as usize).saturating_sub(written).min(unwritten) as u32;
         let at = if ahead > 0 {
             at.max(self.last_sign_of_life() + self.keepalive_time().unwrap_or_default())
@@ -141,12 +146,13 @@ impl<T> Session<T> {
         self.keepalive = Some(Keepalive { at, phase: Phase::Pinged { sent, id, ahead } });
     }
 
-    /// Tells the sender of a frame that is still arriving that it is heard, if this side has been silent for long.
+    /// Sends a sign of life while a frame is still arriving, if this side has sent nothing for a long time.
     ///
-    /// On a narrow link, the sender's keepalive ping waits behind its data in buffers that it cannot see, and a window update
-    /// may not be due for minutes. The sign is an empty update, because a peer that hears nothing sends pings too.
+    /// On a slow link, the sender's keepalive ping is queued behind its data in buffers that it cannot see, and no
+    /// window update may be due for minutes. The sender would time out. The sign of life is a window update of zero
+    /// bytes. A ping would not do, because a peer that receives nothing sends pings too.
     pub(super) fn confirm_reading(&mut self, stream: StreamKey) {
-        // The sender may have pinged just after this frame began.
+        // Use half of the peer's timeout, because the peer may have sent its ping just after this frame began.
         let (now, silence_max) = (self.clock, self.config.peer_timeout() / 2);
         if now.saturating_duration_since(self.transfers().last_output) >= silence_max
             && let Some(id) = self.stream_id(stream)
@@ -156,20 +162,24 @@ impl<T> Session<T> {
         }
     }
 
-    /// Returns true if this process has missed its keepalive's timer, and the silence has lasted for so long that the
-    /// peer may have given the session up. The peer's silence began a little earlier, so half of its timeout is a margin.
+    /// Returns true if this process was paused past its keepalive timer, for so long that the peer may have closed the
+    /// session.
+    ///
+    /// The peer began to count the silence a little earlier than this side, so only half of its timeout is allowed for.
     #[cfg(feature = "tokio")]
     #[inline]
     pub(crate) fn has_missed_keepalive(&self, now: Instant) -> bool {
         let (Some(keepalive), Some(interval)) = (&self.keepalive, self.config.keepalive_interval) else { return false };
-        // The part of this side's wait for a pong that exceeds the peer's does not count.
+        // This side may wait longer for a pong than the peer does. During that excess, the peer may already have timed
+        // out.
         let excess = || self.config.write_timeout - self.config.peer_timeout();
         (keepalive.at <= now || matches!(keepalive.phase, Phase::Pinged { .. }) && keepalive.at - now <= excess())
             && now - self.last_sign_of_life() >= interval.saturating_add(self.config.peer_timeout() / 2)
     }
 
-    /// Postpones the keepalive after a ping of the peer. A Go peer pings one interval after its last pong, so a ping of this side
-    /// would always come a moment earlier, and an idle session would pay for two.
+    /// Postpones this side's keepalive after a ping from the peer. A Go peer pings one interval after its last pong.
+    /// Without the grace period, this side would always ping a moment earlier, and an idle session would carry two
+    /// pings in each interval.
     pub(super) fn expect_next_ping(&mut self, now: Instant) {
         if let Some(interval) = self.config.keepalive_interval {
             let at = now + interval + self.ping_grace();

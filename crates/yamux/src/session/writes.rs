@@ -1,4 +1,4 @@
-//! What a session learns from the writes to its connection: the size of its batches, and that the peer takes bytes.
+//! Tracks the writes to a session's connection. They decide the batch size, and show that the peer is still reading.
 
 use super::{Session, StreamKey};
 use crate::config::WRITE_TIMEOUT;
@@ -12,7 +12,7 @@ pub(super) struct Transfers {
     pub(super) batch: BatchSize,
     /// Streams that have output and window, in the order of their turns in [`send_deferred`](super::send::BatchingExt::send_deferred).
     pub(super) deferred: VecDeque<StreamKey>,
-    /// The last write has left bytes.
+    /// The last write was incomplete.
     is_blocked: bool,
     /// Latest time at which a full connection took more bytes.
     last_progress: Option<Instant>,
@@ -21,13 +21,14 @@ pub(super) struct Transfers {
 }
 
 impl<T> Session<T> {
-    /// Returns the latest time at which the peer sent bytes, or took bytes that had waited for it.
+    /// Returns the latest time at which the peer sent bytes, or a full connection accepted more bytes.
     pub(super) fn last_sign_of_life(&self) -> Instant {
         let last_progress = self.transfers.as_ref().and_then(|transfers| transfers.last_progress);
         last_progress.map_or(self.last_input, |progress| progress.max(self.last_input))
     }
 
-    /// A session that interleaves its frames begins with small batches. Otherwise a stream's first write may fill its window.
+    /// Returns the batch size. A session that interleaves its streams' frames starts with small batches. In any other
+    /// session, a stream's first write may fill its whole window.
     #[inline]
     pub(super) fn batch(&self) -> BatchSize {
         match &self.transfers {
@@ -59,11 +60,14 @@ pub trait WritesExt {
     /// wait or have waited.
     fn after_write(&mut self, written: usize, unwritten: usize, now: impl Fn() -> Instant);
 
-    /// Returns the longest time without write progress, unless the user has shortened `write_timeout`. It is the keepalive's
-    /// time, or without a keepalive the wait for a pong, and at least `write_timeout`.
+    /// Returns how long a write may stall, or `None` if the user has set `write_timeout` below the default.
     ///
-    /// A stalled write does not show that the peer has stopped reading: after a link has narrowed or dropped out, TCP
-    /// takes nothing until it has delivered the bytes in flight. The limit also holds for a peer that sends all the time.
+    /// The limit is the keepalive interval plus the wait for a pong, or only that wait without a keepalive. It is never
+    /// less than `write_timeout`.
+    ///
+    /// The limit is generous because a stalled write does not prove that the peer has stopped reading. After a link has
+    /// slowed down or dropped out, TCP accepts nothing until it has delivered the bytes in flight. Input from the peer
+    /// does not extend the limit.
     fn stall_limit(&self, write_timeout: Duration) -> Option<Duration>;
 }
 
@@ -76,7 +80,8 @@ impl<T> WritesExt for Session<T> {
             let transfers = self.transfers();
             transfers.batch.after_write(written, unwritten, &now);
             transfers.last_output = clock;
-            // A connection with room takes bytes whether or not the peer lives.
+            // Only progress on a full connection proves that the peer is alive. A socket with free buffer space accepts
+            // bytes either way.
             has_progressed = std::mem::replace(&mut transfers.is_blocked, unwritten > 0) && written > 0;
             if has_progressed {
                 transfers.last_progress = Some(now());

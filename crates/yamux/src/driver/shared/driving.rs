@@ -28,7 +28,8 @@ impl Inner {
             can_frame: self.writing == 0 && (begins_exchange || self.can_continue()),
             request_bytes: self.request_bytes,
             next_read: self.session.next_read(),
-            // An end of input need not follow the peer's last frame: a standard output, for example, stays open.
+            // A drained peer counts as closed, because EOF may never follow its last frame. A standard output, for
+            // example, stays open.
             is_closing: self.is_closing() || self.session.is_remote_drained(),
             begins_exchange,
             timeout: earliest(self.session.poll_timeout(), earliest(self.exchanges.timeout(), self.blocked.next())),
@@ -77,7 +78,8 @@ impl Inner {
         now: Instant,
         readers: &mut Vec<Waker>,
     ) -> Result<(), SessionError> {
-        // Input that has waited in the socket during a pause does not show that the peer is still there.
+        // Check for a pause before the input updates the session's clock. Input that sat in the socket during the pause
+        // does not prove that the peer still has the session.
         self.check_pause(now);
         while let Some(event) = self.session.receive(&mut input, now)? {
             self.on_event(event, now, readers);
@@ -97,6 +99,7 @@ impl Inner {
         while let Some(key) = self.blocked.pop_due(now) {
             self.session.reset(key);
         }
+        // Timeouts have removed streams from the session. Fail the handles that still refer to them.
         if self.session.streams() < streams {
             for (_, cell) in &mut self.cells {
                 if cell.key != StreamKey::NONE && self.session.state(cell.key).is_none() {
@@ -185,22 +188,24 @@ impl Inner {
         if must_wait { 0 } else { self.session.opens_left() }
     }
 
-    /// Wakes as many of those tasks as can proceed.
+    /// Wakes as many of the tasks that wait to open a stream as can proceed.
     pub(in crate::driver) fn wake_openers(&mut self) {
         if let count @ 1.. = self.openers_to_wake() {
-            // The places of woken tasks look free until those have run, which is after this poll of the driver.
+            // Wake them only once in each poll. The woken tasks run after this poll, so their slots in the accept
+            // backlog still look free until then.
             if !std::mem::replace(&mut self.has_woken_openers, true) {
                 self.openers.wake_first(count);
             }
             if !self.openers.is_empty() {
-                // A woken task may never open its stream. The driver's next poll gives the unused places to the others.
+                // A woken task may have been cancelled, and never open its stream. Poll again, so that unused slots go
+                // to the other tasks.
                 self.wake_driver();
             }
         }
     }
 
-    /// Wakes all small writers, and as many large writers as the output has room for. A stream that has had its turn
-    /// waits for the next batch.
+    /// Wakes all writers of small amounts, and as many large writers as the output has room for. A stream that has used
+    /// its share of this batch waits for the next batch.
     pub(in crate::driver) fn wake_writers(&mut self) {
         let mut room = self.room();
         if room == 0 {
@@ -239,7 +244,7 @@ impl Inner {
         self.openers.wake_first(usize::MAX);
     }
 
-    /// Marks the connection as closed, and wakes those that wait for its end.
+    /// Marks the connection as closed, and wakes the tasks that wait for that.
     pub(in crate::driver) fn finish_end(&mut self) {
         self.phase = Phase::Ended;
         self.driver = None;

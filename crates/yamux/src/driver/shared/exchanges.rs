@@ -1,4 +1,5 @@
-//! Exchanges: a request and its response on a stream. What became of the request matters to its caller.
+//! Tracks each exchange, which is a request and its response on a stream. A caller needs to know whether the peer may
+//! have read its request, because an unread request is safe to retry.
 //!
 //! ```text
 //!  queued ──▶ in the driver's batch ──▶ taken by the connection ──▶ accepted by the peer ──▶ response
@@ -7,9 +8,10 @@
 //!                                    │ RST of the peer: unread
 //! ```
 //!
-//! A Consul server accepts one stream after the other: it sends ACK, and then reads the stream's first byte. If that read fails, it closes
-//! the whole connection, and HashiCorp's yamux fails a read after RST even if data has arrived. So SYN never leaves without data, and RST
-//! waits until that first byte has been read. That is certain once the peer has responded, or has accepted a later stream.
+//! Cancellation needs care with a Consul server. It accepts streams one at a time: it sends ACK, and then reads the
+//! stream's first byte. If that read fails, it closes the whole connection, and HashiCorp's yamux fails a read after
+//! RST even if data has arrived. So SYN is never sent without data, and RST is delayed until the server has read that
+//! first byte. It certainly has once it has responded, or has accepted a later stream.
 
 use super::{CellId, ExchangeId, Inner};
 use crate::driver::request::Request;
@@ -17,7 +19,7 @@ use crate::error::OpenError;
 use crate::session::StreamKey;
 use std::time::{Duration, Instant};
 
-/// Time after its ACK by which a peer is taken to have read a stream's first byte.
+/// Time after its ACK by which a peer is assumed to have read a stream's first byte.
 const FIRST_READ_MAX: Duration = Duration::from_secs(1);
 
 /// State of a connection's exchanges.
@@ -25,9 +27,11 @@ const FIRST_READ_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Exchanges {
     /// The stream that the peer has accepted last, and the time from which it may be reset.
     accepted_last: Option<(StreamKey, Instant)>,
-    /// Cancelled streams whose RST waits. All but one of them are unacknowledged, so the accept backlog bounds their number.
+    /// Cancelled streams whose RST is delayed. All but one of them are unacknowledged, so the accept backlog limits
+    /// their number.
     cancelled: Vec<StreamKey>,
-    /// Time of the ping that has to show whether the peer still has the session. No exchange begins until its pong.
+    /// Time of the ping that checks, after a pause, whether the peer still has the session. No exchange begins until
+    /// the pong arrives.
     doubted_at: Option<Instant>,
 }
 
@@ -39,7 +43,7 @@ pub(super) struct Exchange {
     pub(super) progress: Progress,
     /// The bytes that are not framed yet.
     pub(super) request: Request,
-    /// The request is among those that the driver continues.
+    /// The request is queued for its next frame.
     pub(super) awaits_turn: bool,
     /// See [`ControlExt::unopened_stream`](crate::internal::ControlExt::unopened_stream).
     pub(super) is_unary: bool,
@@ -65,7 +69,7 @@ impl Exchanges {
         self.doubted_at.is_some()
     }
 
-    /// Returns the time at which a waiting RST is due.
+    /// Returns the time at which a delayed RST is due.
     pub(super) fn timeout(&self) -> Option<Instant> {
         self.accepted_last.filter(|(key, _)| self.cancelled.contains(key)).map(|(_, due)| due)
     }
@@ -80,9 +84,11 @@ impl Inner {
         })
     }
 
-    /// Returns true while the session is in doubt, because this process has paused for so long that the peer's keepalive
-    /// may have closed it. A request would then be lost, and nobody could tell that it was not read. So exchanges wait for
-    /// a pong. If the session ends instead, they have not begun, and can take another connection.
+    /// Returns true while the session is in doubt, which means that this process has been paused for so long that the
+    /// peer's keepalive may have closed the session.
+    ///
+    /// A request would then be lost, and the caller could not know that the peer never read it. So exchanges wait for a
+    /// pong. If the session closes instead, their requests are unsent and can be retried on another connection.
     #[inline]
     pub(super) fn check_pause(&mut self, now: Instant) -> bool {
         if self.session.has_missed_keepalive(now) {
@@ -99,7 +105,7 @@ impl Inner {
         }
     }
 
-    /// Gives a stream up. A request of which the connection has taken no byte is never sent.
+    /// Cancels a stream. If the connection has accepted no byte of its request yet, the request is never sent.
     pub(in crate::driver) fn cancel(&mut self, id: CellId, now: Instant) {
         let Some(cell) = self.cells.get(id).filter(|cell| !cell.is_reset) else { return };
         if !self.withdraw(ExchangeId { cell: id, number: cell.exchange.number }) {
@@ -113,7 +119,7 @@ impl Inner {
         self.abort(id, crate::driver::now());
     }
 
-    /// Ends a stream here at once, and at the peer as soon as that is safe.
+    /// Fails a stream locally at once, and sends RST as soon as that cannot close a Consul server's session.
     fn abort(&mut self, id: CellId, now: Instant) {
         let cell = &mut self.cells[id];
         let key = cell.key;
@@ -145,18 +151,19 @@ impl Inner {
         }
     }
 
-    /// Ends the doubt about the session, unless the pong is for an earlier ping.
+    /// Clears the doubt about the session, unless the pong is for a ping that was sent before the pause was noticed.
     pub(super) fn on_pong(&mut self, round_trip: Duration, now: Instant) {
         self.exchanges.doubted_at.take_if(|at| *at + round_trip <= now);
     }
 
-    /// Notes that the peer has sent data or FIN on a stream.
+    /// Records that the peer has sent data or FIN on a stream. It has thus read the first byte, and RST is safe.
     #[inline]
     pub(super) fn on_response(&mut self, key: StreamKey) {
         self.exchanges.accepted_last.take_if(|(last, _)| *last == key);
     }
 
-    /// Handles the peer's FIN. A request that is still queued for that stream has to take another.
+    /// Handles the peer's FIN. A request that is still queued for that stream fails as unread, so that its caller can
+    /// use another stream.
     pub(super) fn on_finished(&mut self, id: CellId) {
         let Some(cell) = self.cells.get_mut(id) else { return };
         cell.exchange.on_accepted();
@@ -183,7 +190,7 @@ impl Inner {
         self.exchanges.cancelled = cancelled;
     }
 
-    /// Fails the exchanges without a response, after the peer has said that it is drained.
+    /// Fails the exchanges that have no response as unread. A drained peer has promised that it never began them.
     pub(super) fn on_drained(&mut self) {
         for (_, cell) in self.cells.iter_mut().filter(|(_, cell)| !cell.is_reset && !cell.is_finished) {
             if matches!(cell.exchange.progress, Progress::Unaccepted | Progress::Accepted) {
@@ -213,7 +220,7 @@ impl Exchange {
         }
     }
 
-    /// Notes a RST of the peer. In place of an ACK, it refuses the stream.
+    /// Records a RST from the peer. A RST in place of the ACK refuses the stream, so the request is unread.
     pub(super) fn on_reset(&mut self) {
         if matches!(self.progress, Progress::Queued | Progress::Unaccepted) {
             self.progress = Progress::Unread(OpenError::RemoteGoAway);

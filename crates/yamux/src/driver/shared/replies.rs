@@ -1,10 +1,12 @@
-//! Replies, which arrive whether or not their reader is polled.
+//! Receives replies whether or not their readers are polled.
 //!
-//! If the window of a reply opened only as it is read, a future that is not polled for a while would make the peer keep the reply, or give
-//! it up. The reader will take all of it into memory anyway, so the driver opens the window by itself as the bytes arrive.
+//! If a reply's window opened only as the reply is read, a future that is not polled for a while would force the peer
+//! to buffer the reply or to drop it. The reader will load the whole reply into memory anyway, so the driver sends
+//! window updates as the bytes arrive.
 //!
-//! A reader that takes each piece as it arrives is also woken for every read of the connection, and copies every byte once more. So a
-//! reader may leave a [`ReplyBuffer`], which finds the reply's length and makes room for it. The reader is then woken only at the end.
+//! A reader that took each piece as it arrived would also be woken for every read of the connection, and would copy
+//! every byte once more. So a reader may register a [`ReplyBuffer`], which finds the reply's length and reserves space
+//! for it. The reader is then woken only when the reply is complete.
 
 use super::{Cell, CellId, Inner};
 use crate::frame::HEADER_BYTES;
@@ -16,21 +18,23 @@ use crate::{
 use bytes::BytesMut;
 use std::task::Waker;
 
-/// Gets the bytes of a reply that have arrived, and the stream's window. If the reply is to be received whole, it returns the reply's
-/// length, and makes room for its rest or at least for that window. It is called again when that room is used up, and after `None` when
-/// more bytes have arrived.
+/// A callback that finds a reply's length and reserves space for the reply.
+///
+/// It gets the bytes that have arrived so far, and the stream's window. If the reply is to be received whole, it
+/// returns the reply's length, and reserves space for the rest of the reply or at least for one window. It is called
+/// again when that space is full. If it returns `None`, it is called again when more bytes have arrived.
 pub type ReplyBuffer = fn(&mut BytesMut, usize) -> Option<u32>;
 
-/// Length from which a whole frame may be the beginning of a large reply.
+/// Length from which a complete frame may be the start of a large reply. Shorter ones skip the [`ReplyBuffer`].
 const FIRST_FRAME_BYTES_MIN: usize = 16 * 1024;
 
-/// Bytes of a reply that a [`ReplyBuffer`] gets to see, beyond those of earlier frames.
+/// Number of bytes of a new frame that a [`ReplyBuffer`] sees, in addition to the bytes of earlier frames.
 const SHOWN_BYTES: usize = 512;
 
-/// The reply for which a stream's reader waits. The stream's input begins with it, or with its rest.
+/// The reply that a stream's reader waits for. The stream's input starts with the unread part of that reply.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reply {
-    /// Bytes that are received without the reader. 0: the reader does not wait for a reply.
+    /// Maximum number of bytes that the driver receives without waiting for the reader. 0 if no reply is awaited.
     bytes_max: u32,
     buffer: Option<ReplyBuffer>,
     /// The length that `buffer` has found, or 0.
@@ -58,11 +62,12 @@ impl Cell {
         self.input.len() < self.reply.length as usize && !self.is_finished && !self.is_reset
     }
 
-    /// Appends data to the input. `more`: its frame goes on.
+    /// Appends data to the input. `more` is true if the rest of its frame has not arrived yet.
     #[inline]
     fn receive(&mut self, mut bytes: &[u8], more: bool, window: impl FnOnce() -> usize) {
         match self.reply.buffer {
             Some(make_room) if self.reply.length == 0 && (more || bytes.len() >= FIRST_FRAME_BYTES_MIN) => {
+                // Append only the start before the buffer is sized, so that the bulk of the data is copied once.
                 let shown;
                 (shown, bytes) = bytes.split_at(bytes.len().min(SHOWN_BYTES));
                 self.input.extend_from_slice(shown);
@@ -74,13 +79,15 @@ impl Cell {
             _ => {}
         }
         if more && self.reply.length == 0 && self.input.len() < FIRST_FRAME_BYTES_MIN {
-            // The rest of the frame often fits then, and this part is not copied again.
+            // Reserve double. The rest of the frame then often fits without a reallocation, which would copy this part
+            // again.
             self.input.reserve(2 * bytes.len());
         }
         self.input.extend_from_slice(bytes);
     }
 
-    /// Opens the window for the bytes of the reply that have arrived. A small reply needs no more window, and is credited when it is read.
+    /// Credits the bytes of the reply that have arrived to the stream's window. A small reply needs no further window,
+    /// so it is credited only when it is read.
     #[inline]
     fn credit_reply<T>(&mut self, session: &mut Session<T>) {
         let (arrived, Reply { bytes_max, length, credited, .. }) = (self.input.len(), self.reply);
@@ -102,14 +109,15 @@ impl Cell {
 }
 
 impl Inner {
-    /// Notes that a stream's reader waits for a reply. With a `buffer`, the stream's next byte begins that reply.
+    /// Records that a stream's reader waits for a reply. If `buffer` is given, the reply starts at the stream's next
+    /// byte.
     pub(in crate::driver) fn await_reply(&mut self, id: CellId, bytes_max: u32, buffer: Option<ReplyBuffer>) {
         if let Some(cell) = self.cells.get_mut(id).filter(|cell| cell.reply.length == 0) {
             (cell.reply.bytes_max, cell.reply.buffer) = (bytes_max, buffer);
         }
     }
 
-    /// Gives data to a stream that has a handle. Returns its reader, if that has something to read.
+    /// Delivers data to a stream that has a handle. Returns the reader's waker if the reader now has something to read.
     #[inline]
     pub(super) fn on_data(&mut self, id: CellId, bytes: &[u8], more: bool) -> Option<Waker> {
         let (session, cell) = (&mut self.session, self.cells.get_mut(id)?);
@@ -120,7 +128,8 @@ impl Inner {
         if cell.is_within_reply() { None } else { cell.reader.take() }
     }
 
-    /// Takes the buffer of a reply for a [read in place](crate::session::NextRead::Payload) of so many bytes, if they are all for that reply.
+    /// Takes out a reply's buffer for a [read in place](crate::session::NextRead::Payload) of `bytes` bytes. Returns
+    /// `None` unless they fit into the buffer and belong to that reply, apart from the next frame's header.
     pub(in crate::driver) fn take_reply(&mut self, key: StreamKey, bytes: usize) -> Option<BytesMut> {
         let cell = self.cell_of(key).filter(|cell| cell.is_within_reply())?;
         let end = cell.input.len() + bytes;
@@ -128,7 +137,8 @@ impl Inner {
             .then(|| std::mem::take(&mut cell.input))
     }
 
-    /// Puts that buffer back, to which so many bytes were `read`. Those that do not stay in place move to `rest`; returns their number.
+    /// Puts a reply's buffer back after `read` bytes were appended to it. The last of those bytes must still go through
+    /// the session's parser, so this moves them to `rest` and returns their number.
     pub(in crate::driver) fn return_reply(
         &mut self,
         key: StreamKey,

@@ -1,13 +1,15 @@
 //! Requests that the driver sends by itself.
 //!
-//! A caller hands its whole request over, and is next woken by the response. So a call goes on while its future is not polled, and a
-//! burst of calls costs no wake-ups while it waits for acknowledgements, for room in the output, or for window. Each time that the driver
-//! takes the output, it appends two groups of frames after the streams' own writes:
+//! A caller hands over its whole request, and is not woken again until the response arrives. So a call makes progress
+//! while its future is not polled, and a burst of calls costs no wake-ups while it waits for acknowledgements, for room
+//! in the output, or for window. Each time the driver takes the output, it appends two groups of frames after the
+//! streams' own writes:
 //!
 //! 1. The first frames of the queued requests, in the order of their arrival. A new stream is opened only now.
-//! 2. One further frame of each request that has begun, in turn.
+//! 2. One further frame of each request that has already begun, round robin.
 //!
-//! Each group has [`OUTPUT_WRITERS_MAX`] bytes of its own, so a small call never waits for the end of a large one.
+//! Each group has its own allowance of [`OUTPUT_WRITERS_MAX`] bytes, so a small call never waits until a large one is
+//! complete.
 
 use super::exchanges::Progress;
 use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, wake};
@@ -22,26 +24,26 @@ use std::time::Instant;
 /// Length up to which a queue may keep entries of cancelled requests, and capacity that an empty queue keeps.
 const QUEUE_SLACK: usize = 64;
 
-/// Names one exchange. A connection never repeats the number, so the ID of an exchange that has ended refers to nothing.
+/// Identifies one exchange. A connection never reuses a number, so a stale ID cannot refer to a later exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::driver) struct ExchangeId {
     pub(in crate::driver) cell: CellId,
     pub(in crate::driver) number: u64,
 }
 
-/// The requests of a connection that are not completely written. Each is an entry of a caller that waits.
+/// The requests of a connection that are not completely written. Each entry was made by a caller that waits for it.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     last_number: u64,
-    /// Queued requests that need a new stream, each with its place in the order of both queues.
+    /// Queued requests that need a new stream. The sequence number orders them relative to the requests in `reusing`.
     opening: VecDeque<(u64, ExchangeId)>,
-    /// Queued requests on idle streams. They overtake the requests that wait for an acknowledgement.
+    /// Queued requests on idle streams. They overtake the `opening` requests while the accept backlog is full.
     reusing: VecDeque<(u64, ExchangeId)>,
-    /// Requests that have begun and have window, in the order of their turns.
+    /// Requests that have begun and have send window, in round-robin order.
     continuing: VecDeque<ExchangeId>,
-    /// The requests that begin in the driver's batch, each with the place of its frames there.
+    /// The requests that begin in the driver's current batch, each with the byte range of its frames in that batch.
     begun: Vec<(ExchangeId, Range<usize>)>,
-    /// Length of that batch, with its written bytes.
+    /// Length of the driver's current batch, including the bytes that are already written.
     batch_bytes: usize,
 }
 
@@ -72,7 +74,8 @@ impl Inner {
         }
         cell.exchange.request = request;
         let queue = if cell.key == StreamKey::NONE { &mut self.requests.opening } else { &mut self.requests.reusing };
-        // A search at each cancellation would make the end of a burst quadratic.
+        // Cancelled entries are swept out lazily. A search at each cancellation would take quadratic time when a whole
+        // burst is cancelled.
         if queue.len() > 2 * self.cells.len() + QUEUE_SLACK {
             queue.retain(|(_, id)| self.cells.get(id.cell).is_some_and(|cell| cell.exchange.is_queued(*id)));
         }
@@ -81,7 +84,7 @@ impl Inner {
         place
     }
 
-    /// Returns true if the connection has taken no byte of the request, as far as its last write shows.
+    /// Returns true if, as of its last write, the connection has accepted no byte of the request.
     pub(in crate::driver) fn is_unsent(&self, id: ExchangeId) -> bool {
         let Some(cell) = self.cells.get(id.cell).filter(|cell| cell.exchange.number == id.number) else { return false };
         match cell.exchange.progress {
@@ -91,7 +94,8 @@ impl Inner {
         }
     }
 
-    /// Ends an exchange if the connection has taken no byte of its request, which then never leaves. Returns true if so.
+    /// Withdraws a request if the connection has accepted no byte of it. Returns true if the request will never be
+    /// sent.
     pub(in crate::driver) fn withdraw(&mut self, id: ExchangeId) -> bool {
         if !self.is_unsent(id) {
             return false;
@@ -107,7 +111,8 @@ impl Inner {
 
     /// Returns the request's position in [`Requests::begun`], if it begins in the unwritten rest of the driver's batch.
     fn unwritten_beginning(&self, id: ExchangeId) -> Option<usize> {
-        // OpenSSL's streams, which have no vectored writes, encrypt and later send bytes of a write that they report as pending.
+        // Without vectored writes, the connection may be an OpenSSL stream. Such a stream encrypts, and later sends,
+        // bytes of a write that it has reported as pending, so those bytes cannot count as unsent.
         if self.writing == 0 || !self.is_vectored {
             return None;
         }
@@ -154,7 +159,8 @@ impl Inner {
 
     /// Appends the frames of requests to the output that the driver is about to take.
     pub(super) fn frame_requests(&mut self) {
-        // The frames of a request that begins now must stay in one piece, so that they can be withdrawn.
+        // Count before new requests join the queue, so that they get no second frame in this batch. A new request's
+        // frames must be contiguous, so that they can be withdrawn as one range.
         let turns = self.requests.continuing.len();
         self.requests.begun.clear();
         if self.can_begin() {
@@ -195,7 +201,7 @@ impl Inner {
         }
     }
 
-    /// Frames the beginning of a request. A new stream's SYN goes right before it, and so never leaves without data.
+    /// Frames the start of a request. A new stream's SYN is framed right before it, so SYN is never sent without data.
     fn begin_request(&mut self, id: ExchangeId, mut room: usize, now: Instant) {
         let start = self.output_len();
         self.reserve_output(2 * HEADER_BYTES + self.cells[id.cell].exchange.request.head_len());
@@ -216,7 +222,8 @@ impl Inner {
         self.requests.begun.push((id, frames));
     }
 
-    /// Frames up to `room` bytes of a request, and queues it for its next turn. Without window, it waits for [`Self::on_writable`].
+    /// Frames up to `room` bytes of a request, and queues the request for its next frame. If its window is exhausted,
+    /// [`Self::on_writable`] queues it later.
     fn frame_request(&mut self, id: ExchangeId, room: usize) {
         let cell = &mut self.cells[id.cell];
         let window = self.session.send_window(cell.key) as usize;
@@ -232,7 +239,7 @@ impl Inner {
         }
     }
 
-    /// Lets a stream go on that has window again.
+    /// Resumes a stream whose send window has opened again.
     pub(super) fn on_writable(&mut self, id: CellId) {
         let Some(Cell { exchange, writer, .. }) = self.cells.get_mut(id) else { return };
         wake(writer);
@@ -242,7 +249,7 @@ impl Inner {
         }
     }
 
-    /// Fails the queued requests, because the peer takes no more.
+    /// Fails the queued requests as unread, because the peer accepts no more requests.
     pub(super) fn fail_queued(&mut self, cause: OpenError) {
         let Requests { opening, reusing, .. } = &mut self.requests;
         for (_, id) in std::mem::take(reusing).into_iter().chain(std::mem::take(opening)) {

@@ -14,13 +14,13 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::io::ReadBuf;
 
-/// Time that a blocked peer has to read the reply on a dropped stream, before a reset makes Go's yamux discard it. Go's
-/// HTTP server delays the reset of a socket by the same time.
+/// Delay before a dropped stream with a blocked peer is reset. The peer can read the reply in that time; after the
+/// reset, Go's yamux discards it. Go's HTTP server delays the reset of a socket by the same time.
 const RESET_DELAY: Duration = Duration::from_millis(500);
 
 const OVERDUE: &str = "the yamux stream was reset, because the peer did not acknowledge or close it in time";
 
-/// The bytes that a stream's writes have added to the batch with this number.
+/// The number of bytes that a stream has written into one batch. It limits the stream's share of that batch.
 #[derive(Debug, Default)]
 pub(super) struct Turn {
     batch_number: u64,
@@ -147,12 +147,12 @@ impl Inner {
         Poll::Pending
     }
 
-    /// Makes room for so many more bytes in the output.
+    /// Reserves space for `bytes` more bytes in the output.
     pub(super) fn reserve_output(&mut self, bytes: usize) {
         let output = self.session.output_mut();
         if output.capacity() - output.len() < bytes {
-            // Each step of growth copies all earlier frames. So the output grows at once to its last length or, if it is large
-            // already, to its limit.
+            // Each reallocation copies all earlier frames. So grow in one step to the length of the previous batch or,
+            // if the output is large already, to its limit.
             let is_large = output.len() >= OUTPUT_WRITERS_MAX / 8;
             let expected = if is_large { OUTPUT_WRITERS_MAX } else { self.last_output_bytes.min(OUTPUT_WRITERS_MAX) };
             output.reserve(bytes.max((HEADER_BYTES + expected).saturating_sub(output.len())));
@@ -205,8 +205,8 @@ impl Inner {
         }
     }
 
-    /// Drops a stream's handle. The stream is finished if it was not, and stays until the peer finishes too or the close timeout
-    /// ends. Its unread and later data is discarded, and gives the peer no new window.
+    /// Handles the drop of a stream's handle. Sends FIN if that has not been done, and keeps the stream until the
+    /// peer's FIN or the close timeout. Unread and later data is discarded without a window update.
     pub(in crate::driver) fn drop_handle(&mut self, id: CellId, now: Instant) {
         if self.cells.get(id).is_some_and(|cell| !cell.exchange.request.is_empty()) {
             self.cancel(id, now);
@@ -224,7 +224,8 @@ impl Inner {
         }
     }
 
-    /// Schedules the reset of a dropped stream, if its peer's writer would wait for a window that nobody grants.
+    /// Schedules the reset of a dropped stream whose peer has exhausted its window. The peer's writer would otherwise
+    /// wait for a window update that never comes.
     pub(super) fn reset_if_blocked(&mut self, key: StreamKey, now: Instant) {
         let Self { session, blocked, .. } = self;
         if session.is_peer_blocked(key) {
