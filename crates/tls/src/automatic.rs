@@ -5,7 +5,8 @@ use proconsul_types::internal::key_text::hide_keys;
 
 use crate::create::{self, CaRequest, CertRequest, CreateError, Kind, Pair};
 
-/// A certificate and CAs in addition to the configured files. A certificate of a file takes precedence over this one; CAs add up.
+/// A certificate and CAs that are held in memory. A certificate from the configured files takes precedence over this
+/// one. The CAs from both sources are trusted.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Automatic {
     /// Certificate chain and its key.
@@ -25,7 +26,8 @@ impl fmt::Debug for Automatic {
 /// Certificates from the authority of the service mesh.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Mesh {
-    /// Roots as PEM. They verify clients only: any service can have a leaf with a server's host name.
+    /// The mesh's root certificates as PEM. They are trusted only for clients, because any service in the mesh can get
+    /// a leaf with a server's host name.
     pub(crate) roots: Vec<String>,
     /// The server's own leaf.
     pub(crate) leaf: Option<Pair>,
@@ -48,8 +50,10 @@ impl Automatic {
         self.cas.push(create::keys::pem(crate::files::CERTIFICATE, der));
     }
 
-    /// Generates a certificate for a server that has none, so that it can speak TLS where no client certificate is demanded. No
-    /// peer can verify it: the key of its CA is dropped, and no CA is added to the trusted ones.
+    /// Generates a certificate for a server that has none, so that it can offer TLS on listeners that require no client
+    /// certificate.
+    ///
+    /// No peer can verify this certificate: its CA's key is discarded, and that CA is not added to the trusted CAs.
     ///
     /// # Errors
     /// The name is not valid in a certificate.

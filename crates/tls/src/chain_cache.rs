@@ -12,7 +12,8 @@ use rustls_pki_types::CertificateDer;
 
 use crate::limits::{Dates, Usage};
 
-/// Largest number of chains in the cache, which then takes 3 MB. Only chains of the pool's own CAs get in; a full cache is cleared.
+/// Maximum number of chains in the cache, at which it takes 3 MB. Only chains that lead to one of the pool's CAs are
+/// cached. A full cache is cleared.
 pub(crate) const CHAINS_MAX: usize = 50_000;
 
 /// SHA-256 of a chain and its usage.

@@ -30,7 +30,8 @@ pub(crate) fn concerns(configs: &Configs, now: SystemTime) -> Vec<String> {
     all
 }
 
-/// Returns the warnings for a user's service. Of its peers, it knows only that they check the dates of its certificate.
+/// Returns the warnings for a user's service. The only safe assumption about its peers is that they check the dates of
+/// its certificate, so nothing else is reported.
 pub(crate) fn of_service(configs: &Configs, now: SystemTime) -> Vec<String> {
     let leaf = configs.internal_rpc.own.as_ref().and_then(|own| PeerCertificate::of(&own.cert));
     Vec::from_iter(

@@ -1,4 +1,5 @@
-//! One generation of rustls configurations, built from files and settings. All are built before the first is used.
+//! One generation of rustls configurations, built from files and settings. All of them are built before any is used, so
+//! a faulty reload changes nothing.
 use std::sync::Arc;
 
 use rustls::{ServerConfig, sign::CertifiedKey};
@@ -28,7 +29,7 @@ pub(crate) struct Source {
     pub(crate) automatic: Automatic,
     pub(crate) mesh: Mesh,
     pub(crate) curves: EcdhCurves,
-    /// Wherever a client certificate is demanded, a client may also show none.
+    /// Client certificates are optional wherever they would be required. A presented certificate is still verified.
     pub(crate) admits_anonymous_clients: bool,
     pub(crate) internal_rpc: Arc<Material>,
     pub(crate) grpc: Arc<Material>,
@@ -76,7 +77,8 @@ impl Source {
         })
     }
 
-    /// Returns true if both have the same settings and files. What the cluster itself supplies may differ.
+    /// Returns true if both have the same settings and files. The automatic certificate and the mesh's certificates are
+    /// not compared.
     #[cfg(feature = "tokio")]
     pub(crate) fn is_configured_like(&self, other: &Self) -> bool {
         (&self.settings, &self.curves, &self.internal_rpc, &self.grpc)
@@ -87,13 +89,13 @@ impl Source {
 /// One listener's certificates and CAs.
 #[derive(Debug)]
 pub(crate) struct Listener {
-    /// Certificate of the files.
+    /// The certificate from `cert_file` and `key_file`.
     pub(crate) own: Option<Arc<CertifiedKey>>,
-    /// CAs of the files only: a certificate of an automatic CA does not authorize a server.
+    /// The CAs from the configured files. Only these can prove that a peer is a server; an automatic CA cannot.
     manual: Option<Pool>,
-    /// CAs of the files and the automatic ones.
+    /// The CAs from the configured files, and the automatic CAs.
     pub(crate) combined: Option<Pool>,
-    /// CAs for clients: the combined ones and the mesh's roots.
+    /// The CAs that verify clients: `combined`, and the mesh's roots.
     of_clients: Option<Pool>,
 }
 
@@ -156,7 +158,8 @@ impl Configs {
 
         let provider = provider::with_suites(&policy.cipher_suites, policy.min_version).map_err(internal)?;
         let provider = curves::restrict(provider, &source.curves.internal_rpc, policy.min_version);
-        // The servers issue a client agent's certificate after its start. A listener without a certificate accepts nobody.
+        // A client agent gets its certificate from the servers only after it has started, so it may have none yet.
+        // Until then its listener accepts no TLS connection.
         let is_issued = policy.use_auto_cert;
         let listener = Listener::new(policy, &source.internal_rpc, &cas, &mesh_roots, is_issued).map_err(internal)?;
         let shown = listener.own.as_ref().or(certificate.as_ref());

@@ -85,7 +85,8 @@ pub(crate) fn restrict(provider: Arc<CryptoProvider>, curves: &[Curve], min: Min
     Arc::new(CryptoProvider { kx_groups, ..CryptoProvider::clone(&provider) })
 }
 
-/// ECDH on P-521. A TLS 1.2 server with a P-521 key also refuses a client that does not offer this curve.
+/// ECDH on P-521. It is also needed to reach a TLS 1.2 server with a P-521 key, which rejects a client that does not
+/// offer this curve.
 #[derive(Debug)]
 pub(crate) struct P521;
 

@@ -1,4 +1,4 @@
-//! The fields and extensions of certificates, as DER values that keep their bytes.
+//! Reads and writes the DER values of a certificate's fields and extensions. Each value keeps its original encoding.
 use x509_parser::asn1_rs::{Any, FromDer};
 
 pub(crate) const SEQUENCE: u8 = 0x30;
@@ -9,7 +9,7 @@ pub(crate) const EXTENSIONS: u8 = 0xa3;
 const BOOLEAN: u8 = 0x01;
 const OCTET_STRING: u8 = 0x04;
 
-/// One value among others.
+/// One DER value: a tag, a length and the content.
 pub(crate) struct Value<'a> {
     pub(crate) tag: u8,
     pub(crate) content: &'a [u8],
@@ -61,7 +61,8 @@ pub(crate) fn extensions(field: &[u8]) -> Option<Vec<Extension<'_>>> {
 
 /// Encodes one value with its tag and length.
 pub(crate) fn value(tag: u8, content: &[u8]) -> Vec<u8> {
-    // A string of octets differs from any other value only in its tag.
+    // Encode the content as an OCTET STRING and replace the tag. The length and the content are encoded the same way
+    // for every tag.
     let mut encoded = yasna::construct_der(|writer| writer.write_bytes(content));
     encoded[0] = tag;
     encoded

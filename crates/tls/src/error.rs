@@ -1,4 +1,5 @@
-//! Errors of loading, dialling and authorizing. A text begins with Consul's own if there is one, because operators search for it.
+//! Errors of loading certificates, dialling and authorizing. Where Consul has the same error, the message starts with
+//! Consul's text, because operators search for it.
 use std::{fmt, io, path::PathBuf};
 
 /// Certificates could not be loaded; those loaded before stay in use.
@@ -11,7 +12,7 @@ pub struct LoadError {
     pub fault: Fault,
 }
 
-/// Part of the settings that a [`LoadError`] is about.
+/// The part of the settings that caused a [`LoadError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Place {
     /// `tls.internal_rpc`.
@@ -42,7 +43,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// Fault of certificates or settings. Each text names the file and a remedy.
+/// What is wrong with the certificates or the settings. Each message names the file and a remedy.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {
@@ -59,7 +60,8 @@ pub enum Fault {
     /// A certificate and its key, given in memory, cannot be used together.
     #[error("Failed to load cert/key pair: {0}")]
     PairInMemory(String),
-    /// A key or another PEM text was given in place of a file's name. It is not quoted.
+    /// A key or other PEM text was given where a file name is expected. The error does not quote it, as it may be
+    /// secret.
     #[error("a file's name is expected, but its content was given: write the PEM text to a file, and name that file")]
     ContentAsPath,
     /// A file or folder of CAs cannot be read.
@@ -75,7 +77,7 @@ pub enum Fault {
     TooLong {
         /// The file.
         path: PathBuf,
-        /// The bound.
+        /// The limit in bytes.
         bytes_max: u64,
     },
     /// `ca_path` holds more files than [`crate::Settings::CA_FILES_MAX`], or folders deeper than [`crate::Settings::CA_DEPTH_MAX`].
@@ -83,9 +85,9 @@ pub enum Fault {
     TooMany {
         /// `ca_path`.
         path: PathBuf,
-        /// The bound of files.
+        /// The limit on the number of files.
         files_max: usize,
-        /// The bound of folders in folders.
+        /// The limit on the nesting depth of folders.
         depth_max: usize,
     },
     /// `ca_path` holds no file.
@@ -121,7 +123,7 @@ pub enum Fault {
     /// `tls_cipher_suites` that cannot be used.
     #[error("tls_cipher_suites: {0}")]
     CipherSuites(String),
-    /// The cryptographic provider refuses.
+    /// The cryptographic provider rejects the settings.
     #[error("these settings cannot be used: {0}")]
     Provider(String),
 }

@@ -1,4 +1,5 @@
-//! Texts for TLS errors, with remedies. The library's own texts contain names and fields of its Rust types.
+//! Readable messages for TLS errors, with remedies. They replace rustls's messages, which contain the names and fields
+//! of its Rust types.
 use std::{fmt, io};
 
 use rustls::{AlertDescription, CertificateError, Error, PeerMisbehaved};
@@ -110,7 +111,7 @@ fn algorithm(id: &[u8]) -> &'static str {
     known.map_or("an algorithm that is not taken here", |(_, name)| name)
 }
 
-/// Formats a time with its time of day, without which nobody could compare two clocks.
+/// Formats a date with the time of day, which an operator needs to recognize clock skew.
 fn date(moment: UnixTime) -> String {
     let moment = i64::try_from(moment.as_secs()).ok().and_then(|secs| OffsetDateTime::from_unix_timestamp(secs).ok());
     let Some(moment) = moment else { return "a day that no calendar has".into() };

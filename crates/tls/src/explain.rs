@@ -25,7 +25,7 @@ pub(crate) const DAMAGED: &str = "its certificate is damaged, or no X.509 certif
 const HAS_PASSWORD: &str =
     "the key has a password: take it off with `openssl pkey -in OLD -out NEW`, and name the new file";
 
-/// Labels of PEM blocks that are found by mistake, with their content and the remedy.
+/// Labels of PEM blocks that users supply by mistake, each with a description and a remedy.
 const LABELS: &[(&str, &str)] = &[
     ("CERTIFICATE REQUEST", REQUEST),
     ("NEW CERTIFICATE REQUEST", REQUEST),
@@ -59,7 +59,7 @@ const SIGNED_DATA: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07\x02";
 
 /// Returns the reason why a text, parsed as `pem`, has no certificate or key.
 pub(crate) fn why_none(text: &[u8], pem: &Pem, wanted: Wanted) -> String {
-    // Parameters may stand before a key.
+    // Prefer a key or a certificate to the first block, because a block of parameters may precede a key.
     let telling = pem.blocks.iter().find(|block| is_key(&block.label) || block.label == CERTIFICATE);
     if let Some(block) = telling.or(pem.blocks.first()) {
         return match (wanted, is_key(&block.label), block.label.as_str()) {

@@ -45,13 +45,13 @@ impl Material {
     }
 }
 
-/// Refuses a path that no error may quote.
+/// Rejects a path that is really PEM content. It may be a private key, so no error message may quote it.
 fn check_path(path: &Path) -> Result<(), Fault> {
     if is_file_content(path) { Err(Fault::ContentAsPath) } else { Ok(()) }
 }
 
-/// Returns the files of a policy and those in its `ca_path`. The folders are included, because files are added to them and
-/// removed. Nothing is opened; folders that cannot be listed are left out.
+/// Returns the paths to watch for a policy: its files, and everything under its `ca_path`. Folders are included, so
+/// that added and removed files are noticed. No file is opened, and folders that cannot be listed are skipped.
 pub(crate) fn named(policy: &Policy) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> =
         [&policy.cert_file, &policy.key_file, &policy.ca_file].into_iter().flatten().cloned().collect();
@@ -102,8 +102,9 @@ struct Folder {
 }
 
 impl Folder {
-    /// Adds the files and folders below `folder`. Links to files are followed. Links to folders are not, as in Go's walk: their
-    /// targets are mostly beside them, as in the mounted secrets of Kubernetes, and they may form loops.
+    /// Adds the files and folders below `folder`. Symlinks to files are followed. As in Go's `filepath.Walk`, symlinks
+    /// to folders are not. They may form loops, and they usually point to a sibling that is read anyway, as in
+    /// Kubernetes' mounted secrets.
     fn walk(&mut self, folder: &Path, depth: usize) -> Result<(), Fault> {
         let unreadable = |path: &Path, error| Fault::Unreadable { path: path.into(), error };
         let mut paths = Vec::new();

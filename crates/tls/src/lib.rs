@@ -1,8 +1,8 @@
 //! TLS as a Consul server does it: certificates, verification policy per listener, hot reload.
 //!
-//! [`Tls`] is loaded from [`Settings`] and has a rustls configuration for every kind of incoming ([`Incoming`]) and outgoing
-//! ([`Outgoing`]) connection. A reload swaps all of them at once. No process-wide provider is installed or used. Sockets, first
-//! bytes and the choice of a configuration are the caller's.
+//! [`Tls`] is loaded from [`Settings`] and has a rustls configuration for every kind of incoming ([`Incoming`]) and
+//! outgoing ([`Outgoing`]) connection. A reload swaps all of them at once. No process-wide crypto provider is installed
+//! or used. The caller owns the sockets, reads a connection's first bytes, and chooses the configuration.
 #![doc = include_str!("../README.md")]
 
 mod automatic; // a certificate held in memory
@@ -21,14 +21,14 @@ mod incoming; // rustls configurations of listeners
 mod limits; // validity dates and usages of certificates
 mod outgoing; // rustls configurations of dials
 mod pair; // a chain and the key of its leaf
-mod peer; // facts of a certificate, for operators
+mod peer; // details of a certificate, for operators
 mod pem; // PEM texts, read as Go reads them
 mod policies; // certificate policies and their constraints
 mod pool; // trusted CAs and verification of chains
 mod presented; // rewrites certificates that Go accepts and webpki refuses
 mod provider; // cryptography and cipher suites
 mod recheck; // verifies the peers of open connections again
-mod renewal; // keeps a valid certificate in place of one outside its dates
+mod renewal; // keeps a valid certificate while its replacement is expired or not yet valid
 mod settings; // the `tls` stanza
 mod target; // verifies the targets of health checks
 mod tls; // current configurations, swapped on reload

@@ -11,11 +11,11 @@ use crate::peer::common_name;
 /// Limits that a CA's own certificate sets.
 #[derive(Clone)]
 pub(crate) struct Limits {
-    /// Validity of the CA: a signature of an expired CA does not count.
+    /// The CA's validity period. A certificate that an expired CA has signed is rejected.
     pub(crate) dates: Dates,
     server: bool,
     client: bool,
-    /// Largest number of CAs between it and a leaf, if it has a limit.
+    /// The CA's `pathLenConstraint`: the maximum number of intermediate CAs between it and a leaf.
     between_max: Option<u32>,
     /// Common name of the subject, for messages.
     pub(crate) name: String,
@@ -46,7 +46,7 @@ impl Limits {
         Self { dates: Dates::of(certificate), server, client, between_max, name }
     }
 
-    /// Checks that the CA may end a chain for this usage, behind `between` other CAs.
+    /// Checks that this CA may be the trust anchor of a chain with this usage and with `between` intermediate CAs.
     pub(crate) fn check(&self, usage: Usage, now: UnixTime, between: usize) -> Result<(), webpki::Error> {
         self.dates.check(now)?;
         if self.between_max.is_some_and(|max| usize::try_from(max).is_ok_and(|max| between > max)) {
@@ -70,7 +70,7 @@ impl Dates {
         X509Certificate::from_der(der).ok().map(|(_, certificate)| Self::of(&certificate))
     }
 
-    /// Returns the overlap of both.
+    /// Returns the intersection of two validity periods.
     pub(crate) fn and(self, other: Self) -> Self {
         Self { from: self.from.max(other.from), to: self.to.min(other.to) }
     }
@@ -88,7 +88,7 @@ impl Dates {
     }
 }
 
-/// Requires a certificate with extended key usages to allow this one, or any.
+/// Validates extended key usages. A certificate that lists any must list this usage or `anyExtendedKeyUsage`.
 pub(crate) struct Purpose(pub(crate) Usage);
 
 impl ExtendedKeyUsageValidator for Purpose {
@@ -112,7 +112,7 @@ impl ExtendedKeyUsageValidator for Purpose {
     }
 }
 
-/// Returns the error of a certificate for another usage.
+/// Returns the error for a certificate whose extended key usages do not allow `usage`.
 fn purpose(usage: Usage) -> webpki::Error {
     let required = match usage {
         Usage::Server => KeyUsage::server_auth(),

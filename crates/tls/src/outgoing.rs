@@ -22,7 +22,7 @@ use crate::{
 /// Target of a dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outgoing<'a> {
-    /// A server of a datacenter, after byte 3.
+    /// A server of a datacenter. The TLS handshake follows the type byte 3, which selects TLS on Consul's server port.
     TypeByte {
         /// Its datacenter.
         dc: &'a str,
@@ -47,11 +47,13 @@ pub struct Dial {
     pub name: ServerName<'static>,
 }
 
-/// Creates a dial that encrypts, and verifies nothing. It is for the first request of a client agent that has `auto_encrypt` and
-/// no CA, which learns the CAs from the reply.
+/// Creates a client configuration that encrypts, but does not verify the server.
+///
+/// It is for the first request of a client agent with `auto_encrypt` and no CA. That agent learns the CAs from the
+/// reply.
 ///
 /// # Errors
-/// The provider of cryptography lacks the protocol versions.
+/// The crypto provider does not support the protocol versions.
 pub fn unverified_dial(min: MinVersion, server: std::net::IpAddr) -> Result<Dial, rustls::Error> {
     let config = ClientConfig::builder_with_provider(Arc::clone(provider()))
         .with_protocol_versions(provider::versions(min))?
@@ -61,15 +63,15 @@ pub fn unverified_dial(min: MinVersion, server: std::net::IpAddr) -> Result<Dial
     Ok(Dial { config: Arc::new(config), name: ServerName::IpAddress(server.into()) })
 }
 
-/// The configurations of one generation.
+/// The client configurations of one generation.
 #[derive(Debug)]
 pub(crate) struct Dials {
     pub(crate) provider: Arc<CryptoProvider>,
-    /// After byte 3, if `verify_outgoing`.
+    /// For TLS after the type byte 3. Set if `verify_outgoing` is on.
     type_byte: Option<Arc<ClientConfig>>,
-    /// By ALPN, if there are CAs and a certificate; without a protocol name yet.
+    /// For ALPN routes, still without a protocol name. Set if there are CAs and a certificate.
     alpn: Option<Arc<ClientConfig>>,
-    /// The same with a protocol name, for each name of the server port.
+    /// A copy of `alpn` for each protocol name that the server port offers.
     by_name: Vec<(&'static str, Arc<ClientConfig>)>,
 }
 

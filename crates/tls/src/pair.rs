@@ -15,8 +15,8 @@ use crate::{
     provider::provider,
 };
 
-/// A certificate and a key that cannot be used together: the faulty one, and the reason. Texts begin with the texts of Go's
-/// `tls.X509KeyPair`.
+/// Why a certificate and a key cannot be used together. The variant says which of them is at fault. Each message starts
+/// with the text that Go's `tls.X509KeyPair` reports.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadPair {
     /// The certificate cannot be read.
@@ -47,7 +47,7 @@ impl Pair {
     /// Reads the chain and the key from their PEM texts. [`Pair::certified`] checks that they match.
     ///
     /// # Errors
-    /// Text with a description of the content.
+    /// A text has no usable certificate or key. The message describes what it contains instead.
     pub(crate) fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, BadPair> {
         let certificates = Pem::read(chain);
         let found = certificates.blocks.iter().filter(|block| block.label == CERTIFICATE);
@@ -68,7 +68,8 @@ impl Pair {
         let key = provider().key_provider.load_private_key(self.key.clone_key());
         let pair = CertifiedKey::new(self.chain.clone(), key.map_err(|_| BadPair::Key(bad_key(leaf)))?);
         match pair.cert.first().map_or(Ok(()), |leaf| is_key_of(&pair.key, leaf)) {
-            // Unknown: the key has no public half to compare.
+            // `Unknown` is accepted: it means that the provider cannot derive the public key, so there is nothing to
+            // compare.
             Ok(()) | Err(Error::InconsistentKeys(InconsistentKeys::Unknown)) => Ok(pair),
             Err(Error::InconsistentKeys(_)) => {
                 Err(BadPair::Mismatch(format!("tls: private key does not match public key: {}", whose_key(&pair))))
@@ -81,7 +82,7 @@ impl Pair {
 /// Reads the key of a certificate from a PEM text.
 ///
 /// # Errors
-/// Text with a description of the content.
+/// The text has no usable key. The message describes what it contains instead.
 pub(crate) fn read_key(text: &[u8], certificate: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     let pem = Pem::read(text);
     let Some(block) = pem.blocks.iter().find(|block| is_key(&block.label)) else {
@@ -117,7 +118,7 @@ fn is_key_of(key: &Arc<dyn SigningKey>, certificate: &CertificateDer<'_>) -> Res
     CertifiedKey::new(vec![Presented::key_only(certificate).der.into_owned()], Arc::clone(key)).keys_match()
 }
 
-/// Explains a key that is not the leaf's: its certificate is at another place in the chain, or missing.
+/// Explains a key that does not match the leaf. Its certificate is either later in the chain, or missing.
 fn whose_key(pair: &CertifiedKey) -> String {
     match pair.cert.iter().position(|certificate| is_key_of(&pair.key, certificate).is_ok()) {
         Some(at) => format!("its certificate is number {} of the chain, and must be the first", at + 1),

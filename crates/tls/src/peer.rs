@@ -1,4 +1,4 @@
-//! Facts of a certificate, for operators.
+//! The details of a certificate that are shown to operators.
 use std::{fmt::Write, net::IpAddr, time::SystemTime};
 
 use rustls_pki_types::CertificateDer;
@@ -9,8 +9,8 @@ use x509_parser::{
 
 use crate::pool::moment;
 
-/// Facts of a leaf. The holder chose its texts, so control characters are escaped, and they are cut at
-/// [`PeerCertificate::TEXT_BYTES_MAX`].
+/// The names, issuer and dates of a leaf certificate. Its texts are untrusted, so control characters are escaped, and
+/// each text is truncated at [`PeerCertificate::TEXT_BYTES_MAX`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerCertificate {
     /// Subject alternative names: DNS names, addresses and URIs; the first [`PeerCertificate::NAMES_MAX`].
@@ -85,7 +85,7 @@ fn name(name: &GeneralName<'_>) -> Option<String> {
     }
 }
 
-/// Escapes control characters in a peer's text, which could steer a terminal, and cuts it.
+/// Truncates a peer's text, and escapes its control characters, which a terminal could interpret.
 fn plain(text: &str) -> String {
     let mut plain = String::new();
     for character in text.chars() {

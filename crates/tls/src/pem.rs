@@ -1,6 +1,7 @@
 //! Parses PEM texts as Go does: labelled blocks among other text. A broken block is skipped, and the first reason is kept.
 //!
-//! The crates `pem` and `rustls-pki-types` lose a valid block that follows one without its END line, which Go reads.
+//! The crates `pem` and `rustls-pki-types` are not used, because they lose a valid block that follows a block without
+//! an END line. Go reads that valid block.
 use base64::{
     Engine,
     alphabet::STANDARD,

@@ -1,8 +1,10 @@
-//! Certificate policies, which webpki does not know: `certificatePolicies`, `policyMappings`, `policyConstraints` and `inhibitAnyPolicy`.
+//! Validates certificate policies, which webpki does not support: `certificatePolicies`, `policyMappings`,
+//! `policyConstraints` and `inhibitAnyPolicy`.
 //!
-//! Source: RFC 5280, section 6.1. proconsul asks for no particular policy, so a chain fails only if one of its CAs requires an explicit
-//! policy and none is valid down to the leaf. For that, the last level of the RFC's policy tree is enough: the set of policies that the
-//! next certificate may assert. The constraints of a trusted CA count too, although Go ignores them.
+//! This is the policy processing of RFC 5280, section 6.1. proconsul requires no particular policy, so a chain fails
+//! only if one of its CAs requires an explicit policy and no policy is valid all the way to the leaf. To decide that,
+//! it is enough to keep the deepest level of the RFC's `valid_policy_tree`, as the set of policies that the next
+//! certificate may assert. Unlike Go, this module also enforces the constraints of the trust anchor.
 use std::collections::BTreeSet;
 
 use crate::der::{EXTENSIONS, INTEGER, OBJECT_ID, SEQUENCE, extensions, only, take, values};
@@ -40,7 +42,8 @@ pub(crate) fn is_enforced(id: &[u8]) -> bool {
 /// leaf.
 pub(crate) fn check(anchor: &[u8], below: &[&[u8]]) -> Result<(), PolicyFault> {
     let mut anchor = Policies::read(anchor).ok_or(PolicyFault::Malformed)?;
-    // The policies of a trusted CA are a constraint only if it requires them.
+    // The trust anchor's own policies restrict the chain only if it requires an explicit policy. Otherwise start with
+    // `anyPolicy`, as the RFC does.
     if anchor.skips.explicit.is_none() || anchor.asserted.is_empty() {
         anchor.asserted = BTreeSet::from([ANY_POLICY]);
     }
@@ -49,12 +52,15 @@ pub(crate) fn check(anchor: &[u8], below: &[&[u8]]) -> Result<(), PolicyFault> {
     for (at, certificate) in below.iter().enumerate() {
         let is_leaf = at + 1 == below.len();
         let own = Policies::read(certificate).ok_or(PolicyFault::Malformed)?;
+        // RFC 5280, 6.1.3 (d): keep the asserted policies that the issuer expects. Unless it is inhibited, `anyPolicy`
+        // stands for all expected policies.
         let is_expected = |id: &&[u8]| *id != ANY_POLICY && (expected.contains(id) || expected.contains(ANY_POLICY));
         let mut valid: BTreeSet<&[u8]> = own.asserted.iter().copied().filter(is_expected).collect();
         if own.asserted.contains(ANY_POLICY) && (skips.any_policy != Some(0) || (own.is_self_issued && !is_leaf)) {
             valid.extend(&expected);
         }
         if is_leaf {
+            // RFC 5280, 6.1.5: the counter is decremented once more for the leaf, so 1 counts as 0.
             let is_required = matches!(skips.explicit, Some(0 | 1)) || own.skips.explicit == Some(0);
             return if is_required && valid.is_empty() { Err(PolicyFault::NoValidPolicy) } else { Ok(()) };
         }
@@ -64,7 +70,8 @@ pub(crate) fn check(anchor: &[u8], below: &[&[u8]]) -> Result<(), PolicyFault> {
     Ok(())
 }
 
-/// Numbers of further certificates after which each constraint applies; `None`: it never does.
+/// The counters `explicit_policy`, `policy_mapping` and `inhibit_anyPolicy` of RFC 5280. Each is the number of further
+/// certificates after which its constraint applies. `None` means that it never applies.
 #[derive(Clone, Copy, Default)]
 struct Skips {
     explicit: Option<u32>,
@@ -73,7 +80,8 @@ struct Skips {
 }
 
 impl Skips {
-    /// Counts a CA, and adds its own constraints.
+    /// Returns the counters for the certificate after `ca`. They are decremented unless `ca` is self-issued, and then
+    /// lowered to the constraints of `ca`.
     fn after(self, ca: &Policies<'_>) -> Self {
         let step = u32::from(!ca.is_self_issued);
         let next = |left: Option<u32>, own| left.map(|left| left.saturating_sub(step)).into_iter().chain(own).min();
@@ -131,8 +139,8 @@ impl<'a> Policies<'a> {
         Some(())
     }
 
-    /// Returns the policies that the next certificate may assert, if `valid` are valid for this CA. A policy that the CA maps although it
-    /// may not is lost.
+    /// Applies this CA's policy mappings to its `valid` policies, and returns the policies that the next certificate
+    /// may assert. If mapping is inhibited, a mapped policy is removed without a replacement.
     fn map(&self, valid: BTreeSet<&'a [u8]>, may_map: bool) -> Result<BTreeSet<&'a [u8]>, PolicyFault> {
         let mut expected = valid.clone();
         for (issuers, subjects) in &self.mappings {
@@ -156,7 +164,7 @@ fn count(content: &[u8]) -> Option<u32> {
 /// Runs the readers of certificates on any bytes, for property tests and fuzzing.
 ///
 /// # Panics
-/// The form in which webpki gets a certificate has other policies than the certificate.
+/// If rewriting the certificate for webpki has changed the result of its policy check.
 pub fn check_certificate(der: &[u8]) {
     let certificate = der.into();
     let shown = crate::presented::Presented::intermediate(&certificate).der;

@@ -34,9 +34,9 @@ pub struct Pool(Arc<Inner>);
 struct Inner {
     /// CAs that may sign certificates.
     anchors: Vec<TrustAnchor<'static>>,
-    /// Limits of each anchor that Go checks and rustls does not, and its certificate, for its policies.
+    /// For each anchor: the limits that Go checks and rustls does not, and its certificate, which has its policies.
     limits: Vec<(Limits, CertificateDer<'static>)>,
-    /// All certificates of the pool. A leaf that is one of them is trusted whoever signed it, as in Go.
+    /// All certificates of the pool. As in Go, a leaf that is itself in the pool is trusted regardless of its issuer.
     whole: HashSet<CertificateDer<'static>>,
     /// Chains that were verified before.
     cache: ChainCache,
@@ -93,7 +93,7 @@ impl Pool {
     /// rules. Names are not checked.
     ///
     /// # Errors
-    /// The rustls error, which decides the alert for the peer.
+    /// The rustls error, which determines the TLS alert that the peer receives.
     pub fn verify(
         &self,
         leaf: &CertificateDer<'_>,
@@ -130,6 +130,7 @@ impl Pool {
         let shown: Vec<_> = intermediates.iter().map(Presented::intermediate).collect();
         let policy_fault = Cell::new(None);
         let leads = |leaf: &Presented<'_>| self.leads_to(leaf, &shown, usage, now, &policy_fault);
+        // Go accepts a leaf that is marked as a CA, and webpki does not. Retry such a leaf without the mark.
         let led = match leads(&Presented::leaf(leaf)) {
             Err(webpki::Error::CaUsedAsEndEntity) => leads(&Presented::not_a_ca(leaf)),
             led => led,
@@ -144,8 +145,8 @@ impl Pool {
         }
     }
 
-    /// Returns the validity of the CAs on a leaf's path. `policy_fault` is set if a path failed only by its policies, for which webpki
-    /// has no error.
+    /// Builds a path from the leaf to a trust anchor, and returns the period in which all CAs on it are valid. If a
+    /// path fails only its policy check, the cause is stored in `policy_fault`, because webpki has no error for it.
     fn leads_to(
         &self,
         leaf: &Presented<'_>,
@@ -253,7 +254,8 @@ pub(crate) fn has_name(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Resu
     }
 }
 
-/// Finds the names that webpki passes over, such as `*.internal`: it wants two labels below a wildcard.
+/// Matches the DNS names that webpki ignores, such as `*.internal`. webpki requires two labels after a wildcard, and Go
+/// does not.
 fn has_dns_name(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
     matches!(name, ServerName::DnsName(name) if covers(leaf, name.as_ref()))
 }

@@ -1,9 +1,12 @@
 //! Rewrites certificates that Go accepts and webpki refuses.
 //!
-//! `openssl x509 -req` without a file of extensions makes certificates of X.509 version 1, the certificates of some servers could be
-//! CAs, and company CAs mark policy extensions as critical. webpki refuses all three, whoever signed them. Such a certificate is
-//! passed to it in another form: as version 3, without the mark of a CA, and with its policy extensions not critical. The signature
-//! is checked over the original bytes. webpki still checks chain, dates, usages and names, and [`crate::policies`] the policies.
+//! Three kinds occur in practice. `openssl x509 -req` without an extensions file creates X.509 version 1 certificates,
+//! some servers have a leaf that is marked as a CA, and company CAs mark policy extensions as critical. webpki rejects
+//! all three, whoever signed them. So webpki is given a rewritten copy: as version 3, without the CA mark, and with
+//! non-critical policy extensions.
+//!
+//! The signature is still checked over the original bytes. webpki checks the chain, dates, usages and names as usual,
+//! and [`crate::policies`] checks the policies.
 use std::fmt;
 
 use rustls_pki_types::{AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm};
@@ -23,7 +26,7 @@ const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
 /// A certificate in a form that webpki accepts.
 pub(crate) struct Presented<'a> {
     pub(crate) der: CertificateDer<'a>,
-    /// The signed part as webpki sees it and the original, where they differ.
+    /// The signed part (`TBSCertificate`) in its rewritten and its original form. `None` if nothing was rewritten.
     rewritten: Option<Rewritten<'a>>,
 }
 
@@ -38,12 +41,12 @@ impl<'a> Presented<'a> {
         Self::keeping(der, |_| true)
     }
 
-    /// Wraps an intermediate CA. One of version 1 stays as it is, and is refused.
+    /// Wraps an intermediate CA. A version 1 intermediate is not upgraded, so webpki rejects it.
     pub(crate) fn intermediate(der: &'a CertificateDer<'_>) -> Self {
         rewrite(der, |fields| with_extensions(fields, |_| true))
     }
 
-    /// Wraps a leaf that could be a CA as one that could not.
+    /// Wraps a leaf that is marked as a CA, and removes that mark (`basicConstraints`).
     pub(crate) fn not_a_ca(der: &'a CertificateDer<'_>) -> Self {
         Self::keeping(der, |extension| extension.id != BASIC_CONSTRAINTS)
     }
@@ -87,8 +90,8 @@ fn rewrite<'a>(der: &'a [u8], change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Pres
 
 /// Returns the fields of a certificate with the extensions that `keeps` accepts, and without unique identifiers.
 ///
-/// A policy extension loses only its critical flag. Two certificates that have the same new form therefore have the same policies, and
-/// the signature of one cannot vouch for the policies of the other.
+/// A policy extension is kept, and loses only its critical flag. Two certificates with the same rewritten form
+/// therefore have the same policies, so the signature of one cannot authenticate different policies in the other.
 fn with_extensions(fields: &[u8], keeps: fn(&Extension<'_>) -> bool) -> Option<Vec<u8>> {
     let mut changed = Vec::with_capacity(fields.len());
     for field in values(fields)? {

@@ -1,4 +1,4 @@
-//! Verifies the peer of an open connection again: would a handshake with the current settings accept it?
+//! Checks whether a handshake under the current settings would still accept the peer of an open connection.
 use std::time::Duration;
 
 use rustls::{CertificateError, CommonState, Error, NamedGroup, SupportedCipherSuite, crypto::CryptoProvider};
@@ -44,12 +44,13 @@ impl VerifiedPeer {
         self.verified_at
     }
 
-    /// Checks that the leaf has not expired since the handshake. A verifier that has accepted an expired leaf would do so again.
+    /// Checks that the leaf has not expired since the handshake. A leaf that had expired long before the handshake
+    /// passes, because the verifier that accepted it then would accept it again.
     ///
     /// # Errors
     /// The leaf has expired.
     pub fn check_expiry(&self, now: UnixTime) -> Result<(), Error> {
-        // A leaf that expires during the handshake has been verified shortly before it is recorded.
+        // `verified_at` is recorded after the verification. This margin covers a leaf that expired in between.
         const HANDSHAKE_SECS_MAX: i64 = 120;
         let [then, now] = [self.verified_at, now].map(|time| i64::try_from(time.as_secs()).unwrap_or(i64::MAX));
         match self.dates {
@@ -60,10 +61,10 @@ impl VerifiedPeer {
         }
     }
 
-    /// Runs a `check` of this peer in such a way that an expiry since the handshake does not fail it.
+    /// Runs `check` for this peer, ignoring any expiry since the handshake.
     ///
-    /// The time of the handshake alone would not do, because a CA's certificate may have been issued again since then. So the peer
-    /// also passes if it does now, or did at the last moment of its leaf.
+    /// It first checks as of the handshake. That fails if a CA's certificate has been reissued with a later start date.
+    /// So it then checks as of now or, if the leaf has expired, as of the leaf's last valid moment.
     ///
     /// # Errors
     /// The check's error for the time of the handshake.
@@ -90,10 +91,11 @@ impl VerifiedPeer {
 
 /// The methods of [`Tls`] that verify the peer of an open connection again.
 pub trait RecheckExt {
-    /// Checks a client that has asked for `server_name` as a handshake of this kind would at the time `now`.
+    /// Checks whether a handshake of the kind `how` would accept this client at the time `now`. `server_name` is the
+    /// SNI that the client has sent.
     ///
     /// # Errors
-    /// The error of that handshake.
+    /// The error with which that handshake would fail.
     fn recheck_client(
         &self,
         how: Incoming,
@@ -102,11 +104,13 @@ pub trait RecheckExt {
         now: UnixTime,
     ) -> Result<(), Error>;
 
-    /// Checks a server that was dialled as `name`, after a type byte or else `by_alpn`, as a new dial would at the time `now`. If that
-    /// dial would be in clear, it would refuse no server.
+    /// Checks whether a new connection to `name` would accept this server at the time `now`.
+    ///
+    /// `by_alpn` says whether the server was dialled by ALPN or with a type byte. If a new connection would be
+    /// plaintext, every server passes.
     ///
     /// # Errors
-    /// The error of that dial.
+    /// The error with which that connection would fail.
     fn recheck_server(
         &self,
         name: &ServerName<'_>,
@@ -118,7 +122,7 @@ pub trait RecheckExt {
     /// As [`Tls::authorize_server`], for an open connection. An expiry since its handshake does not count.
     ///
     /// # Errors
-    /// As there.
+    /// The same as for [`Tls::authorize_server`].
     fn reauthorize_server(&self, client: &VerifiedPeer) -> Result<(), NotAServer>;
 }
 

@@ -1,7 +1,8 @@
-//! Keeps a valid certificate in use while its files hold one that is outside its dates.
+//! Keeps a valid certificate in use while its replacement in the files has expired or is not valid yet.
 //!
-//! An issuer whose clock is ahead delivers a certificate that has not begun, and a restored backup may hold one that has expired. Peers
-//! would refuse either, so a reload takes everything but that certificate. The watch reads the files again until it can take it.
+//! An issuer whose clock is ahead delivers a certificate that is not valid yet, and a restored backup may hold an
+//! expired one. Peers would reject either, so a reload applies everything except that certificate. The file watch keeps
+//! rereading the files until their certificate is valid.
 use std::{sync::Arc, time::SystemTime};
 
 use crate::{configs::Source, error_text::date_of, files::Material, peer::PeerCertificate};
@@ -9,9 +10,9 @@ use crate::{configs::Source, error_text::date_of, files::Material, peer::PeerCer
 /// A certificate in the files that is not in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeldBack {
-    /// It begins at this time.
+    /// It becomes valid at this time.
     Early(SystemTime),
-    /// It has ended at this time.
+    /// It expired at this time.
     Expired(SystemTime),
 }
 
@@ -35,7 +36,8 @@ impl HeldBack {
 }
 
 impl Source {
-    /// Puts each valid certificate of `current` back whose successor is outside its dates, and returns such a successor.
+    /// Keeps each valid certificate of `current` whose replacement is not valid at `now`. Returns the reason if a
+    /// replacement was held back.
     pub(crate) fn keep_valid_certificates(&mut self, current: &Self, now: SystemTime) -> Option<HeldBack> {
         let of_internal_rpc = keep_valid(&mut self.internal_rpc, &current.internal_rpc, now);
         keep_valid(&mut self.grpc, &current.grpc, now).or(of_internal_rpc)

@@ -46,7 +46,7 @@ impl Settings {
 pub struct Policy {
     /// `ca_file`: certificates of CAs, PEM. Takes precedence over `ca_path`.
     pub ca_file: Option<PathBuf>,
-    /// `ca_path`: a directory of such files, read with all below it.
+    /// `ca_path`: a directory of such files, which is read recursively.
     pub ca_path: Option<PathBuf>,
     /// `cert_file`: this server's chain, PEM, the leaf first. Without `key_file` it is not read, as in Consul.
     pub cert_file: Option<PathBuf>,
@@ -54,9 +54,11 @@ pub struct Policy {
     pub key_file: Option<PathBuf>,
     /// `tls_min_version`.
     pub min_version: MinVersion,
-    /// `tls_cipher_suites` of TLS 1.2, by their names in rustls, which are Go's; empty: all that the provider has. The suites of TLS 1.3
-    /// are always on. With [`MinVersion::Tls13`] it must be empty. So leave out a value that is inherited from `tls.defaults`
-    /// then, as Consul does.
+    /// `tls_cipher_suites`: the TLS 1.2 cipher suites, by their names in rustls, which are the same as in Go.
+    ///
+    /// An empty list allows all suites of the provider, and the TLS 1.3 suites are always on. With
+    /// [`MinVersion::Tls13`] the list must be empty, so do not pass on a value that is only inherited from
+    /// `tls.defaults`. Consul drops such a value too.
     pub cipher_suites: Vec<String>,
     /// `verify_incoming`: a client needs a certificate of a known CA.
     pub verify_incoming: bool,
@@ -64,9 +66,13 @@ pub struct Policy {
     pub verify_outgoing: bool,
     /// `verify_server_hostname`: the certificate of a dialled server must have the name of a server.
     pub verify_server_hostname: bool,
-    /// `use_auto_cert`: the gRPC port presents the automatic certificate if no other is given; the server port always does so. In
-    /// `internal_rpc` it marks a client agent whose certificate the servers issue: dials present the automatic certificate, and
-    /// `verify_incoming` needs no `cert_file`.
+    /// `use_auto_cert`, whose meaning depends on the listener.
+    ///
+    /// In `grpc`, the port presents the automatic certificate if no other is configured. The server port always does
+    /// that.
+    ///
+    /// In `internal_rpc`, it marks a client agent that gets its certificate from the servers. Outgoing connections then
+    /// present the automatic certificate, and `verify_incoming` needs no `cert_file`.
     pub use_auto_cert: bool,
 }
 
@@ -102,7 +108,7 @@ pub enum MinVersion {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadMinVersion {
-    /// An insecure version that Consul still speaks.
+    /// An insecure version that Consul still supports.
     #[error(
         "invalid TLS version: {0} is older than TLS 1.2 and not spoken here, please specify one of [TLSv1_2, TLSv1_3]"
     )]

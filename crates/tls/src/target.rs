@@ -1,4 +1,5 @@
-//! Verifies the targets of health checks and watch handlers, which are other people's servers. No port of a node uses it.
+//! Verifies the targets of health checks and watch handlers, which are third-party servers. None of a node's own ports
+//! uses this module.
 use rustls::{
     DigitallySignedStruct, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -11,14 +12,15 @@ use crate::{
     verify::{ServerVerifier, proves_tls12, proves_tls13, refused},
 };
 
-/// Verifies a target's certificate where [`ServerVerifier`] cannot follow Go.
+/// Verifies a target's certificate in the cases in which [`ServerVerifier`] would be stricter than Go.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum TargetVerifier {
     /// `tls_skip_verify`. The handshake's signature is not checked either: it proves only that the target has the key of a
     /// certificate that anyone could have made, and the provider cannot check it for small RSA keys or for SHA-1.
     Skip,
-    /// Requires a certificate of the pool's CAs with a name that rustls cannot dial, such as `*.example.com`.
+    /// Requires a certificate from one of the pool's CAs that covers the given name. It is for names that rustls does
+    /// not accept as a server name, such as `*.example.com`.
     ChainAndText(Pool, String),
 }
 

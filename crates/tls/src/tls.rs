@@ -86,9 +86,11 @@ impl Tls {
     /// Reads the files again. All listeners and dials use the new certificates from then on, and earlier sessions are not
     /// resumed. If the files are unchanged, nothing is swapped.
     ///
-    /// A valid certificate is not replaced by one that has expired or has not begun. The watch takes an early one once it begins.
+    /// A valid certificate is not replaced by one that has expired or is not valid yet. The file watch loads such an
+    /// early certificate once it becomes valid.
     ///
-    /// The ports and dials of `proconsul-mux` then close the connections that these files would refuse, also if the watch has loaded them before.
+    /// The listeners and dialers of `proconsul-mux` then close the open connections that the new files would reject.
+    /// They also do so if the file watch had already loaded those files.
     ///
     /// # Errors
     /// As [`Tls::load`]; the old configurations stay in use then.
@@ -126,7 +128,7 @@ impl Tls {
         self.make(|configs| (configs.source.settings.clone(), automatic)).map(drop)
     }
 
-    /// Replaces `tls_ecdh_curves`. They stay through reloads and updates.
+    /// Replaces `tls_ecdh_curves`. The new value is kept across reloads and updates.
     ///
     /// # Errors
     /// The provider refuses them; the old configurations stay in use then.
@@ -144,7 +146,8 @@ impl Tls {
         *self.0.expiry_thresholds.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Builds a generation from the files as they were read, so that a broken file stops no renewal.
+    /// Builds a new generation without rereading the files, so that a broken file cannot block a change in memory, such
+    /// as a renewed mesh certificate.
     fn change(&self, change: impl FnOnce(&mut Source)) -> Result<(), LoadError> {
         let _reloading = self.0.reloading.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.0.current.load();
@@ -214,8 +217,8 @@ impl Tls {
 
     /// Returns a receiver that is notified after the settings or the files have changed, so that open connections can be checked.
     ///
-    /// A change of the automatic certificate or of the mesh's roots is not reported. After the restore of another cluster's snapshot,
-    /// agents need their open connections to get certificates of the new roots.
+    /// A change of the automatic certificate or of the mesh's roots is deliberately not reported. After a snapshot of
+    /// another cluster is restored, agents need their open connections to fetch certificates from the new roots.
     #[cfg(feature = "tokio")]
     pub fn reloads(&self) -> tokio::sync::watch::Receiver<()> {
         self.0.reloads.subscribe()
@@ -272,8 +275,10 @@ impl Tls {
         self.0.current.load().expiries.clone()
     }
 
-    /// Returns warnings, one line each: certificates that peers will refuse, and settings that are not used. Consul starts in all
-    /// of these cases without a warning. The watch logs them when it begins; so does each reload that swaps something.
+    /// Returns warnings, one line each, about certificates that peers will reject and settings that have no effect.
+    ///
+    /// Consul starts without a warning in all of these cases. The file watch logs the warnings when it starts, and so
+    /// does each reload that changes something.
     pub fn concerns(&self, now: SystemTime) -> Vec<String> {
         let configs = self.0.current.load();
         if self.is_of_service() { concerns::of_service(&configs, now) } else { concerns::concerns(&configs, now) }
@@ -292,7 +297,8 @@ impl Tls {
 
 /// The methods of [`Tls`] for proconsul's own listeners.
 pub trait TlsExt {
-    /// Replaces the roots of the service mesh, as PEM. Clients may present their certificates; servers may not.
+    /// Replaces the root certificates of the service mesh, as PEM. They are trusted for client certificates, but not
+    /// for server certificates.
     ///
     /// # Errors
     /// Invalid PEM; the old configurations stay in use then.
@@ -311,12 +317,16 @@ pub trait TlsExt {
     /// The provider fails; the old configurations stay in use then.
     fn admit_anonymous_clients(&self) -> Result<(), LoadError>;
 
-    /// Declares that these are the certificates of a user's service, and not of a node. Its logs then name none of Consul's keys, and
-    /// assume neither that one certificate serves both roles, nor that the peers have the same CAs.
+    /// Declares that these certificates belong to a user's service, and not to a node.
+    ///
+    /// Log messages then mention none of Consul's configuration keys. Warnings no longer assume that one certificate
+    /// serves as both client and server, or that peers have the same CAs.
     fn belong_to_service(&self);
 
-    /// Returns the configuration that replaces [`Incoming::Grpc`] for a client that dials the peering name; `None` for any other
-    /// name. It asks for no client certificate, as peers prove themselves by secrets.
+    /// Returns the configuration that replaces [`Incoming::Grpc`] for a client that dials the peering name, or `None`
+    /// for any other name.
+    ///
+    /// It asks for no client certificate, because peered clusters authenticate with secrets.
     fn incoming_peering(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>>;
 
     /// Returns each CA of `tls.internal_rpc`'s files, as PEM.
@@ -331,8 +341,10 @@ pub trait TlsExt {
     /// Notifies the [`connection_checks`](Self::connection_checks), if the settings or the files have changed since the last call.
     fn check_connections(&self);
 
-    /// Returns a receiver that is notified after a reload that was asked for. Unlike [`Tls::reloads`], it does not report a mere change of
-    /// the files: a new CA that is copied to all servers would otherwise close Raft's connections on all of them at once.
+    /// Returns a receiver that is notified after an explicit reload.
+    ///
+    /// Unlike [`Tls::reloads`], it does not report a change that the file watch has found. Copying a new CA to all
+    /// servers would otherwise close the Raft connections of all of them at once.
     #[cfg(feature = "tokio")]
     fn connection_checks(&self) -> tokio::sync::watch::Receiver<()>;
 }

@@ -152,7 +152,7 @@ pub fn proves_tls12(
 /// As [`proves_tls12`], for TLS 1.3.
 ///
 /// # Errors
-/// As there.
+/// The same as for [`proves_tls12`].
 pub fn proves_tls13(
     message: &[u8],
     leaf: &CertificateDer<'_>,
@@ -167,7 +167,7 @@ pub fn proves_tls13(
     .map_err(|error| with_true_cause(error, leaf))
 }
 
-/// The provider reports a key that it does not support as a wrong signature.
+/// Replaces the error if the leaf's kind of key is unsupported. The provider misreports that as a wrong signature.
 fn with_true_cause(error: Error, leaf: &CertificateDer<'_>) -> Error {
     match X509Certificate::from_der(leaf).ok().and_then(|(_, leaf)| unusable_kind(&leaf)) {
         Some(kind) => refused(format!("{kind}; {USABLE_KEYS}")),

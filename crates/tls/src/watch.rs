@@ -1,7 +1,8 @@
 //! Reloads certificates when their files change.
 //!
-//! Files are polled, because notifications miss some ways of replacing them: a rename over the file, a changed link two folders
-//! up (the mounted secrets of Kubernetes), network file systems. [`Watch::look`] makes the decisions and has no clock.
+//! The files are polled, because file notifications miss some kinds of replacement: a rename over the file, a changed
+//! symlink two folders up (as in Kubernetes' mounted secrets), and changes on network file systems. [`Watch::look`]
+//! performs one check, and `watch` calls it on a timer.
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -24,8 +25,10 @@ pub const EVERY_MIN: Duration = Duration::from_millis(10);
 /// Interval between warnings that a certificate expires soon.
 pub const SAY_SOON_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Checks the files of `tls` at this interval, and reloads when they change. Also updates the expiry metric and logs both. It
-/// never returns: drop it to stop it. A reload that has begun is completed then.
+/// Checks the files of `tls` at the interval `every`, and reloads them when they change.
+///
+/// It also updates the expiry metric, and logs reloads and approaching expiries. The future never completes, so drop it
+/// to stop watching. A reload that has already begun still finishes.
 pub async fn watch(tls: Tls, every: Duration) {
     let mut watch = Watch::new(tls.clone());
     let mut ticks = interval(every.max(EVERY_MIN));
@@ -78,7 +81,8 @@ fn report(tls: &Tls, now: SystemTime, warn: bool) -> bool {
         let listener = expiry.place.as_str();
         metrics::gauge!(metric::AGENT_TLS_CERT_EXPIRY.name, "listener" => listener, "node" => node.clone())
             .set(expiry.seconds_left(now) as f64);
-        // The listeners of a service have one certificate, and not Consul's names.
+        // A service has one certificate for all listeners, and Consul's listener names mean nothing to it. So warn
+        // once, without a listener.
         let listener = (!tls.is_of_service()).then_some(listener);
         if warn && urgency != Urgency::None && (listener.is_some() || !reported) {
             let (days, ends, names) = (expiry.days_left(now), date_of(expiry.not_after), expiry.names.join(", "));
@@ -110,14 +114,14 @@ pub struct Watch {
 /// Result of a check of the files.
 #[derive(Debug)]
 pub enum Look {
-    /// Nothing changed, or the files are broken as already reported.
+    /// Nothing changed, or the files still have a fault that was already reported.
     Same,
     /// The files changed and are broken. Usually a certificate was written before its key, so this is reported only if the next
     /// check finds the same.
     Settling,
     /// The files changed, and the new certificates are in use.
     Reloaded,
-    /// The files are no longer broken, and are those that were loaded last.
+    /// The files are no longer broken, and again match the certificates in use.
     Mended,
     /// The files were broken in [`SETTLING_LOOKS`] checks. Reported once for each fault; the old certificates stay in use.
     Failed(LoadError),
@@ -138,8 +142,8 @@ impl Watch {
         Self { tls, seen: None, failing: None }
     }
 
-    /// Checks the files, and reloads if one was replaced or changed, if they were broken, or if their certificate was outside its
-    /// dates. Files are read only then.
+    /// Checks the files' metadata, and reloads if a file has changed. It also reloads if the last attempt found broken
+    /// files, or held back a certificate because of its dates. In all other cases no file is read.
     pub fn look(&mut self) -> Look {
         // Taken before the reload, so that the next check sees changes made while it reads.
         let found = Some(identities(self.tls.files()));

@@ -28,7 +28,7 @@ impl fmt::Debug for Pair {
 /// Request for a CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CaRequest {
-    /// `-domain`: part of the files' names, of the constraint and of the URI.
+    /// `-domain`: used in the file names, in the name constraint and in the SPIFFE URI.
     pub domain: String,
     /// `-days`; 0 is read as 365.
     pub days: u32,
@@ -36,7 +36,7 @@ pub struct CaRequest {
     pub common_name: Option<String>,
     /// `-cluster-id`: with it, the CA carries the URI `spiffe://<cluster id>.<domain>`.
     pub cluster_id: Option<String>,
-    /// `-name-constraint`: it signs for `domain`, `localhost` and `constraints` only.
+    /// `-name-constraint`: the CA may sign only names under `domain`, `localhost` and `constraints`.
     pub name_constraint: bool,
     /// `-additional-name-constraint`; used with `name_constraint` only.
     pub constraints: Vec<String>,
@@ -75,7 +75,7 @@ pub fn ca_files(domain: &str) -> (String, String) {
 /// Kind of a certificate's holder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// `-server`: the authority to be a server.
+    /// `-server`: a certificate that authorizes its holder to act as a server.
     Server {
         /// `-node`: adds the name `<node>.server.<dc>.<domain>`, which ALPN routes require.
         node: Option<String>,
@@ -133,7 +133,7 @@ impl Default for CertRequest {
 }
 
 impl CertRequest {
-    /// Bound for `n` in the search for a free name of [`CertRequest::files`].
+    /// Limit for `n` when a caller searches [`CertRequest::files`] for an unused file name.
     pub const FILES_MAX: u32 = 10_000;
 
     /// Returns `<kind>.<dc>.<domain>`: the common name, and one of the alternative names.
@@ -170,7 +170,7 @@ pub enum CreateError {
     /// The new certificate is not valid under its CA, for example because of a name constraint.
     #[error("the certificate would not be valid: {0}")]
     Invalid(String),
-    /// The cryptographic provider refuses.
+    /// The cryptographic provider reported an error.
     #[error("failed to create certificate: {0}")]
     Failed(String),
 }
