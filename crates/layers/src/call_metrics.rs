@@ -1,6 +1,6 @@
 //! The metrics of gRFC A66: durations of calls by method and status.
 //!
-//! The recorder is asked for a series once, at that series' first sample. Later calls record through the stored handle.
+//! Each series is registered with the metrics recorder at its first sample. Later calls use the cached handle.
 use std::{
     collections::BTreeMap,
     fmt,
@@ -12,12 +12,12 @@ use metrics::{Counter, Histogram, Label};
 use parking_lot::RwLock;
 use proconsul_types::internal::metric::{self, Metric};
 
-/// Most methods of one server or client that get a label of their own.
+/// Maximum number of distinct method labels for one server or client.
 const LABELLED_METHODS_MAX: usize = 1024;
-/// Longest name of a method that gets a label of its own.
+/// Maximum length of a method name that is used as a label.
 const METHOD_NAME_BYTES_MAX: usize = 256;
 
-/// The label of all methods that have none of their own.
+/// The label for unknown methods, and for methods beyond these limits.
 const OTHER: &str = "other";
 
 /// The values of the label `grpc.status`, by the number of the status.
@@ -54,7 +54,7 @@ pub struct MethodMetrics {
     labels: Vec<Label>,
     started: (&'static Metric, OnceLock<Counter>),
     calls: Durations,
-    /// A server has none.
+    /// The durations of a client's attempts. `None` on a server.
     attempts: Option<Box<Durations>>,
 }
 
@@ -126,8 +126,9 @@ impl Durations {
 
 /// The series of methods that are not known in advance.
 ///
-/// A peer can make up any number of names. So a method is only [added](Self::add) once it has proved to exist, and the table is bounded.
-/// `T` is the caller's wrapper of a method's series.
+/// A peer can invent any number of method names, and each would create new series. So a method is [added](Self::add)
+/// only once it is known to exist, and the table has a size limit. `T` is the caller's wrapper around a method's
+/// series.
 pub struct MetricsByMethod<T = MethodMetrics> {
     /// `None` on a server.
     target: Option<String>,
@@ -176,7 +177,7 @@ impl<T: From<MethodMetrics>> MetricsByMethod<T> {
     }
 }
 
-/// A66 writes a method without the leading slash of its path.
+/// Returns a method's label. gRFC A66 specifies the path without its leading slash.
 fn label_of(method: &str) -> &str {
     method.strip_prefix('/').unwrap_or(method)
 }
@@ -204,7 +205,7 @@ impl CallTimer {
         }
     }
 
-    /// Leaves the call to another timer.
+    /// Stops this timer without recording anything, because another timer records the call.
     pub fn discard(&mut self) {
         self.method = None;
     }

@@ -1,7 +1,8 @@
 //! Rate limits for each caller: one bucket for its reads and one for its writes.
 //!
-//! A bucket is a single number, the time at which it is full again (the generic cell rate algorithm). `governor` has the same buckets, but
-//! neither a bound on its keys nor a way to give a call back.
+//! The buckets use the generic cell rate algorithm (GCRA), whose only state is the time at which a bucket is full
+//! again. The `governor` crate implements the same algorithm, but it can neither limit the number of keys nor refund a
+//! call.
 use std::{
     collections::{BTreeMap, HashMap},
     fmt,
@@ -19,16 +20,19 @@ use crate::{
     request_limits::{PERIOD_MAX, burst},
 };
 
-/// Buckets that are not full, at most. Further callers share one bucket for each of the table's shards, unless they have an override.
+/// Maximum number of partly used rate-limit buckets.
+///
+/// Beyond it, further callers share one read bucket and one write bucket in each shard of the table. A caller with an
+/// override always gets its own buckets.
 pub const CALLER_BUCKETS_MAX: usize = SHARDS * SHARD_BUCKETS_MAX;
 
 const SHARDS: usize = 16;
 const SHARD_BUCKETS_MAX: usize = 7 * 1024;
 
-/// Least time between two searches of a shard for full buckets.
+/// Minimum time between two sweeps of a shard for full buckets.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The rates of each caller. The default limits nobody.
+/// Rate limits that apply to each caller separately. By default no caller is limited.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct CallerRates {
@@ -39,7 +43,8 @@ pub struct CallerRates {
 }
 
 impl CallerRates {
-    /// Gives each caller these reads and writes a second, and refuses the calls beyond them. A negative rate is no limit.
+    /// Limits each caller to these reads and writes per second, and rejects the calls beyond them. A negative rate
+    /// means no limit.
     pub fn enforcing(read_rate: f64, write_rate: f64) -> Self {
         Self { each: RequestRates { mode: LimitMode::Enforcing, read_rate, write_rate }, overrides: BTreeMap::new() }
     }
@@ -64,7 +69,9 @@ impl CallerRates {
 #[derive(Clone, Copy, Debug)]
 pub struct Charge(u64);
 
-/// Rate limits for each caller. They may be changed while calls come. Callers are kept as keyed hashes, so a name may be a secret.
+/// Rate limits for each caller, which can be changed at run time.
+///
+/// The buckets store only a keyed hash of a caller's name, so the name may be a secret, such as a token.
 pub struct CallerLimits {
     is_enabled: AtomicBool,
     rates: ArcSwap<CallerRates>,
@@ -81,9 +88,10 @@ struct Shard {
 
 #[derive(Default)]
 struct Bucket {
-    /// Time that one call takes to be earned. A bucket whose rate has changed begins full.
+    /// GCRA's emission interval: the time that it takes to earn one call. If the configured rate no longer matches it,
+    /// the bucket starts full again.
     period: Duration,
-    /// Time since the epoch at which the whole burst is available again.
+    /// GCRA's theoretical arrival time: the time since `epoch` at which the whole burst is available again.
     full_at: Duration,
 }
 
@@ -99,7 +107,7 @@ impl CallerLimits {
         }
     }
 
-    /// Changes the rates. A rate that stays the same keeps its count; a new one begins with its whole burst.
+    /// Changes the rates. The buckets of an unchanged rate keep their state, and those of a changed rate start full.
     pub fn set(&self, rates: CallerRates) {
         self.is_enabled.store(rates.limits_anyone(), Relaxed);
         self.rates.store(rates.into());
@@ -119,7 +127,8 @@ impl CallerLimits {
     /// Counts a call. The charge is `None` if no rate applies to it.
     ///
     /// # Errors
-    /// The caller has exceeded its rate. The error is its mode: only [`LimitMode::Enforcing`] refuses the call.
+    /// The caller has exceeded its rate. The error is the limit's mode, and the call should be rejected only if that is
+    /// [`LimitMode::Enforcing`].
     #[inline]
     pub fn take(&self, caller: &str, operation: Operation) -> Result<Option<Charge>, LimitMode> {
         if self.is_enabled() { self.take_at(caller, operation, self.epoch.elapsed()) } else { Ok(None) }
@@ -150,10 +159,13 @@ impl CallerLimits {
         let period = Duration::try_from_secs_f64(rate.recip()).unwrap_or(PERIOD_MAX).min(PERIOD_MAX);
         let mut key = self.hasher.hash_one((caller, operation));
         let mut shard = self.shard(key).lock();
+        // The shard is full, so use its shared overflow bucket for reads or for writes. Both keys map to this shard.
         if own.is_none() && !shard.has_room_for(key, now) {
             key = key % SHARDS as u64 + if operation == Operation::Read { 0 } else { SHARDS as u64 };
         }
         let bucket = shard.buckets.entry(key).or_default();
+        // Each call moves the time at which the bucket is full one period later. The call exceeds the rate if that time
+        // would be more than a whole burst ahead.
         let full_at = if bucket.period == period { bucket.full_at.max(now) } else { now } + period;
         if full_at > now + period * burst(rate).get() {
             return Err(mode);
@@ -168,7 +180,8 @@ impl CallerLimits {
 }
 
 impl Shard {
-    /// A full bucket is the same as none, so those are removed when room is needed.
+    /// Returns true if the shard has a bucket for `key`, or room for one. It makes room by removing full buckets, which
+    /// behave the same as missing ones.
     fn has_room_for(&mut self, key: u64, now: Duration) -> bool {
         if self.buckets.len() < SHARD_BUCKETS_MAX || self.buckets.contains_key(&key) {
             return true;

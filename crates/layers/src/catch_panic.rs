@@ -1,4 +1,4 @@
-//! Panics of handlers: each ends its call alone.
+//! Catches the panic of a handler, so that it fails only that handler's call.
 use std::{
     any::Any,
     future::Future,
@@ -48,8 +48,8 @@ where
     #[inline]
     fn call(&mut self, request: R) -> Self::Future {
         let method = request.info().method;
-        // A handler that panicked is not used again in this call. State that it shares with others stays valid (locks that do
-        // not poison, snapshots that never change).
+        // `AssertUnwindSafe` holds because this call never uses a handler again after its panic. The state that it
+        // shares with other calls stays valid: locks that do not poison, and immutable snapshots.
         let state = match catch_unwind(AssertUnwindSafe(|| self.inner.call(request))) {
             Ok(future) => State::Running(future),
             Err(panic) => {

@@ -1,4 +1,4 @@
-//! Deadlines of calls: a call ends when its caller stops waiting.
+//! Cancels a call when its deadline passes, because its caller has stopped waiting.
 use std::{
     future::Future,
     pin::{Pin, pin},
@@ -18,8 +18,8 @@ use tower_service::Service;
 /// Longest time for which a call relies on the shared alarm.
 const ALARM_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Ends a call that carries a deadline with [`Rejected::Late`] when it passes, and never starts one that is late already.
-/// A call without a deadline costs nothing here. A parked call enforces its deadline itself.
+/// Fails a call with [`Rejected::Late`] when its deadline passes, and does not start a call that is already late. A
+/// call without a deadline costs nothing here. A parked call, such as a blocking query, enforces its deadline itself.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DeadlineLayer;
 
@@ -59,7 +59,7 @@ where
         let Some(deadline) = deadline else {
             return DeadlineFuture { method, state: State::Unlimited(self.inner.call(request)) };
         };
-        // `received` may be a moment old; the clock decides.
+        // Read the clock instead of using `info.received`, because the request may have waited since then.
         let now = Instant::now();
         if deadline <= now {
             return DeadlineFuture { method, state: State::Late };
@@ -74,7 +74,8 @@ enum State<F> {
     Late,
 }
 
-/// Only a call that has to wait joins the shared alarm, and only one that outlasts that alarm gets a timer of its own.
+/// The timer of a call's deadline, which is set up lazily. A call that completes at its first poll needs none. A call
+/// that waits first uses an alarm that many calls share, and gets a tokio timer only if it outlasts that alarm.
 enum Timer {
     /// The call began at this time.
     Unset(Instant),
@@ -93,7 +94,8 @@ impl Timer {
                     ready!(Pin::new(alarm).poll(cx));
                     Self::Own(Box::pin(sleep_until(deadline)))
                 }
-                // The handler may have used up tokio's budget for the task, and a timer without budget never fires.
+                // `unconstrained` bypasses tokio's cooperative budget. A handler that exhausts the budget in every poll
+                // would otherwise keep this timer from ever firing.
                 Self::Own(sleep) => return pin!(unconstrained(sleep)).poll(cx),
             };
         }

@@ -1,11 +1,13 @@
 //! Tower layers in front of every RPC handler: trace, panic, metrics, limits, deadline.
 //!
-//! They read a call's facts ([`proconsul_types::Call`]) and refuse it with a [`proconsul_types::Rejected`], so net/rpc and
-//! gRPC share them; each edge turns a refusal into its protocol's error. The order is part of the design, and `stack.rs` builds it.
-//! Other programs use [`CatchPanicLayer`], and set rates with [`RequestLimits`] and [`CallerRates`]. Not here: tokens, which each method
-//! checks itself.
+//! The layers read a call's metadata ([`proconsul_types::Call`]) and reject it with a [`proconsul_types::Rejected`]. So
+//! net/rpc and gRPC share them, and each server converts a rejection into its protocol's error. ACL tokens are not
+//! checked here, but by each method.
 //!
-//! Here a handler's panic becomes the refusal of its call:
+//! To write a service, use `proconsul-rpc`, which installs the layers for you. Use this crate directly for
+//! [`CatchPanicLayer`], or to set rate limits with [`RequestLimits`] and [`CallerRates`].
+//!
+//! This example turns a handler's panic into an error of that one call:
 //!
 //! ```
 //! use std::{future::Ready, task::{Context, Poll}, time::Instant};
@@ -45,7 +47,7 @@ mod deadline; // deadlines of calls
 mod limits; // layer that enforces the rate limits
 mod measure; // metrics of calls
 mod request_limits; // rate limits of a server
-mod request_memory; // bound on the request bytes of a whole server
+mod request_memory; // limit on the request bytes of a whole server
 mod slow_calls; // list of the slowest recent calls
 mod stack; // order of the layers
 mod standby; // wakes an idle worker while a handler blocks

@@ -13,8 +13,8 @@ use tower_service::Service;
 
 use crate::{LimitMode, RequestLimits, measure::RpcType, request_limits::Exceeded};
 
-/// Counts every call against the [`RequestLimits`] of its server, by its method's class, and refuses excess calls when the limits
-/// are enforced. Each excess call counts in [`metric::RPC_RATE_LIMIT_EXCEEDED`].
+/// Counts every call as a read or a write against its server's [`RequestLimits`], and rejects excess calls if the
+/// limits are enforced. Each excess call increments [`metric::RPC_RATE_LIMIT_EXCEEDED`].
 #[derive(Clone)]
 pub(crate) struct LimitsLayer {
     shared: Arc<Shared>,
@@ -61,7 +61,7 @@ impl Shared {
     }
 
     fn counter(&self, method: &'static MethodRow, exceeded: Exceeded, mode: LimitMode) -> Counter {
-        // Consul's name of the method.
+        // Label the method as Consul does: a gRPC method by its path, any other by its name.
         let op = match self.rpc_type {
             RpcType::Grpc => format!("/{}/{}", method.service(), method.method()),
             RpcType::NetRpc | RpcType::Internal => method.name.to_owned(),

@@ -36,16 +36,17 @@ impl RpcType {
     }
 }
 
-/// Records [`metric::RPC_SERVER_CALL`] for every call that gets an answer, and [`metric::RPC_REQUEST`] if it came by net/rpc. Keeps the
-/// slowest calls.
+/// Records [`metric::RPC_SERVER_CALL`] for every call that gets a response, and also [`metric::RPC_REQUEST`] for
+/// net/rpc calls. Keeps a list of the slowest calls.
 #[derive(Clone)]
 pub(crate) struct MeasureLayer {
     handles: Arc<Handles>,
 }
 
 impl MeasureLayer {
-    /// Makes a layer for `methods` methods; `method_index` is below that number. Metrics go to the recorder that is installed
-    /// now, and the slowest calls to `slow`. `role` knows whether this server leads.
+    /// Creates a layer for a table of `methods` methods, so every `method_index` must be below that number. Metrics go
+    /// to the recorder that is installed now, and the slowest calls to `slow`. `role` is used only to ask whether this
+    /// server is the leader.
     pub(crate) fn new(methods: usize, rpc_type: RpcType, slow: Arc<SlowCalls>, role: Arc<RequestLimits>) -> Self {
         let requests = match rpc_type {
             RpcType::NetRpc => metrics::counter!(metric::RPC_REQUEST.name),
@@ -64,7 +65,8 @@ impl<S> Layer<S> for MeasureLayer {
     }
 }
 
-/// The counter, and one pair of histograms per method and role: looked up by name once and then never again.
+/// Cached metric handles, so that each is looked up by name only once. `handles` is indexed by method, then by whether
+/// the server is the leader, then by whether the call failed.
 struct Handles {
     rpc_type: RpcType,
     requests: Counter,
@@ -142,14 +144,15 @@ impl Sample {
         self.handles.record(self.index, self.method, self.since.elapsed(), ok);
     }
 
-    /// As [`record`](Self::record), for a call of `peer` that was not parked.
+    /// As [`record`](Self::record), and also offers the call to the list of slow calls. For a call that was not parked.
     fn record_and_note(self, peer: SocketAddr, ok: bool) {
         let took = self.since.elapsed();
         self.handles.slow.note(self.method, peer, self.since, took, !ok);
         self.handles.record(self.index, self.method, took, ok);
     }
 
-    /// Notes a call of `peer` that is parked now: only the time before that counts as slowness.
+    /// Offers a call that is being parked to the list of slow calls. Only the time so far counts, because a blocking
+    /// query is meant to wait.
     fn note(&self, peer: SocketAddr) {
         self.handles.slow.note(self.method, peer, self.since, self.since.elapsed(), false);
     }
@@ -158,7 +161,8 @@ impl Sample {
 /// The future of [`Measure`].
 pub struct MeasureFuture<F> {
     sample: Option<Sample>,
-    /// The caller. Not in the sample, which a parked call keeps for as long as it waits.
+    /// The caller's address. It is kept outside `Sample` to keep that small, because a parked call holds its sample for
+    /// as long as it waits.
     peer: SocketAddr,
     inner: F,
 }

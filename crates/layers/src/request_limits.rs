@@ -1,7 +1,8 @@
 //! Rate limits of a server, `limits.request_limits`: one bucket for reads and one for writes, shared by all callers.
 //!
-//! The bucket is `governor`'s: its period and burst count the same as the tokens of Go's `x/time/rate`, in one atomic number. A
-//! rate of zero and no limit at all, which Go's limiter has and governor's quota has not, are states beside it.
+//! Each bucket is a `governor` limiter, which admits the same calls as the token bucket of Go's `x/time/rate` and keeps
+//! its state in one atomic number. Unlike Go's limiter, it can express neither a rate of zero nor an unlimited rate, so
+//! those are separate variants of `Bucket`.
 use std::{
     fmt,
     num::NonZeroU32,
@@ -22,21 +23,21 @@ use governor::{
 use parking_lot::Mutex;
 use proconsul_types::{Operation, Rejected};
 
-/// Seconds' worth of calls that may come at once after a time of rest.
+/// Size of the burst that a rate limit allows after an idle time, in seconds' worth of calls.
 pub const REQUEST_BURST_SECONDS: u32 = 10;
 
-/// Longest period between two calls; lower rates count as this one.
+/// Longest period between two permitted calls. A lower rate is rounded up to one call in this period.
 pub(crate) const PERIOD_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Treatment of calls beyond a rate: `limits.request_limits.mode`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LimitMode {
-    /// No call is counted.
+    /// Calls are not limited or counted.
     #[default]
     Disabled,
-    /// They are counted and logged, and answered.
+    /// Calls beyond a rate are counted and logged, but still served.
     Permissive,
-    /// They are counted, logged and refused.
+    /// Calls beyond a rate are counted, logged and rejected.
     Enforcing,
 }
 
@@ -59,9 +60,9 @@ impl LimitMode {
 pub struct RequestRates {
     /// Treatment of calls beyond the rates.
     pub mode: LimitMode,
-    /// Reads a second, of all clients together; below zero: no limit.
+    /// Reads per second, for all clients together. A negative rate means no limit.
     pub read_rate: f64,
-    /// Writes a second, as `read_rate`.
+    /// Writes per second, for all clients together. A negative rate means no limit.
     pub write_rate: f64,
 }
 
@@ -97,9 +98,9 @@ impl Exceeded {
     }
 }
 
-/// Rate limits of a server, for every stack of layers in it. They may be changed while calls come.
+/// The rate limits of a server, which all its listeners share. They can be changed at run time.
 ///
-/// A call costs one relaxed load while they are disabled.
+/// While they are disabled, a call costs one relaxed atomic load.
 pub struct RequestLimits<C: Clock = MonotonicClock> {
     enabled: AtomicBool,
     now: ArcSwap<Buckets<C>>,
@@ -109,8 +110,10 @@ pub struct RequestLimits<C: Clock = MonotonicClock> {
 }
 
 impl RequestLimits {
-    /// Makes limits with these rates. `leads` is called when a write is refused: the client may try another server, unless this
-    /// one is the leader.
+    /// Creates limits with these rates.
+    ///
+    /// `leads` returns true if this server is the leader. It chooses the error for a rejected write: a follower tells
+    /// the client to try another server, and the leader tells it to try again later.
     pub fn new(rates: RequestRates, leads: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self::with_clock(rates, leads, MonotonicClock)
     }
@@ -122,7 +125,7 @@ impl RequestLimits {
 }
 
 impl Default for RequestLimits {
-    /// Makes no limits.
+    /// Creates disabled limits.
     fn default() -> Self {
         Self::new(RequestRates::default(), || false)
     }
@@ -149,7 +152,8 @@ impl<C: Clock + Clone> RequestLimits<C> {
         self.now.load().rates
     }
 
-    /// Changes the rates. A rate that stays the same keeps its count; a new one begins with its whole burst.
+    /// Changes the rates. The bucket of an unchanged rate keeps its state, and the bucket of a changed rate starts
+    /// full.
     pub fn set(&self, rates: RequestRates) {
         let _guard = self.changing.lock();
         let before = self.now.load();
@@ -174,7 +178,7 @@ impl<C: Clock + Clone> RequestLimits<C> {
         (!now.of(operation)?.take()).then_some(Exceeded { operation, mode: now.rates.mode })
     }
 
-    /// Returns the refusal of an excess call; `None`: it is permitted.
+    /// Returns the rejection for a call that exceeds a limit, or `None` if the limit is not enforced.
     pub(crate) fn refusal(&self, exceeded: Exceeded) -> Option<Rejected> {
         if !exceeded.is_enforced() {
             return None;
@@ -186,7 +190,8 @@ impl<C: Clock + Clone> RequestLimits<C> {
 
 /// The methods of [`RequestLimits`] for a server that also limits each caller.
 pub trait RequestLimitsExt {
-    /// Takes back the count of a call that a narrower limit has refused, so that it costs the other callers nothing.
+    /// Refunds a call that a caller's own limit has rejected, so that it does not use up the rate that all callers
+    /// share.
     fn give_back(&self, operation: Operation);
 }
 
@@ -227,13 +232,14 @@ impl<C: Clock> Buckets<C> {
 }
 
 enum Bucket<C: Clock> {
-    /// All pass.
+    /// Every call is allowed.
     Any,
-    /// None pass.
+    /// No call is allowed.
     Closed,
     Counted {
         limiter: RateLimiter<NotKeyed, InMemoryState, C, NoOpMiddleware<C::Instant>>,
-        /// Calls that were given back, which `governor` cannot do. The next calls take their place.
+        /// Number of refunded calls. `governor` has no refunds, so later calls use these up before they ask the
+        /// limiter.
         returned: AtomicU32,
         burst: NonZeroU32,
     },
@@ -270,7 +276,8 @@ impl<C: Clock + Clone> Bucket<C> {
     }
 }
 
-/// Burst of a rate: ten seconds' worth of whole calls, as in Consul. At least one: Consul's is zero for rates below 1, and refuses all.
+/// Returns the burst of a rate: ten seconds' worth of whole calls, as in Consul. Unlike in Consul it is at least one.
+/// Consul's burst is zero for a rate below 1, so it rejects every call.
 pub(crate) fn burst(rate: f64) -> NonZeroU32 {
     let a_second = rate.trunc() as u32; // saturates at the largest `u32`
     NonZeroU32::new(a_second.saturating_mul(REQUEST_BURST_SECONDS)).unwrap_or(NonZeroU32::MIN)

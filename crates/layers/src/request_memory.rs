@@ -1,18 +1,20 @@
 //! The limit on the request bytes that a whole server holds, for both RPC systems.
 //!
-//! Memory is limited by flow control and by admission. A connection always reads, and accepts every byte within a window that it has
-//! granted. It [charges](MemoryCharge) what no handler has taken, and the sum of all charges decides what is granted next:
+//! Memory is limited by flow control and by admission control. A connection never stops reading, and accepts every byte
+//! within a window that it has granted. It [charges](MemoryCharge) the bytes that no handler has taken yet. The sum of
+//! all charges decides whether more window is granted, and whether new calls are admitted:
 //!
 //! | charged | a message beyond its stream's window | a new call |
 //! |---|---|---|
 //! | below half of the limit | gets window as it arrives | begins |
 //! | from half on ([tight](RequestMemory::is_tight)) | waits for a [`Reservation`] | begins |
-//! | at the limit ([full](RequestMemory::is_full)) | the same | is [refused](ConnectionMemory::refuses_calls), if its connection holds much |
+//! | at the limit ([full](RequestMemory::is_full)) | the same | is [refused](ConnectionMemory::refuses_calls), if its connection exceeds its allowance |
 //!
-//! Slowing all senders alike would deadlock, because only a complete message frees memory. So a quarter of the limit is a reserve, from
-//! which a message reserves all that it still lacks. The connection's task takes and returns reservations, by its [`PartialMessages`]. A
-//! handler only asks for a message, so a handler that is no longer polled holds up no other.
-mod growth; // the share of receive windows that have grown
+//! Slowing all senders equally would deadlock, because only a complete message frees memory. So a quarter of the limit
+//! is a reserve, from which a message reserves all its missing bytes at once. Reservations are taken and released by
+//! the connection's task, through its [`PartialMessages`], and never by a handler. A handler that is no longer polled
+//! therefore cannot block other handlers.
+mod growth; // accounts for the growth of receive windows
 mod partial; // the unfinished messages of one connection
 mod reserve; // the queue for the reserve
 #[cfg(test)]
@@ -50,9 +52,10 @@ impl RequestMemory {
     pub const DEFAULT_BYTES_MAX: usize = 512 * 1024 * 1024;
     /// Bytes that a connection may hold even while the server is full, so that small calls are served.
     pub const CONNECTION_ALLOWANCE_BYTES: usize = 256 * 1024;
-    /// Bytes by which a message must grow to count as moving. Every window is larger, so a smaller message needs no reservation.
+    /// Bytes by which a message must grow to count as making progress. Every window is larger than this, so a smaller
+    /// message never needs a reservation.
     pub const PROGRESS_BYTES: usize = 16 * 1024;
-    /// The error for a sender that does not move.
+    /// The error for a request whose sender makes no progress.
     pub const STALLED: &str = "the request has stalled while the server is short of memory (`request_memory_max`)";
     /// The error for a call that is refused at the limit.
     pub const FULL: &str = "the server holds as many request bytes as `request_memory_max` allows";
@@ -73,7 +76,7 @@ impl RequestMemory {
         ConnectionMemory(Arc::new(Account { server: Arc::clone(self), charged: AtomicUsize::new(0) }))
     }
 
-    /// Returns a charge of no bytes, on an account of its own.
+    /// Returns an empty charge on a new account, which belongs to no connection.
     pub fn charge(self: &Arc<Self>) -> MemoryCharge {
         self.connection().charge(0)
     }
@@ -88,7 +91,7 @@ impl RequestMemory {
         self.charged.load(Relaxed)
     }
 
-    /// Returns true from half of the limit on: senders are slowed.
+    /// Returns true if at least half of the limit is charged. Senders of large messages are then slowed down.
     pub fn is_tight(&self) -> bool {
         self.charged() >= self.bytes_max / 2
     }
@@ -116,7 +119,7 @@ impl fmt::Debug for RequestMemory {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemoryRefusal {
-    /// The server is at its limit, and the call's connection [holds much](ConnectionMemory::refuses_calls).
+    /// The server is at its limit, and the call's connection [exceeds its allowance](ConnectionMemory::refuses_calls).
     Full,
     /// The sender has stalled within a message while memory was tight.
     Stalled,
@@ -216,7 +219,8 @@ impl Drop for MemoryCharge {
     }
 }
 
-/// Sets the gauge when the sum of all charges crosses a multiple of 1 MiB, so that small requests never touch it.
+/// Updates the gauge, but only when the sum of all charges crosses a multiple of 1 MiB. Small requests thus rarely pay
+/// for it.
 fn report(before: usize, after: usize) {
     if before >> 20 != after >> 20 {
         metrics::gauge!(metric::RPC_REQUEST_MEMORY.name).set((after >> 20 << 20) as f64);

@@ -14,20 +14,20 @@ pub const SLOW_CALLS_MAX: usize = 64;
 /// Time for which a call is kept after its end.
 pub const SLOW_CALLS_WINDOW: Duration = Duration::from_secs(5 * 60);
 
-/// Interval at which [`SlowCalls::remove_expired`] is to be called. For this long a slow call may be missed after slower ones have
-/// expired.
+/// Interval at which to call [`SlowCalls::remove_expired`]. Until that call, expired entries keep the threshold high,
+/// so a slow call may be missed for this long.
 pub const SLOW_CALLS_CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// One slow call. The peer chose nothing in it but its own address.
+/// One slow call. It holds no data from the request, so it is safe to show.
 #[derive(Clone, Copy, Debug)]
 pub struct SlowCall {
     /// The method's row.
     pub method: &'static MethodRow,
     /// The caller's address.
     pub peer: SocketAddr,
-    /// Time from its first byte to its answer, or until it was parked.
+    /// Time from the request's first byte until the response, or until the call was parked to wait for a change.
     pub took: Duration,
-    /// Time of its answer, or of its parking.
+    /// Time at which the call got its response or was parked.
     pub ended: Instant,
     /// True if it was answered with an error; false for a call that was parked.
     pub errored: bool,
@@ -35,7 +35,7 @@ pub struct SlowCall {
 
 /// Keeps the [`SLOW_CALLS_MAX`] slowest calls of the last [`SLOW_CALLS_WINDOW`].
 ///
-/// Any other call, which is nearly every call, costs one relaxed load.
+/// A call that is not among the slowest, which is nearly every call, costs one relaxed atomic load.
 #[derive(Debug, Default)]
 pub struct SlowCalls {
     /// Threshold: calls that took no longer than this are not kept.
@@ -75,7 +75,7 @@ impl SlowCalls {
     /// The slowest calls at `now`, the slowest first.
     pub fn list(&self, now: Instant) -> Vec<SlowCall> {
         self.remove_expired(now);
-        // A call that came after `remove_expired` belongs to the list.
+        // The lock was released in between. That is harmless, because a call that was added meanwhile is recent.
         self.kept.lock().clone()
     }
 

@@ -16,8 +16,8 @@ pub type Stack<S> = CatchPanic<Measure<Limits<Deadline<S>>>>;
 /// Puts every layer in front of `handler`: panic, metrics, limits, deadline, and then the handler. `methods` is the length of its
 /// method table. The slowest calls are kept in `slow`, and calls are counted against `limits`; several stacks may share them.
 ///
-/// Panic is outermost so that no panic can end a connection. Metrics come before the layers that
-/// refuse calls, so that refusals are counted. The deadline is innermost: it cancels the handler.
+/// The panic layer is outermost, so that no panic can close a connection. The metrics layer comes before the layers
+/// that reject calls, so that rejections are counted. The deadline layer is innermost, because it cancels the handler.
 pub fn stack<S>(
     handler: S,
     methods: usize,

@@ -7,7 +7,8 @@ use std::{
 use proconsul_budget::standby::{self, PollFlag};
 use proconsul_types::internal::metric;
 
-/// Wakes an idle worker soon after the calls of one server were polled. Clones are the same.
+/// Wakes an idle worker thread soon after a server's handler was polled, in case that handler blocks its thread. Clones
+/// share their state.
 #[derive(Clone, Debug, Default)]
 pub struct Standby(PollFlag);
 
@@ -22,7 +23,7 @@ impl Standby {
         }
     }
 
-    /// Wraps the future of a task that runs the user's code. That usually costs one load for each poll.
+    /// Wraps the future of a task that runs the user's code. That usually costs one atomic load for each poll.
     #[inline]
     pub fn around<F: Future>(&self, call: F) -> impl Future<Output = F::Output> + use<F> {
         WithStandby { call, polled: self.0.clone() }

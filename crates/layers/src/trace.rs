@@ -15,8 +15,10 @@ use tower_service::Service;
 
 use crate::{call_metrics::status_name, measure::RpcType};
 
-/// Runs each call inside a [`Span::server`] that continues the caller's trace. Put it in front of the [`stack`](crate::stack::stack), so that
-/// refused calls have spans too. While the process has no tracer, a call without a `traceparent` costs two loads.
+/// Runs each call inside a [`Span::server`] that continues the caller's trace.
+///
+/// Put it in front of the [`stack`](crate::stack::stack), so that rejected calls have spans too. If the process has no
+/// tracer, a call without a `traceparent` costs only two loads from memory.
 #[derive(Clone, Copy, Debug)]
 pub struct TraceLayer(Option<RpcType>);
 
@@ -86,13 +88,14 @@ pub fn server_span(rpc_type: RpcType, request: &(impl Call + Carrier)) -> Span {
         span.set("rpc.system.name", if rpc_type == RpcType::Grpc { "grpc" } else { "netrpc" });
         span.set("rpc.method", name());
         span.set_client(info.peer);
-        // The outcome replaces this, unless the call is dropped first.
+        // Preset the error for a call that is dropped. A call that completes overwrites it with its result.
         span.set_error(Some("cancelled"));
     }
     span
 }
 
-/// Gives the [`server_span`] of a call the gRPC status with this number. Only a fault of the server is an error of the span.
+/// Sets the numeric gRPC `status` on a call's [`server_span`]. The span is marked as an error only if the status is the
+/// server's fault.
 #[inline]
 pub fn set_server_status(call: Option<&proconsul_trace::Context>, status: usize, is_refusal: bool) {
     if let Some(call) = call {

@@ -1,4 +1,4 @@
-//! The share of receive windows that have grown in a server's memory.
+//! Accounts for the growth of receive windows within a server's memory limit.
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use proconsul_types::internal::metric;
@@ -7,8 +7,8 @@ use super::RequestMemory;
 
 /// The bytes by which one connection's receive windows have grown. They count until this is dropped.
 ///
-/// Windows grow only while all growth and all charges together stay below half of the limit. Growth is no charge
-/// itself, because an idle stream may never use its window, and must cause no refusals.
+/// Windows grow only while the sum of all growth and all charges is below half of the limit. Growth is not charged
+/// itself, because an idle stream may never use its window, and unused window must not cause calls to be rejected.
 #[derive(Debug)]
 pub struct WindowGrowth {
     server: Arc<RequestMemory>,
@@ -21,7 +21,7 @@ impl WindowGrowth {
         Self { server: Arc::clone(server), bytes: 0 }
     }
 
-    /// Returns the growth that the connection may have in all, in bytes.
+    /// Returns the total growth that this connection may have, in bytes.
     pub fn allowance(&self) -> usize {
         let of_others = self.server.growth.load(Relaxed).saturating_sub(self.bytes);
         (self.server.bytes_max / 2).saturating_sub(self.server.charged()).saturating_sub(of_others)

@@ -18,39 +18,44 @@ use super::{
     reserve::{LaneKey, size_class},
 };
 
-/// Time between two checks of a connection's messages. Stalls are counted in checks, so a pause of the server itself counts only once.
+/// Time between two checks of a connection's messages. A stall is measured in checks instead of elapsed time, so that a
+/// pause of the server itself counts as only one check.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Checks after which a message has stalled, if no message of its connection has moved: 5 s.
+/// Number of checks without progress (5 s) after which a message has stalled, if no other message on its connection
+/// makes progress either.
 const STALL_CHECKS: u32 = 20;
-/// The same while other messages move: 30 s. Many uploads may share a narrow link, but a proxy may also have one frozen client.
+/// Number of checks without progress (30 s) after which a message has stalled while others on its connection make
+/// progress. The limit is longer because many uploads may share a slow link. It is finite because a proxy's connection
+/// may carry one frozen client among live ones.
 const STALL_CHECKS_ON_BUSY_CONNECTION: u32 = 120;
 
 /// The state of an unfinished message, as its connection sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct MessageProgress {
-    /// Tells the messages of one stream apart.
+    /// The message's sequence number within its stream.
     pub number: u32,
     /// Bytes that have arrived.
     pub arrived: usize,
-    /// Bytes that are still to come. A net/rpc request may lack more, because MessagePack announces only the length of
-    /// its current part.
+    /// Bytes that are still to come. For a net/rpc request this is a lower limit, because MessagePack announces only
+    /// the length of the value that is being read.
     pub missing: usize,
-    /// The sender has window to spare.
+    /// The sender has not exhausted its window.
     pub has_window: bool,
-    /// The method of a net/rpc request, which no handler has asked for yet. `None` for a message that a handler has asked for.
+    /// The method's index for a net/rpc request, which is received before its handler starts. `None` for a message that
+    /// a running handler waits for.
     pub method: Option<u16>,
 }
 
 /// What a connection does with an unfinished message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pace {
-    /// Memory is plentiful: it grants window as the message arrives.
+    /// Memory is plentiful, so the connection grants window as the message arrives.
     Free,
-    /// The message has a reservation: it grants window for all of it.
+    /// The message has a reservation, so the connection grants window for all of it.
     Reserved,
-    /// It grants no window.
+    /// Memory is tight, so the connection grants no window for now.
     Held,
-    /// It gives the message up, with [`RequestMemory::STALLED`].
+    /// The connection fails the message with [`RequestMemory::STALLED`].
     Stalled,
 }
 
@@ -63,14 +68,14 @@ pub struct PartialMessages<K> {
     messages: HashMap<K, Message>,
     grants: Option<Arc<Mutex<Grants<K>>>>,
     timer: Option<Pin<Box<Sleep>>>,
-    /// Checks since any message has moved.
+    /// Number of checks since any message last made progress.
     idle_checks: u32,
 }
 
 #[derive(Default)]
 struct Message {
     number: u32,
-    /// Its size when it last moved.
+    /// The message's size when it last made progress.
     moved_at_bytes: usize,
     /// Checks since then at which memory was tight and the sender had window.
     idle_checks: u32,
@@ -82,19 +87,19 @@ struct Message {
     is_reserved: bool,
 }
 
-/// The streams whose reservations have been granted since the connection last looked.
+/// The streams whose reservations have been granted since the connection last polled.
 struct Grants<K> {
     streams: Vec<K>,
     task: Option<Waker>,
 }
 
 impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
-    /// Allocates nothing until the first large message.
+    /// Creates an empty set, which allocates nothing until the first large message.
     pub fn new(memory: &Arc<RequestMemory>) -> Self {
         Self { memory: Arc::clone(memory), messages: HashMap::new(), grants: None, timer: None, idle_checks: 0 }
     }
 
-    /// Notes the progress of a stream's message, and decides how it goes on.
+    /// Records the progress of a stream's message, and decides whether its sender gets more window.
     pub fn pace(&mut self, stream: K, progress: MessageProgress) -> Pace {
         let MessageProgress { number, arrived, missing, has_window, method } = progress;
         let new = || Message { number, moved_at_bytes: arrived, ..Message::default() };
@@ -130,6 +135,8 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
         if message.is_reserved {
             message.outgrown = None;
         }
+        // A sender without window is waiting for the server, and a slow sender is harmless while memory is plentiful.
+        // Neither counts towards a stall.
         if !has_window || !is_tight {
             message.idle_checks = 0;
         }
@@ -148,7 +155,8 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
         }
     }
 
-    /// Forgets a stream's message. Returns its reservation, reduced to the message's size, for a request that will wait in the layers.
+    /// Forgets a stream's message. Returns its granted reservation, reduced to `bytes`, so that a request can hold it
+    /// while it waits in the layers.
     #[inline]
     pub fn end(&mut self, stream: K, bytes: usize) -> Option<Reservation> {
         if self.messages.is_empty() {
@@ -160,8 +168,10 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
         Some(reservation)
     }
 
-    /// Returns the streams whose messages have to be paced again: those that have got their reservations, and at each check all of them.
-    /// Call it until it returns none; the task is then woken when there are more.
+    /// Returns the streams for which [`pace`](Self::pace) must be called again: those whose reservations were granted,
+    /// or all of them when a periodic check is due.
+    ///
+    /// Call it until it returns an empty list. The task is then woken when there are more.
     #[inline]
     pub fn poll_due(&mut self, cx: &mut Context<'_>) -> Vec<K> {
         if self.messages.is_empty() && self.timer.is_none() { Vec::new() } else { self.poll_messages(cx) }
@@ -173,7 +183,8 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
             grants.task = Some(cx.waker().clone());
             take(&mut grants.streams)
         });
-        // A handler in the connection's task may have used up tokio's budget. The timer then wakes the task again.
+        // If a handler in this task has exhausted tokio's cooperative budget, the timer returns `Pending` and wakes the
+        // task again, so the check is only postponed.
         if self.timer.get_or_insert_with(|| Box::pin(sleep(CHECK_INTERVAL))).as_mut().poll(cx).is_pending() {
             return granted;
         }

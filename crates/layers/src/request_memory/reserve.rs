@@ -1,12 +1,14 @@
 //! The part of the limit from which whole messages reserve their missing bytes, oldest first.
 //!
-//! Messages wait in lanes. The oldest message of a lane gets its reservation if the reserve has room for it, or if no other message of
-//! that lane has one. So one message of each lane can always complete, whatever its size and whatever the other lanes hold.
+//! Messages wait in FIFO queues, called lanes. The oldest message of a lane gets its reservation if the reserve has
+//! room for it, or if no other message of that lane holds one. So one message in each lane can always complete,
+//! whatever its size and whatever the other lanes hold.
 //!
-//! Messages that a handler has asked for share their lanes, and return their reservations when they are whole. A
-//! net/rpc request has to be whole before it enters the layers, and keeps its reservation while it waits there. Each
-//! method therefore has its own lanes: requests that queue behind a concurrency limit never block the uploads, or the
-//! calls to other methods, on which the running handlers wait.
+//! Messages that a running handler waits for share their lanes, and release their reservations once they are complete.
+//! A net/rpc request is different: it must be complete before it enters the layers, and keeps its reservation while it
+//! waits there. Each net/rpc method therefore has its own lanes. Otherwise, requests that are queued behind a
+//! concurrency limit could deadlock the running handlers, by blocking the uploads or the calls to other methods for
+//! which those handlers wait.
 //!
 //! A slow sender keeps its reservation for a long time. So lanes are also divided by [size class](size_class), and a
 //! message never queues behind a message of a larger class. Each class may hold a small share even if the reserve is
@@ -15,10 +17,10 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use super::RequestMemory;
 
-/// The smallest size class, which is about twice a narrow window.
+/// The smallest size class. It is about twice the smallest stream window.
 const CLASS_BYTES_MIN: usize = 128 * 1024;
-/// Each size class may always hold the reserve divided by this. Up to 4 GiB there are 16 classes, so their shares add
-/// at most half of the reserve.
+/// Each size class may always hold this fraction of the reserve. There are 16 classes up to 4 GiB, so together their
+/// shares exceed the reserve by at most half.
 const CLASS_SHARE_DIVISOR: usize = 32;
 
 /// Returns the size class of a message: its whole size, rounded up to a power of two.
@@ -26,7 +28,7 @@ pub(super) fn size_class(bytes: usize) -> usize {
     bytes.max(CLASS_BYTES_MIN).checked_next_power_of_two().unwrap_or(usize::MAX)
 }
 
-/// Names a lane. The method table and the size classes bound the number of lanes.
+/// Identifies a lane. The number of lanes is limited by the method table and the size classes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LaneKey {
     /// See [`MessageProgress::method`](super::MessageProgress::method).
@@ -35,7 +37,7 @@ pub(super) struct LaneKey {
     pub(super) class: usize,
 }
 
-/// Is called, outside the reserve's lock, when a waiting message has got its reservation.
+/// A callback that runs, outside the reserve's lock, when a waiting message is granted its reservation.
 type OnGrant = Box<dyn FnOnce() + Send>;
 
 pub(super) struct Reserve {
@@ -76,7 +78,8 @@ impl Reserve {
     }
 }
 
-/// A message's place in the queue for the reserve, and then its share of the reserve. Dropping it gives up either.
+/// A message's place in the queue for the reserve and, once granted, its share of the reserve. Dropping it releases
+/// either.
 pub struct Reservation {
     memory: Arc<RequestMemory>,
     lane: LaneKey,
@@ -87,7 +90,8 @@ pub struct Reservation {
 impl Reservation {
     /// Joins the queue of a lane.
     pub(super) fn request(memory: &Arc<RequestMemory>, lane: LaneKey, bytes: usize, on_grant: OnGrant) -> Self {
-        // A larger message takes the whole reserve too, and the sum cannot overflow.
+        // Cap the request at the size of the reserve. A larger one would have the same effect, and could overflow the
+        // sum.
         let bytes = bytes.min(memory.bytes_max / 4);
         let ticket = update(memory, |reserve| {
             reserve.next_ticket += 1;
@@ -106,7 +110,7 @@ impl Reservation {
         reserve.lanes.get(&self.lane).is_none_or(|lane| !lane.waiting.contains_key(&self.ticket))
     }
 
-    /// Returns the part of a granted reservation that is beyond `bytes`.
+    /// Releases the part of a granted reservation that exceeds `bytes`.
     pub(super) fn shrink_to(&mut self, bytes: usize) {
         let unused = self.bytes.saturating_sub(bytes);
         self.bytes -= unused;

@@ -10,7 +10,8 @@ use super::{Pace::*, *};
 
 const MIB: usize = 1024 * 1024;
 
-/// Returns the messages of a connection of a server that is tight and has a reserve of 4 MiB, and the charge that makes it tight.
+/// Returns a connection's messages on a server with tight memory and a reserve of 4 MiB, and the charge that makes the
+/// memory tight.
 fn tight() -> (PartialMessages<u8>, MemoryCharge) {
     let memory = Arc::new(RequestMemory::new(16 * MIB));
     (PartialMessages::new(&memory), memory.connection().charge(8 * MIB))
