@@ -1,15 +1,15 @@
 //! Advice for a caller whose call failed.
 
-/// Safe ways to go on after a call that did not succeed, as far as the error itself tells.
+/// Whether and how a failed call can safely be retried, judging by its error alone.
 ///
-/// It does not say if there is time left (the hold timeout, the call's deadline): that is for the caller to know.
+/// The caller must still check that there is time for a retry, within the call's deadline and `rpc_hold_timeout`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Advice {
-    /// Asks another server at once: this one cannot answer, or not now, and nothing was changed.
+    /// Retry on another server at once. This server cannot handle the call now, and has changed nothing.
     AskAnother,
-    /// Asks again after a pause: no server can answer now, and nothing was changed.
+    /// Retry after a backoff. No server can handle the call now, and nothing was changed.
     TryLater,
-    /// Tells the caller. Either asking again would give the same answer, or it is not known whether the call took effect.
+    /// Do not retry, but return the error. Either a retry would fail the same way, or the call may have taken effect.
     Report,
 }
 

@@ -1,12 +1,12 @@
-//! Facts of one call: its method, its caller, and its times.
+//! The metadata of one call: its method, its caller, and its times.
 
 use std::{net::SocketAddr, time::Instant};
 
 use crate::MethodRow;
 
-/// Facts about one call, known once its header is read and before its body is.
+/// The metadata of one call, which is known from its header, before its body is read.
 ///
-/// Layers in front of a handler decide by it (metrics, limits, deadline); it is small and copied freely.
+/// The layers in front of a handler (metrics, limits, deadline) need nothing else. It is small and cheap to copy.
 #[derive(Clone, Copy, Debug)]
 pub struct CallInfo {
     /// The row of the method that is called.
@@ -18,7 +18,7 @@ pub struct CallInfo {
     pub peer: SocketAddr,
     /// Time at which the first byte of the request arrived.
     pub received: Instant,
-    /// Time at which the caller stops waiting, if it said so or the server has a limit for such calls.
+    /// The call's deadline, if the caller has sent one or the server sets one for such calls.
     pub deadline: Option<Instant>,
 }
 
@@ -31,7 +31,7 @@ impl CallInfo {
 
 /// A request of either RPC system, as the layers in front of a handler see it.
 pub trait Call {
-    /// The facts of this call.
+    /// Returns the metadata of this call.
     fn info(&self) -> &CallInfo;
 }
 

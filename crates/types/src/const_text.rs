@@ -1,6 +1,6 @@
-//! Text that is compared while compiling.
+//! String comparison at compile time.
 
-/// Equality of strings, for constants: `==` is not there for them yet.
+/// Returns true if two strings are equal. It is for `const` contexts, where `==` does not work on strings yet.
 pub const fn same_text(a: &str, b: &str) -> bool {
     let (a, b) = (a.as_bytes(), b.as_bytes());
     if a.len() != b.len() {

@@ -12,7 +12,8 @@ pub enum GrpcListener {
     Internal,
     /// The gRPC ports, 8502 and 8503 by default: data planes, peers, anybody with a token.
     External,
-    /// The server port, type byte 9 or ALPN `consul/raft-forwarding`: followers' resource storage to the leader's storage.
+    /// The server port, type byte 9 or ALPN `consul/raft-forwarding`: followers forward resource storage operations to
+    /// the leader.
     RaftForwarding,
 }
 
@@ -29,7 +30,8 @@ impl GrpcListener {
 
 /// All that is known about a gRPC method before it is called.
 ///
-/// Dispatch, rate limits, metrics and docs are derived from [`GrpcRow::row`] as they are for net/rpc; the rest is what only gRPC has.
+/// Dispatch, rate limits, metrics and docs are derived from [`GrpcRow::row`], as for net/rpc. The other fields apply
+/// only to gRPC.
 #[derive(Debug, PartialEq, Eq)]
 pub struct GrpcRow {
     /// Facts that both RPC systems have. The name is `package.Service.Method`; request and reply are full names of messages.
@@ -48,9 +50,9 @@ pub struct GrpcRow {
 
 /// A gRPC method with the messages it carries.
 pub trait GrpcMethod {
-    /// Request that a client sends; one message, if it streams.
+    /// The request message. A streaming client sends any number of them.
     type Request;
-    /// Reply that it gets; one message, if the server streams.
+    /// The reply message. A streaming server sends any number of them.
     type Reply;
     /// The method's row.
     const ROW: &'static GrpcRow;
@@ -79,7 +81,8 @@ pub struct GrpcFacts {
     pub meaning: &'static str,
 }
 
-/// Facts about a method that no descriptor has: the part of a row that is written by hand.
+/// Where a gRPC method is served, how it is forwarded, and which ACLs it checks. The protobuf descriptor lacks this
+/// part of a row, so it is written by hand.
 #[derive(Clone, Copy, Debug)]
 pub struct GrpcDuty {
     /// As in [`GrpcFacts::name`].
@@ -95,35 +98,37 @@ pub struct GrpcDuty {
 }
 
 impl GrpcDuty {
-    /// The duty of a method that every server answers itself and that checks no access rule.
+    /// Describes a method that every server handles locally, and that checks no ACLs.
     pub const fn new(name: &'static str, listeners: &'static [GrpcListener]) -> Self {
         Self { name, listeners, answered_by: AnsweredBy::AnyServer, forwarded_as: None, acl: &[] }
     }
 
-    /// Forwarded to the leader, as an operation of this kind.
+    /// Marks the method as forwarded to the leader, as an operation of this kind.
     pub const fn leader(self, forwarded_as: Operation) -> Self {
         Self { answered_by: AnsweredBy::Leader, forwarded_as: Some(forwarded_as), ..self }
     }
 
-    /// Forwarded to any server of the datacenter that the request names.
+    /// Marks the method as forwarded to any server of the datacenter that the request names.
     pub const fn datacenter(self) -> Self {
         Self { answered_by: AnsweredBy::Datacenter, forwarded_as: Some(Operation::Read), ..self }
     }
 
-    /// Answered by the leader only: another server refuses, and does not forward it.
+    /// Marks the method as handled only by the leader. Any other server rejects the call instead of forwarding it.
     pub const fn leader_alone(self) -> Self {
         Self { answered_by: AnsweredBy::Leader, ..self }
     }
 
-    /// Names of the checks and filters of the access rules that it applies.
+    /// Sets the names of the ACL checks and filters that the method applies.
     pub const fn acl(self, acl: &'static [&'static str]) -> Self {
         Self { acl, ..self }
     }
 }
 
 impl GrpcRow {
-    /// Unary method of any server's own, on one listener: for services that are not Consul's, and for tests. The rate limiter does not
-    /// count it. Name what differs: `GrpcRow { server_streaming: true, ..GrpcRow::bare(…) }`.
+    /// Creates the row of a unary method that is neither forwarded nor rate limited. It is for services that are not
+    /// Consul's, and for tests.
+    ///
+    /// Override fields with struct update syntax: `GrpcRow { server_streaming: true, ..GrpcRow::bare(…) }`.
     ///
     /// `name` is `package.Service.Method`, `path` is `/package.Service/Method`.
     pub const fn bare(name: &'static str, path: &'static str, listeners: &'static [GrpcListener]) -> Self {
@@ -137,10 +142,10 @@ impl GrpcRow {
         }
     }
 
-    /// Puts a row together. For tables that are constants.
+    /// Builds a row from a method's generated facts and its entry in `duties`. It is meant for `const` tables.
     ///
     /// # Panics
-    /// If `duties` has none for the method: in a constant, that does not compile.
+    /// If `duties` has no entry for the method. In a constant, that is a compile error.
     pub const fn new(facts: GrpcFacts, duties: &[GrpcDuty]) -> Self {
         let mut at = 0;
         while !same_text(duties[at].name, facts.name) {

@@ -4,7 +4,7 @@ pub mod fold; // letter case of names
 pub mod intention; // the rules of intentions that agents and applications share
 pub mod key_text; // finds private keys in texts that are about to be printed
 pub mod metric; // the table of metrics
-pub mod quick_set; // the cases that long tests run outside CI
+pub mod quick_set; // the subset of cases that long tests run by default
 pub mod status; // what the statuses of gRPC and HTTP mean for metrics and spans
 pub mod token_limit; // the error of a token that has exceeded its rate
 

@@ -1,13 +1,14 @@
 //! The vocabulary of a call, and the error texts that Consul peers match on.
 //!
-//! Every other crate speaks in these words, so this one knows nothing but the standard library. Start at [`MethodRow`] (the facts
-//! about a method), [`CallInfo`] (the facts about one call of it) and [`WireText`] (every error text that is protocol).
-//! Not here: the table of methods itself and the structures they carry, which are in `proconsul-structs`.
+//! The other proconsul crates share these types, so this crate depends only on the standard library. Start at
+//! [`MethodRow`], which describes a method, [`CallInfo`], which describes one call, and [`WireText`], which has every
+//! error text that is part of the protocol. The table of Consul's methods, and their requests and replies, are in
+//! `proconsul-structs`.
 mod advice; // advice for a caller whose call failed
-mod call; // facts of one call: method, caller, times
-mod const_text; // text that is compared while compiling
+mod call; // metadata of one call: method, caller, times
+mod const_text; // string comparison at compile time
 mod grpc_method; // one row of the method table for gRPC
-mod method; // one row of the method table, and the closed sets in it
+mod method; // one row of the method table, and the enums of its fields
 pub mod nearest; // suggestions for misspelt names
 mod outcome; // the end of a call, for layers in front of a handler
 mod rejected; // refusals by a layer in front of a handler
@@ -17,7 +18,7 @@ mod secret; // texts that must never be printed
 mod stop; // the urgency of a request to end a connection
 mod token_bucket; // the limiter of `limits.rpc_rate`
 mod uuid; // the text form of a UUID
-mod wire_text; // the table of error texts that are protocol
+mod wire_text; // the table of error texts that are part of the protocol
 
 #[doc(hidden)]
 pub mod internal;

@@ -1,13 +1,13 @@
-//! One row of the method table, and the closed sets in it.
+//! One row of the method table, and the enums that its fields use.
 
 use std::fmt;
 
 /// Effect of a call on state, as the rate limiter and the retry rules see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Operation {
-    /// Changes nothing: may be asked again.
+    /// Changes nothing, so it is safe to retry.
     Read,
-    /// May change something: never sent twice once it may have been applied.
+    /// May change state, so it is never retried once it may have been applied.
     Write,
     /// Not counted by the rate limiter at all. For retries, treat it as a write.
     Exempt,
@@ -24,10 +24,10 @@ impl Operation {
     }
 }
 
-/// Declares [`Category`] with the word of each member, so that both are one list.
+/// Declares [`Category`] together with Consul's name for each variant, so that the two cannot drift apart.
 macro_rules! categories {
     ($($(#[$doc:meta])* $name:ident = $word:literal,)*) => {
-        /// The part of the system a method belongs to: one bucket of the rate limiter each.
+        /// The subsystem to which a method belongs, as Consul's rate limiter categorizes it.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum Category {
             $($(#[$doc])* $name,)*
@@ -48,7 +48,7 @@ macro_rules! categories {
 }
 
 categories! {
-    /// No category is declared; the rate limiter counts it in the global bucket only.
+    /// No category is declared.
     None = "",
     /// Tokens, policies, roles, rules, auth methods, log-ins.
     Acl = "ACL",
@@ -66,15 +66,15 @@ categories! {
     DataPlane = "DataPlane",
     /// Compiled discovery chains.
     DiscoveryChain = "DiscoveryChain",
-    /// DNS questions over gRPC.
+    /// DNS queries over gRPC.
     Dns = "DNS",
     /// States shared between federated datacenters.
     FederationState = "FederationState",
     /// Health checks and healthy services.
     Health = "Health",
-    /// Allowed and denied calls between services.
+    /// Intentions, which allow or deny calls between services.
     Intention = "Intention",
-    /// Requests of agents and the user interface among themselves.
+    /// Internal requests of agents and of the web UI.
     Internal = "Internal",
     /// The key/value store.
     Kv = "KV",
@@ -86,7 +86,7 @@ categories! {
     Peering = "Peering",
     /// Prepared queries.
     PreparedQuery = "PreparedQuery",
-    /// Resources of the second-generation interface.
+    /// Consul's v2 resource API.
     Resource = "Resource",
     /// Lists of servers.
     ServerDiscovery = "ServerDiscovery",
@@ -128,21 +128,21 @@ pub enum Listener {
     Grpc,
 }
 
-/// Servers that answer a call in the end. A server that is not among them passes the call on.
+/// The servers that finally handle a call. Any other server forwards it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AnsweredBy {
-    /// The server that was asked, whatever it is.
+    /// The server that receives the call, whether or not it is the leader.
     AnyServer,
     /// Any server of the datacenter named in the request.
     Datacenter,
     /// The leader of the datacenter named in the request; for a read that allows stale answers, any server there.
     Leader,
-    /// Servers of every datacenter, their answers gathered by the server that received the request.
+    /// A server in every datacenter. The server that received the request merges their responses.
     Everyone,
 }
 
 impl AnsweredBy {
-    /// True if a server may have to pass such a call on.
+    /// True if a server may have to forward such a call.
     pub const fn is_forwarded(self) -> bool {
         !matches!(self, Self::AnyServer)
     }
@@ -157,26 +157,27 @@ pub struct MethodRow {
     pub name: &'static str,
     /// Effect on state.
     pub operation: Operation,
-    /// Its bucket of the rate limiter.
+    /// The subsystem to which it belongs.
     pub category: Category,
-    /// True if operation and category are declared by Consul; if not, they are its default for methods it has none for.
+    /// True if Consul declares the operation and category of this method. Otherwise they are Consul's defaults for
+    /// unlisted methods.
     pub rate_mapped: bool,
     /// Common options that its request carries.
     pub options: Options,
-    /// True if it blocks when the request carries an index.
+    /// True if it supports blocking queries.
     pub blocking: bool,
-    /// True if it honours a wish for an answer that may be stale.
+    /// True if it supports the consistency mode `stale`.
     pub stale: bool,
-    /// True if it honours a wish for a consistent answer.
+    /// True if it supports the consistency mode `consistent`.
     pub consistent: bool,
     /// Servers that answer it.
     pub answered_by: AnsweredBy,
-    /// Operation that forwarding it counts as. A read may be answered by a follower and asked again after a lost connection.
-    /// `None`: its request is never forwarded by datacenter.
+    /// Whether the call is forwarded as a read or as a write. A follower may serve a read, and a read may be retried
+    /// after a lost connection. `None` if the request is never forwarded by datacenter.
     pub forwarded_as: Option<Operation>,
     /// True if the request carries a token.
     pub carries_token: bool,
-    /// Names of the checks and filters of the access rules that it applies. An aid to readers, not a rule to run.
+    /// Names of the ACL checks and filters that the method applies. This is only documentation, and enforces nothing.
     pub acl: &'static [&'static str],
     /// Part of the server port on which it is offered.
     pub listener: Listener,
@@ -184,14 +185,16 @@ pub struct MethodRow {
     pub arg: &'static str,
     /// Consul's name of the reply's type.
     pub reply: &'static str,
-    /// True if the reply carries the facts of a query (index, leader known, consistency).
+    /// True if the reply carries query metadata: the index, whether the leader is known, and the consistency level.
     pub reply_has_query_meta: bool,
     /// Names of the raft message types it writes.
     pub raft: &'static [&'static str],
 }
 
 impl MethodRow {
-    /// A read of which nothing else is known: for services that are not Consul's, and for tests. Name what differs:
+    /// Creates the row of a plain read with only a name. It is for services that are not Consul's, and for tests.
+    ///
+    /// Override fields with struct update syntax:
     /// `MethodRow { operation: Operation::Write, ..MethodRow::bare("Greeter.Hello") }`.
     pub const fn bare(name: &'static str) -> Self {
         Self {
@@ -215,8 +218,10 @@ impl MethodRow {
         }
     }
 
-    /// Returns true if a call cannot change the state store, so that any server may handle it. A method that the rate limiter counts
-    /// among the reads, or not at all, is judged by what it writes. Whether a call may run twice is `proconsul_structs::is_repeatable`.
+    /// Returns true if a call cannot change the state store, so that any server may handle it.
+    ///
+    /// [`operation`](Self::operation) alone does not decide this, because some methods that are rate limited as reads,
+    /// or not at all, do write. To learn whether a call is idempotent, use `proconsul_structs::is_repeatable`.
     pub const fn changes_nothing(&self) -> bool {
         !matches!(self.operation, Operation::Write)
             && self.raft.is_empty()
@@ -233,13 +238,13 @@ impl MethodRow {
         self.name.split_at(self.dot() + 1).1
     }
 
-    /// True if a server may have to pass the call on to another one.
+    /// True if a server may have to forward the call to another server.
     pub const fn forwarded(&self) -> bool {
         self.answered_by.is_forwarded()
     }
 
-    /// Position of the last dot. A name without one is a mistake in the table: it does not compile there, because the
-    /// table is a constant that asks for it.
+    /// Returns the position of the last dot in the name, and panics if there is none. The method table calls this in a
+    /// constant, so a malformed name there is a compile error.
     const fn dot(&self) -> usize {
         let bytes = self.name.as_bytes();
         let mut at = bytes.len();

@@ -3,12 +3,13 @@
 /// Names are compared up to this many characters.
 const COMPARED_CHARS_MAX: usize = 64;
 
-/// Maximum number of wrong letters in `name` with which a known name may still have been meant.
+/// Returns the largest edit [`distance`] at which a known name is still suggested for `name`.
 pub fn meant_up_to(name: &str) -> usize {
     1 + name.chars().count() / 3
 }
 
-/// The known name that was probably meant, if one is near enough; of names that are equally near, the first.
+/// Returns the known name that is nearest to `name`, if it is near enough to suggest. Of equally near names, the first
+/// wins.
 ///
 /// ```
 /// assert_eq!(proconsul_types::nearest::nearest("Vlaue", ["Key", "Value"]), Some("Value"));
@@ -20,12 +21,17 @@ pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
     (changes <= meant_up_to(name)).then_some(known)
 }
 
-/// Number of letters to add, remove, change or swap with their neighbour. Case does not count.
+/// Returns the number of insertions, deletions, substitutions and swaps of adjacent letters that turn `a` into `b`,
+/// ignoring ASCII case.
+///
+/// This is the optimal string alignment distance, a restricted form of the Damerau-Levenshtein distance.
 pub fn distance(a: &str, b: &str) -> usize {
     let letters = |text: &str| -> Vec<char> {
         text.chars().take(COMPARED_CHARS_MAX).map(|letter| letter.to_ascii_lowercase()).collect()
     };
     let (a, b) = (letters(a), letters(b));
+    // Dynamic programming over a matrix with a row for each letter of `a`. Only the last two rows are kept: `above`,
+    // and `before` for swaps.
     let mut before = vec![0; b.len() + 1];
     let mut above: Vec<usize> = (0..=b.len()).collect();
     for i in 0..a.len() {

@@ -1,14 +1,14 @@
 //! The end of a call, for layers in front of its handler.
 
-/// Response of a handler, now or as a promise: its end can be watched.
+/// A handler's response, which may still be in progress. A layer uses this trait to learn when the call really ends.
 ///
-/// Layers in front of a handler are generic over its response. A response of net/rpc may be parked for minutes and a gRPC
-/// response streams; both tell a layer when they are really over through this.
+/// A handler can return before its call is complete: a net/rpc blocking query may be parked for minutes, and a gRPC
+/// response may be a stream.
 pub trait Outcome {
-    /// True if the answer is complete already, and a success.
+    /// Returns true if the response is already complete and successful.
     fn is_done(&self) -> bool;
 
-    /// Runs `finish` when the answer is complete, at once if it is complete already. `true`: it was a success. When the
-    /// caller goes first, `finish` is dropped without being run.
+    /// Calls `finish` when the response is complete, or at once if it already is. Its argument is true for a success.
+    /// If the caller disconnects first, `finish` is dropped without being called.
     fn when_done<F: FnOnce(bool) + Send + 'static>(self, finish: F) -> Self;
 }

@@ -3,14 +3,15 @@ use std::fmt;
 
 use crate::{MethodRow, WireText};
 
-/// A call that a layer ended. The edges turn it into what their protocol has for it: net/rpc into a text, gRPC into a status.
+/// The error with which a layer has failed a call. A net/rpc server sends it as an error text, and a gRPC server as a
+/// status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejected {
-    /// The handler panicked. Its call alone is lost.
+    /// The handler panicked. Other calls are not affected.
     Panicked,
-    /// The server has had enough of such calls (`limits.request_limits`); another may have room.
+    /// The call exceeds the server's rate limit (`limits.request_limits`). Another server may accept it.
     RateLimited,
-    /// The server has had enough of such calls, and nobody but the leader, which it is, may answer them.
+    /// The call exceeds the leader's rate limit. Only the leader can handle it, so trying another server does not help.
     RateLimitedAtLeader,
     /// The call's deadline passed first. For a write it is not known whether it took effect.
     Late {
@@ -20,8 +21,10 @@ pub enum Rejected {
 }
 
 impl Rejected {
-    /// True if the stream is closed after the answer: Consul's reads a call's body only once it is let through, so what follows
-    /// is lost to it.
+    /// Returns true if the stream is closed after this error is sent.
+    ///
+    /// That matches Consul, which does not read the body of a rate-limited call, and so cannot find the next request on
+    /// the stream.
     pub const fn closes(self) -> bool {
         matches!(self, Self::RateLimited | Self::RateLimitedAtLeader)
     }

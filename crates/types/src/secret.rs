@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// A text that gives permissions to whoever knows it: an ACL token, a gossip key. `Debug` prints `<hidden>`, and there is no
-/// `Display`; whoever needs the text says so with [`Secret::reveal`].
+/// A secret string, such as an ACL token or a gossip key. `Debug` prints `<hidden>`, and there is no `Display`, so the
+/// text can be read only with [`Secret::reveal`].
 #[derive(Clone, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Secret(Box<str>);
 
@@ -18,7 +18,7 @@ impl Secret {
         &self.0
     }
 
-    /// True if there is none: the anonymous caller on the wire.
+    /// Returns true if the secret is empty. On the wire, an empty token means the anonymous caller.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

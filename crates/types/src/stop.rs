@@ -1,8 +1,8 @@
-/// Manner in which a connection is asked to end.
+/// Whether a connection has been asked to close, and how urgently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Stop {
-    /// Not asked.
+    /// No stop has been requested.
     No = 0,
     /// Take no new calls, finish the calls in flight, then close.
     Drain = 1,

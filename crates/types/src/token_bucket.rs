@@ -1,7 +1,7 @@
 //! The limiter of `limits.rpc_rate`.
 use std::time::Instant;
 
-/// Limiter as Go's `x/time/rate` has it: `rate` tokens a second, of which at most `burst` are saved up.
+/// A token bucket like Go's `x/time/rate`: it gains `rate` tokens a second, and holds at most `burst`.
 #[derive(Clone, Debug)]
 pub struct TokenBucket {
     rate: f64,

@@ -1,21 +1,24 @@
-//! The table of error texts that are protocol.
+//! The table of error texts that are part of the protocol.
 //!
-//! net/rpc carries an error as text, and Go peers decide by parts of that text: these strings are an interface, and none of
-//! them comes from a `Display` that we may want to improve. Source: golden cases of the groups `netrpc`, `status`, `kv`,
-//! `catalog`, `wan`, `cluster` and `rate-*`, and facts of Consul 1.21.4. Texts of the codec itself are the msgpack crate's own
-//! table; they become a [`WireText`] by [`WireText::other`].
+//! net/rpc carries an error as text, and Go peers match on substrings of that text. So these strings must not change,
+//! and none of them comes from a `Display` implementation that someone might reword. Errors of the codec are in a table
+//! of the msgpack crate, and are wrapped with [`WireText::other`].
+//!
+//! Source: Consul 1.21.4, and the golden cases of the groups `netrpc`, `status`, `kv`, `catalog`, `wan`, `cluster` and
+//! `rate-*`.
 
 use std::{borrow::Cow, fmt};
 
 use crate::{Advice, internal::token_limit};
 
-/// An error as it stands in the header of an answer: never empty, since an empty one means that there was none.
+/// The error text in the header of a net/rpc response. It is never empty, because an empty text means success.
 ///
-/// One made here is made by a row of [`WIRE_TEXTS`]; one that a peer sent is whatever it sent ([`WireText::from_peer`]).
+/// The constants and constructors correspond to the rows of [`WIRE_TEXTS`]. An error that a peer has sent may be any
+/// text; see [`WireText::from_peer`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct WireText(Cow<'static, str>);
 
-/// A row of the table: a text with its gaps.
+/// A row of [`WIRE_TEXTS`]: the template of an error text.
 #[derive(Debug)]
 pub struct Phrase {
     /// Name of the constant or function that makes it.
@@ -31,7 +34,7 @@ macro_rules! wire_texts {
         fixed { $($(#[$fixed_doc:meta])* $fixed:ident = $fixed_text:literal => $fixed_advice:ident;)* }
         filled { $($(#[$doc:meta])* $name:ident($($gap:ident: $type:ty),+) = $template:literal => $advice:ident;)* }
     ) => {
-        /// Every text that this program answers and that is the same for everyone who implements the protocol.
+        /// Every error text that proconsul sends and that all implementations of the protocol share.
         pub const WIRE_TEXTS: &[Phrase] = &[
             $(Phrase { name: stringify!($fixed), template: $fixed_text, advice: Advice::$fixed_advice },)*
             $(Phrase { name: stringify!($name), template: $template, advice: Advice::$advice },)*
@@ -49,45 +52,46 @@ macro_rules! wire_texts {
 
 wire_texts! {
     fixed {
-        /// There is no leader just now. Peers ask again until their hold timeout.
+        /// There is no leader at the moment. Peers retry until their `rpc_hold_timeout`.
         NO_LEADER = "No cluster leader" => TryLater;
         /// The leader is known to raft but not yet to gossip.
         LEADER_NOT_TRACKED = "Raft leader not found in server lookup mapping" => TryLater;
-        /// The datacenter in the request is known to nobody here.
+        /// The datacenter in the request is unknown to this server.
         NO_PATH_TO_DATACENTER = "No path to datacenter" => Report;
         /// The datacenter in the request is known, but none of its servers can be reached.
         DATACENTER_NOT_AVAILABLE = "Remote DC has no server currently reachable" => TryLater;
         /// No server is known at all.
         NO_SERVERS = "No known Consul servers" => TryLater;
-        /// A new leader has not caught up yet, so that it cannot promise a consistent answer.
+        /// A new leader has not caught up yet, so it cannot serve a consistent read.
         NOT_READY_FOR_CONSISTENT_READS = "Not ready to serve consistent reads" => TryLater;
-        /// The leader was lost while a large write went out in pieces; no piece takes effect.
+        /// Leadership was lost while a large write was applied in chunks. None of the chunks takes effect.
         PLEASE_RECHUNK = "please resubmit call for rechunking" => TryLater;
-        /// This server has had enough; another may have room.
+        /// The call exceeds this server's rate limit. Another server may accept it.
         RATE_LIMITED = "rate limit exceeded, try again later or against a different server" => AskAnother;
-        /// The leader has had enough, and nobody else may answer.
+        /// The call exceeds the leader's rate limit, and only the leader can handle it.
         RATE_LIMITED_AT_LEADER =
             "rate limit exceeded for operation that can only be performed by the leader, try again later" => TryLater;
-        /// The limiter of a client agent has had enough.
+        /// The call exceeds a client agent's rate limit.
         RPC_RATE_EXCEEDED = "RPC rate limit exceeded" => TryLater;
-        /// The server leaves while the call waits.
+        /// The server is shutting down while the call waits for a leader.
         SHUTTING_DOWN = "shutdown waiting for leader" => AskAnother;
-        /// The token does not give the right.
+        /// The token lacks the required permission.
         PERMISSION_DENIED = "Permission denied" => Report;
         /// The token is unknown.
         ACL_NOT_FOUND = "ACL not found" => Report;
-        /// The token must be asked of another server first. A server of ours does that, and begins the call again.
+        /// The token must first be resolved by another server. A proconsul server does that itself, and then restarts
+        /// the call.
         ACL_UNRESOLVED = "ACL token is not resolved yet, try again" => TryLater;
-        /// The server has no access rules, and the call is about them.
+        /// An ACL method was called, but ACLs are disabled.
         ACL_DISABLED = "ACL support disabled" => Report;
-        /// The first token was made before.
+        /// The ACL system has already been bootstrapped.
         ACL_BOOTSTRAP_NOT_ALLOWED = "ACL bootstrap no longer allowed" => Report;
-        /// The first token was made before, and whoever makes it anew does not know when.
+        /// An attempt to bootstrap the ACL system again has the wrong reset index.
         ACL_BOOTSTRAP_WRONG_INDEX = "Invalid ACL bootstrap reset index" => Report;
 
-        /// A certificate was asked for by AutoEncrypt, and the server gives none.
+        /// A client requested a certificate through auto-encrypt, which the server has not enabled.
         AUTO_ENCRYPT_NOT_ENABLED = "AutoEncrypt.AllowTLS must be enabled in order to use this endpoint" => Report;
-        /// A configuration was asked for by AutoConfig, and the server gives none.
+        /// A client requested its configuration through auto-config, which the server has not enabled.
         AUTO_CONFIG_DISABLED = "Auto Config is disabled" => Report;
 
         /// A KV write without a key where one is needed.
@@ -98,7 +102,7 @@ wire_texts! {
         MUST_PROVIDE_ADDRESS = "Must provide address if SkipNodeUpdate is not set" => Report;
         /// A query for a service's instances that does not name it.
         MUST_PROVIDE_SERVICE_NAME = "Must provide service name" => Report;
-        /// A question about a gateway, or the gateways of a service, that names none.
+        /// A query for a gateway, or for the gateways of a service, has no name.
         MUST_PROVIDE_GATEWAY_NAME = "Must provide gateway name" => Report;
         /// A service to register that has neither name nor id.
         MUST_PROVIDE_SERVICE_SERVICE = "Must provide service name (Service.Service)" => Report;
@@ -111,9 +115,9 @@ wire_texts! {
         PEER_NAME_IN_REGISTRATION = "cannot register requests with PeerName in them" => Report;
         /// The checks of a service were asked for by tag.
         NO_TAG_FILTER = "Tag filtering is not supported" => Report;
-        /// Instances were asked for in a group of clusters, which only Consul Enterprise has.
+        /// A query names a sameness group, which only Consul Enterprise supports.
         NO_SAMENESS_GROUPS = "sameness groups are not supported in consul CE" => Report;
-        /// A registration in the log whose parts are of several peered clusters.
+        /// A registration in the Raft log mixes services or checks from several peered clusters.
         SEVERAL_PEERS_IN_REGISTRATION =
             "Cannot register services and checks for multiple peer names in one registration request" => Report;
         /// A list of service names was asked for a peered cluster.
@@ -121,27 +125,28 @@ wire_texts! {
         /// A lock or unlock that names no session.
         MISSING_SESSION = "missing session" => Report;
 
-        /// A step of a transaction that does nothing.
+        /// A transaction operation has no type.
         UNKNOWN_OPERATION_TYPE = "unknown operation type" => Report;
-        /// A change of an intention in its older form.
+        /// A write in the legacy form of intentions, which config entries have replaced.
         LEGACY_INTENTIONS_ARE_DISABLED =
             "Legacy intention modifications are disabled after the config entry migration." => Report;
-        /// Keys of one server's pools alone were to be changed.
+        /// A keyring operation other than a list has `LocalOnly` set.
         LOCAL_ONLY_IS_FOR_LISTS = "argument error: LocalOnly can only be used for List operations" => Report;
-        /// A coordinate that is none, or not a number somewhere.
+        /// A network coordinate is missing, or has a component that is not a finite number.
         INVALID_COORDINATE = "invalid coordinate" => Report;
-        /// A coordinate of another number of dimensions.
+        /// A network coordinate has a different number of dimensions than the server's.
         INCOMPATIBLE_COORDINATE = "incompatible coordinate" => Report;
 
-        /// A resource that is not stored, or is another by that name.
+        /// The resource does not exist, or the stored resource of that name has another UID.
         RESOURCE_NOT_FOUND = "resource not found" => Report;
-        /// A resource was changed since the version that its writer goes by.
+        /// A check-and-set write of a resource failed, because the stored version differs.
         RESOURCE_CAS_FAILURE =
             "CAS operation failed because the given version doesn't match what is stored" => Report;
         /// A resource has a different unique id than the write names.
         RESOURCE_WRONG_UID = "write failed because the given uid doesn't match what is stored" => Report;
 
-        /// A subscription whose state was replaced, or whose subscriber was too far behind.
+        /// The server has reset a subscription, because its state store was replaced or the subscriber fell too far
+        /// behind.
         SUBSCRIPTION_RESET =
             "subscription closed by server, client must reset state and resubscribe" => TryLater;
         /// A subscription whose token was changed.
@@ -151,51 +156,51 @@ wire_texts! {
         /// A subscription that names no subject.
         NO_SUBJECT = "either WildcardSubject or NamedSubject.Key is required" => Report;
 
-        /// A session to make that names no node.
+        /// A request to create a session names no node.
         MUST_PROVIDE_SESSION_NODE = "Must provide Node" => Report;
-        /// A session to end that is not named.
+        /// A request to destroy a session has no session ID.
         MUST_PROVIDE_SESSION_ID = "Must provide ID" => Report;
-        /// A log entry that makes a session without an id.
+        /// A Raft log entry creates a session without an ID.
         MISSING_SESSION_ID = "Missing session ID" => Report;
         /// A session, a service or a check of a node that does not exist.
         MISSING_NODE_REGISTRATION = "Missing node registration" => Report;
         /// A session that names a check without an id.
         SESSION_CHECK_WITHOUT_ID =
             "failed check lookup: index error: object is missing a value for this index" => Report;
-        /// A question for the sessions of a node that is not named.
+        /// A query for a node's sessions names no node.
         SESSIONS_OF_NO_NODE =
             "failed session lookup: index error: object is missing a value for this index" => Report;
 
         /// A locality has a zone but no region.
         ZONE_WITHOUT_REGION = "zone cannot be set without region" => Report;
-        /// A proxy that does not say what it stands for.
+        /// A proxy has no destination service.
         PROXY_WITHOUT_DESTINATION =
             "Proxy.DestinationServiceName must be non-empty for Connect proxy services" => Report;
-        /// A proxy that stands for everything.
+        /// A proxy's destination service is the wildcard.
         PROXY_FOR_WILDCARD =
             "Proxy.DestinationServiceName must not be a wildcard for Connect proxy services" => Report;
-        /// A proxy that also speaks the mesh's protocol itself.
+        /// A proxy is also marked as Connect native.
         PROXY_IS_NATIVE = "A Proxy cannot also be Connect Native, only typical services" => Report;
-        /// A mesh-native service that listens nowhere.
+        /// A Connect native service has neither a port nor a socket path.
         NATIVE_WITHOUT_PORT = "Port or SocketPath must be set for a Connect native service." => Report;
-        /// A nested proxy that brings its own id.
+        /// A sidecar service sets its own ID.
         SIDECAR_WITH_ID = "A SidecarService cannot specify an ID as this is managed by the agent" => Report;
-        /// A nested proxy with a nested proxy.
+        /// A sidecar service has a sidecar service of its own.
         SIDECAR_IN_SIDECAR = "A SidecarService cannot have a nested SidecarService" => Report;
         /// An exposed path that is empty.
         EXPOSE_EMPTY_PATH = "expose.paths: empty path exposed" => Report;
         /// Two exposed paths on one port.
         EXPOSE_DUPLICATE_PORT = "expose.paths: duplicate listener ports exposed" => Report;
-        /// An upstream that names nothing.
+        /// An upstream has no destination name.
         UPSTREAM_WITHOUT_NAME = "upstream destination name cannot be empty" => Report;
-        /// An upstream that names everything.
+        /// An upstream's destination name is the wildcard.
         UPSTREAM_WILDCARD = "upstream destination name cannot be a wildcard" => Report;
-        /// An upstream that listens nowhere.
+        /// An upstream has neither a local port nor a local socket path.
         UPSTREAM_WITHOUT_PORT = "upstream local bind port or local socket path must be defined and nonzero" => Report;
-        /// An upstream that listens in two ways.
+        /// An upstream has both a local port and a local socket path.
         UPSTREAM_PORT_AND_SOCKET =
             "only one of upstream local bind port or local socket path can be defined and nonzero" => Report;
-        /// An upstream in another datacenter and in a partition that has none there.
+        /// An upstream names both a datacenter and a partition.
         UPSTREAM_DATACENTER_AND_PARTITION =
             "upstreams cannot target another datacenter in non default partition" => Report;
         /// An upstream in a peered cluster and in a partition that is not the service's own.
@@ -206,75 +211,80 @@ wire_texts! {
             "upstream cannot specify both destination peer and datacenter" => Report;
     }
     filled {
-        /// No service of the name's first part, or a name that no service has. The connection closes after it.
+        /// The service part of the method's name is unknown. The connection is closed after this error.
         unknown_service(name: &str) = "rpc: can't find service {name}" => Report;
-        /// The service is there, the method is not. The connection closes after it.
+        /// The service exists, but has no such method. The connection is closed after this error.
         unknown_method(name: &str) = "rpc: can't find method {name}" => Report;
-        /// A method's name without a dot. The connection closes after it.
+        /// The method's name has no dot. The connection is closed after this error.
         ill_formed_method(name: &str) = "rpc: service/method request ill-formed: {name}" => Report;
-        /// Error that another server answered to a call that this server forwarded.
+        /// Wraps the error that another server has returned for a forwarded call.
         error_making_call(answered: &WireText) = "rpc error making call: {answered}" => Report;
         /// A call that could not be forwarded to another server; `cause` is Go's own text.
         error_getting_client(cause: &str) = "rpc error getting client: {cause}" => Report;
-        /// The state machine refused a write. Some methods say it like this, others pass the bare cause.
+        /// The state machine rejected a write. Some methods wrap the cause like this, and others return it unwrapped.
         raft_apply_failed(cause: &WireText) = "raft apply failed: {cause}" => Report;
 
-        /// A configuration was asked for by AutoConfig in another datacenter than the server's own.
+        /// An auto-config request names a datacenter other than the server's.
         auto_config_elsewhere(datacenter: GoQuoted<'_>) =
             "invalid datacenter {datacenter} - agent auto configuration cannot target a remote datacenter" => Report;
 
-        /// A KV verb that nobody knows.
+        /// An unknown KV operation.
         unknown_kv_operation(operation: &str) = "unknown KV operation: {operation}" => Report;
-        /// A KV verb that only transactions know.
+        /// A KV operation that is valid only within a transaction.
         invalid_kvs_operation(operation: &str) = "Invalid KVS operation '{operation}'" => Report;
         /// A session that does not exist. The session is quoted as Go quotes a string.
         invalid_session(session: GoQuoted<'_>) = "invalid session {session}" => Report;
 
-        /// A step of a transaction: the key's modify index is another by now. `verb` is `set` or `delete`, here and below.
+        /// A check-and-set operation in a transaction failed, because the key's modify index has changed. `verb` is
+        /// `set` or `delete`.
         txn_stale_key(verb: &str, key: GoQuoted<'_>) = "failed to {verb} key {key}, index is stale" => Report;
-        /// A step locks a key that somebody else has locked.
+        /// A transaction locks a key that another session holds.
         txn_lock_held(key: GoQuoted<'_>) = "failed to lock key {key}, lock is already held" => Report;
-        /// A step unlocks a key that its session has not locked.
+        /// A transaction unlocks a key that its session does not hold.
         txn_lock_not_held(key: GoQuoted<'_>) =
             "failed to unlock key {key}, lock isn't held, or is held by another session" => Report;
-        /// A step locks a key that nobody may lock for a while.
+        /// A transaction locks a key during its lock delay.
         txn_lock_delay(key: GoQuoted<'_>) = "failed to lock key {key} due to lock delay" => Report;
-        /// A step reads a key that does not exist.
+        /// A transaction reads a key that does not exist.
         txn_key_missing(key: GoQuoted<'_>) = "key {key} doesn't exist" => Report;
-        /// A step demands that a key does not exist, and it does.
+        /// A transaction requires that a key does not exist, but it does.
         txn_key_exists(key: GoQuoted<'_>) = "key {key} exists" => Report;
-        /// A step demands something of a key that does not exist. `what` is `session` or `index`.
+        /// A transaction checks the session or index of a key that does not exist. `what` is `session` or `index`.
         txn_no_key_to_check(what: &str, key: GoQuoted<'_>) = "failed to check {what}, key {key} doesn't exist" => Report;
-        /// A step demands that a session holds a key, and another does.
+        /// A transaction requires that a session holds a key, but that session does not.
         txn_other_session(key: GoQuoted<'_>, held: GoQuoted<'_>, asked: GoQuoted<'_>) =
             "failed session check for key {key}, current session {held} != {asked}" => Report;
-        /// A step demands a modify index of a key, and it is another.
+        /// A transaction requires a modify index that the key does not have.
         txn_other_index(key: GoQuoted<'_>, held: u64, asked: u64) =
             "failed index check for key {key}, current modify index {held} != {asked}" => Report;
-        /// A step reads a node that does not exist.
+        /// A transaction reads a node that does not exist.
         txn_node_missing(node: GoQuoted<'_>) = "node {node} doesn't exist" => Report;
-        /// A step changes a node whose modify index is another by now.
+        /// A check-and-set operation in a transaction failed, because the node's modify index has changed. `verb` is
+        /// `set` or `delete`.
         txn_stale_node(verb: &str, node: GoQuoted<'_>) = "failed to {verb} node {node}, index is stale" => Report;
-        /// A step reads a service that the node does not have.
+        /// A transaction reads a service that the node does not have.
         txn_service_missing(service: GoQuoted<'_>, node: GoQuoted<'_>) =
             "service {service} on node {node} doesn't exist" => Report;
-        /// A step changes a service whose modify index is another by now.
+        /// A check-and-set operation in a transaction failed, because the service's modify index has changed. `verb` is
+        /// `set` or `delete`.
         txn_stale_service(verb: &str, service: GoQuoted<'_>, node: GoQuoted<'_>) =
             "failed to {verb} service {service} on node {node}, index is stale" => Report;
-        /// A step reads a check that the node does not have.
+        /// A transaction reads a check that the node does not have.
         txn_check_missing(check: GoQuoted<'_>, node: GoQuoted<'_>) =
             "check {check} on node {node} doesn't exist" => Report;
-        /// A step changes a check whose modify index is another by now.
+        /// A check-and-set operation in a transaction failed, because the check's modify index has changed. `verb` is
+        /// `set` or `delete`.
         txn_stale_check(verb: &str, check: GoQuoted<'_>, node: GoQuoted<'_>) =
             "failed to {verb} check {check} on node {node}, index is stale" => Report;
-        /// A step ends a session that does not exist, or cannot.
+        /// A transaction deletes a session that does not exist or cannot be deleted.
         txn_failed_deleting_session(cause: &str) =
             "failed to delete session: failed deleting session: {cause}" => Report;
-        /// A step with a verb that its kind does not have, found before the log. `kind` is `node`, `service` and so on.
+        /// A transaction operation has an unknown verb, found before the Raft log is written. `kind` is `node`,
+        /// `service` and so on.
         txn_unknown_operation(kind: &str, verb: &str) = "unknown {kind} operation: {verb}" => Report;
-        /// The same, found by the state machine.
+        /// A transaction operation has an unknown verb, found by the state machine.
         txn_unknown_verb(kind: &str, verb: GoQuoted<'_>) = "unknown {kind} verb {verb}" => Report;
-        /// A step changes intentions in a way that transactions never could.
+        /// A transaction has an intention operation that transactions do not support.
         txn_intention_not_supported(verb: GoQuoted<'_>) = "Intention op not supported {verb}" => Report;
         /// A key cannot be stored, since the transaction only reads.
         txn_failed_inserting_key(cause: &str) = "failed inserting kvs entry: {cause}" => Report;
@@ -286,14 +296,14 @@ wire_texts! {
         txn_failed_inserting_check(cause: &str) = "failed inserting check: {cause}" => Report;
         /// Something cannot be removed, since the transaction only reads. `what` is `deleting node` and so on.
         txn_failed_deleting(what: &str, cause: &str) = "failed {what}: {cause}" => Report;
-        /// A transaction of more steps than are taken. The text is ours.
+        /// A transaction has too many operations. This text is proconsul's own.
         txn_too_many_operations(most: usize) = "transaction has more than {most} operations" => Report;
-        /// A transaction whose steps give more than is told at once. The text is ours.
+        /// A transaction returns too many results. This text is proconsul's own.
         txn_too_many_results(most: usize) = "transaction gives more than {most} results" => Report;
-        /// A transaction whose steps give more than is told at once. The text is ours.
+        /// The results of a transaction are too large. This text is proconsul's own.
         txn_results_too_large(most: usize) = "results of the transaction have more than {most} bytes" => Report;
 
-        /// A question about a peered cluster, of a method that has no answer to it.
+        /// A request names a peered cluster, but the method does not support that.
         peer_not_supported(peer: GoQuoted<'_>) = "this endpoint does not support specifying a peer: {peer}" => Report;
         /// An event that is too large for gossip.
         event_too_large(most: usize) =
@@ -301,32 +311,33 @@ wire_texts! {
 
         /// A subscription to a whole topic that does not exist.
         unknown_topic(topic: &str) = "unknown topic {topic}" => Report;
-        /// A subscription to a whole topic whose events each belong to a subject.
+        /// A wildcard subscription to a topic that requires a subject.
         topic_without_wildcard(topic: &str) = "topic {topic} does not support wildcard subscriptions" => Report;
-        /// A subscription to one subject of a topic that is only sent as a whole.
+        /// A subscription names a subject, but the topic supports only wildcard subscriptions.
         topic_only_as_a_whole(topic: &str) = "topic {topic} can only be consumed using WildcardSubject" => Report;
         /// A subscription to one subject of a topic that has none, or does not exist.
         topic_without_subjects(topic: &str) = "cannot construct subject for topic {topic}" => Report;
 
         /// The state machine refused a session.
         apply_failed(cause: &WireText) = "apply failed: {cause}" => Report;
-        /// A virtual IP to be given by hand that is none, or of version 6; empty reads as `<nil>`.
+        /// A manual virtual IP is not a valid IPv4 address. An empty address is shown as `<nil>`.
         no_ipv4_address(address: GoQuoted<'_>) = "{address} is not a valid IPv4 address" => Report;
-        /// More virtual IPs for one service than it may be given by hand.
+        /// A service is given too many manual virtual IPs.
         too_many_manual_virtual_ips(most: usize) = "cannot associate more than {most} manual virtual IPs with the same service" => Report;
-        /// Neither a session's making nor its end.
+        /// A session operation is neither `create` nor `destroy`.
         invalid_session_operation(operation: GoQuoted<'_>) = "Invalid session operation {operation}" => Report;
-        /// The same as the state machine says it.
+        /// The state machine's text for an invalid session operation.
         invalid_session_entry(operation: &str) = "Invalid Session operation '{operation}'" => Report;
-        /// A behaviour of a session that is neither of the two.
+        /// A session's behaviour is neither `release` nor `delete`.
         invalid_behavior(behavior: &str) = "Invalid Behavior setting '{behavior}'" => Report;
-        /// The same as the state machine says it.
+        /// The state machine's text for an invalid session behaviour.
         invalid_behavior_entry(behavior: &str) = "Invalid session behavior: {behavior}" => Report;
-        /// A session's time to live is no duration; `cause` is Go's own text.
+        /// A session's TTL is not a valid duration. `cause` is Go's own text.
         session_ttl_unreadable(ttl: &str, cause: &str) = "Session TTL '{ttl}' invalid: {cause}" => Report;
-        /// The same of a session that is renewed: it came from elsewhere.
+        /// The stored TTL of a session that is being renewed is not a valid duration.
         session_ttl_unreadable_in_store(ttl: &str, cause: &str) = "Invalid Session TTL '{ttl}': {cause}" => Report;
-        /// A session's time to live, in nanoseconds, is out of bounds, which are in Go's notation.
+        /// A session's TTL is out of range. `nanos` is the TTL in nanoseconds, and `min` and `max` are in Go's duration
+        /// format.
         session_ttl_out_of_bounds(nanos: i64, min: &str, max: &str) =
             "Invalid Session TTL '{nanos}', must be between [{min}={max}]" => Report;
         /// A session names a check that its node does not have.
@@ -346,7 +357,8 @@ wire_texts! {
         unknown_service_id(service: &str) = "Unknown service ID '{service}'" => Report;
         /// A check to remove that the node does not have.
         unknown_check_id(check: &str) = "Unknown check ID '{check}'" => Report;
-        /// The state machine refuses a check for a node that does not exist or is another; `node` as the state names it.
+        /// The state machine rejects a check whose node does not exist or does not match. `node` is the name in the
+        /// state store.
         failed_inserting_check(node: &str, cause: &str) =
             "failed inserting check on node \"{node}\": {cause}" => Report;
         /// The state machine refuses a node.
@@ -356,17 +368,17 @@ wire_texts! {
         /// A filter expression that does not parse; `cause` is the parser's own text, position first.
         bad_filter(cause: &str) = "Failed to create boolean expression evaluator: {cause}" => Report;
 
-        /// A proxy that listens nowhere.
+        /// A proxy has neither a port nor a socket path.
         kind_without_listener(kind: &str) = "Port or SocketPath must be set for a {kind}" => Report;
         /// A gateway without a port.
         kind_without_port(kind: &str) = "Port must be non-zero for a {kind}" => Report;
-        /// A gateway with a nested proxy.
+        /// A gateway has a sidecar service.
         kind_with_sidecar(kind: &str) = "A {kind} cannot have a sidecar service defined" => Report;
         /// A gateway with a setting that only proxies have; `setting` is `Proxy.DestinationServiceName` or such.
         kind_with_setting(setting: &str, kind: &str) = "The {setting} configuration is invalid for a {kind}" => Report;
-        /// An exposed path on a port that is none.
+        /// An exposed path has an invalid listener port.
         expose_bad_port(port: i64) = "expose.paths: invalid listener port: {port}" => Report;
-        /// An upstream of a kind that nobody knows.
+        /// An upstream has an unknown destination type.
         unknown_upstream_type(kind: GoQuoted<'_>) = "unknown upstream destination type: {kind}" => Report;
         /// An exposed path with a protocol that cannot be exposed. Consul lists the allowed ones in random order.
         expose_bad_protocol(protocol: &str, path: &str) =
@@ -384,20 +396,21 @@ wire_texts! {
 }
 
 impl WireText {
-    /// Takes what a peer answered. An empty text is no error and gives `None`.
+    /// Wraps the error text that a peer has sent. Returns `None` for an empty text, which means success.
     pub fn from_peer(text: impl Into<String>) -> Option<Self> {
         let text = text.into();
         (!text.is_empty()).then_some(Self(Cow::Owned(text)))
     }
 
-    /// A text that is no row of the table: one whose wording is some library's, and that nobody matches on. An empty one
-    /// is named, since an empty error would be none.
+    /// Wraps a text that is not in the table, such as a library's message on which no peer matches. An empty text
+    /// becomes `unknown error`, because it would otherwise mean success.
     pub fn other(text: impl Into<Cow<'static, str>>) -> Self {
         let text = text.into();
         Self(if text.is_empty() { Cow::Borrowed("unknown error") } else { text })
     }
 
-    /// Several faults in one answer, laid out as Go's `multierror` does it. Even a lone one gets the frame.
+    /// Combines several errors in the format of Go's `multierror`. Even a single error gets the `1 error occurred`
+    /// heading.
     pub fn several(faults: &[WireText]) -> Self {
         let count = match faults.len() {
             1 => "1 error".to_owned(),
@@ -412,10 +425,11 @@ impl WireText {
         &self.0
     }
 
-    /// Advice for a peer that gets this text. As Go peers do, it looks for the known text anywhere in it, because every server
-    /// that passed the answer on put words in front.
+    /// Returns the retry advice for this error. Like Go peers, it searches the whole text for a known phrase, because
+    /// each server that forwards an error adds a prefix.
     pub fn advice(&self) -> Advice {
-        // A retry would only keep the caller's connection busy, which callers with other tokens may need.
+        // Never retry a token's own rate limit. A retry would only keep the connection busy, which callers with other
+        // tokens may need.
         if self.0.ends_with(token_limit::SUFFIX) {
             return Advice::Report;
         }
@@ -450,7 +464,7 @@ impl fmt::Display for GoQuoted<'_> {
     }
 }
 
-/// One character between single quotes, as Go's `%q` shows a number that is one.
+/// A character in single quotes, as Go's `%q` formats a rune.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GoQuotedChar(pub char);
 

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 /// Folds a name to lower case, as Consul does in its indexes of nodes, services and checks.
 ///
-/// Plain ASCII in lower case, the usual case by far, is borrowed. Letters beyond ASCII are folded one by one, without
-/// the rules that depend on neighbours or change the number of letters; bytes that are not UTF-8 stay as they are.
+/// A name in lower-case ASCII, by far the most common case, is borrowed. Non-ASCII letters are folded one by one,
+/// without the Unicode rules that depend on context or change the number of letters. Bytes that are not UTF-8 are kept.
 pub fn fold(name: &[u8]) -> Cow<'_, [u8]> {
     if name.iter().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
         return Cow::Borrowed(name);
@@ -36,7 +36,8 @@ pub fn same(left: &[u8], right: &[u8]) -> bool {
     left == right || (may_have_equal_letters(left, right) && fold(left) == fold(right))
 }
 
-/// Folding keeps the number of letters, and a letter has one to four bytes.
+/// Returns false if the byte lengths alone show that two names differ. Folding preserves the number of letters, and a
+/// letter has one to four bytes.
 fn may_have_equal_letters(left: &[u8], right: &[u8]) -> bool {
     left.len() / 4 <= right.len() && right.len() / 4 <= left.len()
 }

@@ -1,6 +1,8 @@
-//! The rules of intentions that the agent shares with `proconsul-mesh`, which compiles none of Consul's structures.
+//! The rules for evaluating intentions. They are here so that the agent can share them with `proconsul-mesh`, which
+//! does not depend on Consul's structures.
 
-/// The source of an intention. Of the intentions for a service, in order of precedence, the first one that covers a caller decides.
+/// The source of an intention. A service's intentions are tried in order of precedence, and the first whose source
+/// covers the caller applies.
 #[derive(Clone, Copy, Debug)]
 pub struct Source<'a> {
     /// The peer that has the service, or empty for this cluster.
@@ -12,7 +14,8 @@ pub struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// Returns true if the source includes a service of this cluster. A peer's service of the same name does not.
+    /// Returns true if the source matches this service of the local cluster. A source that names a peer never does,
+    /// even if the service name is the same.
     pub fn covers(self, namespace: &str, name: &str) -> bool {
         let covers = |pattern: &[u8], value: &str| pattern == b"*" || pattern == value.as_bytes();
         self.peer.is_empty() && covers(self.namespace, namespace) && covers(self.name, name)
@@ -22,7 +25,7 @@ impl Source<'_> {
 /// The effect of an intention on the callers that it covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Everything is allowed. No other effect allows a whole connection.
+    /// Everything is allowed. This is the only effect that admits a connection without inspecting its requests.
     Allow,
     /// Everything is denied.
     Deny,
@@ -44,11 +47,14 @@ impl Effect {
     }
 }
 
-/// Returns true for an Envoy extension that has an external service decide on the inbound traffic of this type of proxy. `argument`
-/// returns the text of one of the extension's arguments.
+/// Returns true if an Envoy extension lets an external service accept or reject the inbound traffic of this type of
+/// proxy.
+///
+/// `argument` looks up one of the extension's arguments by name.
 pub fn is_inbound_callout<'a>(extension: &[u8], proxy_type: &str, argument: impl Fn(&str) -> Option<&'a str>) -> bool {
     matches!(extension, b"builtin/ext-authz" | b"builtin/ext-proc")
         && argument("ProxyType").filter(|text| !text.is_empty()).unwrap_or("connect-proxy") == proxy_type
-        // All listeners of a gateway count as outbound.
+        // `ListenerType` is ignored for a gateway, because all its listeners count as outbound although they receive
+        // its traffic.
         && (proxy_type != "connect-proxy" || argument("ListenerType") != Some("outbound"))
 }

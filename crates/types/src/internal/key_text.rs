@@ -13,11 +13,13 @@ const LABEL_END: &str = "PRIVATE KEY-----";
 /// Length of a full line of a PEM block. No key is shorter.
 const LINE_LETTERS: usize = 64;
 
-/// Length from which a word between a block's first and last line is taken for base64, and not for prose.
+/// Length from which a word inside a PEM block is assumed to be base64. The check keeps advice that merely quotes the
+/// BEGIN and END lines from being hidden.
 const BODY_LETTERS_MIN: usize = 16;
 
-/// The first letters of a key in base64; `?` is any letter. PKCS #1, PKCS #8 and SEC 1 all begin with a `SEQUENCE`, whose length has
-/// three forms, and a version number. The last pattern is a PEM text in base64 once more, as Kubernetes shows its secrets.
+/// The prefixes of a key in base64, where `?` matches any letter. PKCS #1, PKCS #8 and SEC 1 all start with a
+/// `SEQUENCE` and a version number. The first three patterns cover the three encodings of that sequence's length. The
+/// last pattern is a whole PEM text encoded in base64 again, as Kubernetes shows its secrets.
 const BASE64_STARTS: [&str; 4] = ["M??CAQ", "MI??AgE", "MII???IBA", "LS0tLS1CRUdJTi"];
 
 /// Returns `text` with a placeholder for each private key: a PEM block, or base64 without the block's first and last line.
@@ -53,7 +55,8 @@ fn pem_key(text: &str) -> Option<Range<usize>> {
     })
 }
 
-/// Finds a key in base64, with the lines that follow a full one.
+/// Finds a key in base64 that has no BEGIN and END lines. The match continues over line breaks for as long as the
+/// previous line has full length.
 fn bare_key(text: &str) -> Option<Range<usize>> {
     let word_length = |at: usize| text[at..].find(|letter| !is_base64(letter)).unwrap_or(text.len() - at);
     let begins_key = |at: &usize| {

@@ -18,7 +18,7 @@ pub struct Metric {
     pub name: &'static str,
     /// Unit of its numbers.
     pub unit: Unit,
-    /// Way in which its numbers add up.
+    /// Whether it is a counter, a gauge or a histogram.
     pub kind: Kind,
     /// The labels that each of its series has, in the order of the docs.
     pub labels: &'static [&'static str],
@@ -26,25 +26,25 @@ pub struct Metric {
     pub help: &'static str,
 }
 
-/// Way in which the numbers of a metric add up.
+/// The type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// Only grows, from the start of the process.
     Counter,
-    /// A present value.
+    /// A current value, which can rise and fall.
     Gauge,
-    /// Samples.
+    /// A distribution of samples.
     Histogram,
 }
 
 /// Unit of the numbers of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// Things.
+    /// A plain count.
     Count,
     /// Milliseconds, with fractions.
     Milliseconds,
-    /// Seconds, below zero where something is over.
+    /// Seconds. A time until an event is negative once that event has passed.
     Seconds,
 }
 

@@ -1,4 +1,4 @@
-//! The part of their seeds, mutations and repetitions that the workspace's longest tests run.
+//! Selects the subset of seeds, mutations and repetitions that the workspace's longest tests run by default.
 //!
 //! `cargo test` runs every seventh case of those tests. With `PROCONSUL_ALL_CASES=1`, as in CI's full tier, it runs all of them.
 use std::env;

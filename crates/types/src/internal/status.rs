@@ -1,6 +1,7 @@
-//! What the statuses of gRPC and HTTP mean for the crates that do not depend on the router.
+//! Interprets gRPC and HTTP status codes for metrics and spans, in crates that do not depend on the router.
 
-/// Returns true if the gRPC status with this number counts against its server. `is_refusal`: no handler has run.
+/// Returns true if the gRPC status `code` is the server's fault. `is_refusal` means that the server rejected the call
+/// before any handler ran.
 ///
 /// The faults are `UNKNOWN`, `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`, `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`, as in
 /// OpenTelemetry's conventions, and a refusal with `RESOURCE_EXHAUSTED`.

@@ -1,10 +1,11 @@
 //! The error of a call whose token has exceeded its rate.
 use crate::{Rejected, WireText};
 
-/// Follows Consul's error of a rate limit if the exceeded rate is the token's, and not the server's.
+/// Appended to Consul's rate limit error if the exceeded limit is the token's, and not the server's.
 pub const SUFFIX: &str = " (limits.token_limits)";
 
-/// Returns the error's text. Go peers take it for the error `rejected`.
+/// Returns the text of `rejected` followed by [`SUFFIX`]. Go peers match on a substring, so they still recognize
+/// `rejected`.
 pub fn error(rejected: Rejected) -> WireText {
     WireText::other(format!("{rejected}{SUFFIX}"))
 }
