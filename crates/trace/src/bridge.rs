@@ -5,7 +5,8 @@ use crate::Context;
 
 static INSTALLED: OnceLock<Bridge> = OnceLock::new();
 
-/// Access to the current span of another library. It is told of every context that is entered here, so its span is the innermost one.
+/// Access to the current span of another tracing library. Every context that this crate enters is entered there too, so
+/// that library's current span is always the innermost one.
 #[derive(Clone, Copy, Debug)]
 pub struct Bridge {
     /// Makes a context current in the other library, until the result is dropped.
@@ -25,7 +26,8 @@ impl Bridge {
         INSTALLED.get()
     }
 
-    /// Returns the innermost span of both libraries. Within one trace, the call goes on recording as `own` does.
+    /// Merges this crate's current context, `own`, with the other library's. The other library's span becomes the
+    /// parent. If both belong to the same trace, the result keeps the recording state of `own`.
     pub(crate) fn innermost(&self, own: Option<Context>) -> Option<Context> {
         match (own, (self.current)()) {
             (Some(own), Some(other)) if own.parent.span_id == other.parent.span_id => {

@@ -1,4 +1,4 @@
-//! The trace that the current thread works for.
+//! The trace context, and the current context of each thread.
 use std::{
     any::Any,
     cell::RefCell,
@@ -18,7 +18,7 @@ thread_local! {
     static CURRENT: RefCell<Option<Context>> = const { RefCell::new(None) };
 }
 
-/// A place in a trace: a span of this process, or the span of a caller. Clones are cheap.
+/// The position in a trace under which new spans are created: a span of this process, or of a caller. Clones are cheap.
 #[derive(Clone, Debug)]
 pub struct Context {
     pub(crate) parent: TraceParent,
@@ -44,14 +44,15 @@ impl fmt::Debug for Baggage {
 pub(crate) struct RecordedCall {
     /// Number of spans that the call may still record.
     pub(crate) spans_left: AtomicU32,
-    /// The tracer gets the spans. Otherwise they are recorded only for a caller that wants the hops.
+    /// True if the spans go to the tracer. Otherwise they are recorded only to be returned to the caller as [`Hops`].
     pub(crate) is_exported: bool,
     /// The arguments of [`ContextExt::set_call_status`].
     pub(crate) status: OnceLock<(&'static str, bool)>,
 }
 
 impl Context {
-    /// Creates the context of a caller. With `wants_hops`, the spans of its call are collected for the response.
+    /// Creates the context of a remote caller. If `wants_hops`, the call's spans are collected so that they can be
+    /// returned with the response.
     pub fn remote(parent: TraceParent, wants_hops: bool) -> Self {
         Self { parent, state: None, baggage: None, hops: wants_hops.then(Arc::default), call: None }
     }
@@ -85,8 +86,10 @@ impl Context {
         self.baggage.as_ref().map(|baggage| &*baggage.0)
     }
 
-    /// Returns the [`baggage`](Self::baggage) for the next process, if this process has installed a [`Tracer`] or joined
-    /// OpenTelemetry. Baggage may hold users' data, which a program without tracing does not expect to send.
+    /// Returns the [`baggage`](Self::baggage) to send to the next process.
+    ///
+    /// It is `None` unless this process has installed a [`Tracer`] or is bridged to OpenTelemetry. Baggage may hold
+    /// users' data, which a program without tracing does not expect to send.
     pub fn baggage_to_forward(&self) -> Option<&str> {
         self.baggage().filter(|_| Tracer::installed().is_some() || Bridge::installed().is_some())
     }
@@ -112,7 +115,7 @@ impl Context {
         }
     }
 
-    /// Returns the header for the next process.
+    /// Returns the `traceparent` header to send to the next process.
     pub fn parent(&self) -> TraceParent {
         self.parent
     }
@@ -135,8 +138,8 @@ pub trait ContextExt: Sized {
     /// Returns the collector, if the caller wants the hops.
     fn hops(&self) -> Option<&Arc<Hops>>;
 
-    /// Gives the server's span of this call its status, as [`Span::set_status`](crate::Span::set_status) does. Only the
-    /// first status counts. A stream's task so reports its end, although it does not own that span.
+    /// Sets the status of this call's server span, as [`Span::set_status`](crate::Span::set_status) does. Only the
+    /// first status counts. It lets the task of a streaming call report the final status without owning that span.
     fn set_call_status(&self, code: &'static str, is_error: bool);
 }
 

@@ -1,7 +1,8 @@
-//! Spans that return to the caller with the response, so that it sees the path of a call without a collector.
+//! Hops are spans that are returned with the response, so that a caller can see the path of its call without a trace
+//! collector.
 //!
-//! Wire form: JSON objects in printable ASCII, each followed by a comma. A server appends the text that it got from the next server
-//! without parsing it. An empty text says that the caller may not see the hops.
+//! On the wire they are JSON objects in printable ASCII, each followed by a comma. So a server can append the text from
+//! a downstream server without parsing it. An empty text means that the caller is not permitted to see the hops.
 use std::{
     fmt::Write,
     sync::{Mutex, MutexGuard, PoisonError},
@@ -16,14 +17,14 @@ pub const HOPS_KEY: &str = "x-proconsul-hops";
 /// Largest text of hops in a response. Spans beyond it are left out.
 pub(crate) const HOPS_BYTES_MAX: usize = 12 * 1024;
 
-/// The spans of one call in this process and in the processes behind it.
+/// Collects the spans of one call, from this process and from downstream processes.
 #[derive(Debug, Default)]
 pub struct Hops(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     own: Vec<Record>,
-    /// `None`: no later process has responded with hops.
+    /// The hops from downstream processes. `None` if no response has contained any.
     received: Option<String>,
     is_claimed: bool,
     /// Name of this node, once the caller is permitted to see the hops.
@@ -36,8 +37,9 @@ impl Hops {
         Self(Mutex::new(State { received: Some(text), node: Some(String::new()), ..State::default() }))
     }
 
-    /// Returns true once only. The code that gets true decides whether to [`permit`](Self::permit), so that a nested call with a stronger
-    /// token cannot decide for the caller.
+    /// Claims the decision whether to [`permit`](Self::permit) the hops. Only the first call returns true.
+    ///
+    /// This keeps a nested call with a more privileged token from deciding for the original caller.
     pub fn claim(&self) -> bool {
         !std::mem::replace(&mut self.state().is_claimed, true)
     }
@@ -56,7 +58,8 @@ impl Hops {
         }
     }
 
-    /// Returns the hops that other processes have sent. `None`: no response had the key, as with Consul.
+    /// Returns the hops that other processes have sent. It is `None` if no response had [`HOPS_KEY`], as when the
+    /// server is Consul.
     pub fn received(&self) -> Option<String> {
         self.state().received.clone()
     }
@@ -66,7 +69,7 @@ impl Hops {
         let state = self.state();
         let mut text = String::new();
         let Some(node) = &state.node else { return text };
-        // Outer spans finish last, and matter most.
+        // Outer spans finish last and matter most, so go in reverse: the size limit then drops inner spans.
         let own = state.own.iter().rev().map(|record| to_json(record, node));
         for part in own.chain(state.received.clone()) {
             if text.len() + part.len() <= HOPS_BYTES_MAX {

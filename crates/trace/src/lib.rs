@@ -1,7 +1,8 @@
 //! Traces of calls across processes: the W3C trace context, sampling, and spans.
 //!
-//! A listener begins a [`Span::server`] for each call, and runs the handler inside it. Code below adds a [`Span::child`] without being
-//! passed anything, and a client sends [`Context::current`] to the next process. Finished spans go to the process's [`Tracer`].
+//! A server starts a [`Span::server`] for each call, and runs the handler inside it. The current span is thread-local,
+//! so any code in the handler can add a [`Span::child`] without an extra argument. A client sends [`Context::current`]
+//! to the next process. Finished spans go to the process's [`Tracer`].
 //!
 //! ```
 //! use proconsul_trace::Span;
@@ -12,10 +13,10 @@
 //! }
 //! ```
 //!
-//! Outside a recorded call a span is a null pointer, and making one reads a thread-local. Not here: the export, which is in
-//! `proconsul-otlp`, and the place of the context in each protocol.
+//! Outside a recorded call, a span is a null pointer, and creating one only reads a thread-local. `proconsul-otlp`
+//! exports the spans, and each protocol's crate puts the context on the wire.
 mod bridge; // the current span of another tracing library
-mod context; // the trace that the current thread works for
+mod context; // the trace context, and the current context of each thread
 mod hops; // spans that return to the caller with the response
 mod parent; // the `traceparent` header
 mod record; // finished spans
@@ -33,7 +34,7 @@ pub use span::{Fallible, Instrumented, SPANS_PER_CALL_MAX, Span};
 pub use state::{BAGGAGE_BYTES_MAX, STATE_BYTES_MAX};
 pub use tracer::{Sampler, Sink, TRACES_PER_SECOND_DEFAULT, Tracer};
 
-/// An error, as a span shows it.
+/// An error that can be recorded on a span.
 pub trait ErrorType {
     /// Returns the class of the error, for the attribute `error.type`. It is never the error's text, which may repeat the request.
     fn error_type(&self) -> &'static str;

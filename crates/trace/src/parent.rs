@@ -5,7 +5,7 @@ use std::{
     hash::{BuildHasher, RandomState},
 };
 
-/// A span in a trace, as one process names it to the next.
+/// The content of a `traceparent` header: it identifies a trace and one span in it to the next process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TraceParent {

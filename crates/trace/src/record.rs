@@ -77,7 +77,8 @@ pub struct Record {
 
 /// Classifies the text of a net/rpc error for the attribute `error.type`. An error without a class of its own is `_OTHER`.
 pub fn error_type(text: &[u8]) -> &'static str {
-    // ACL errors come first, because they quote names that a user chose.
+    // Match the ACL errors first. They quote names that a user chose, and such a name could contain one of the other
+    // phrases.
     let classes = [
         (WireText::PERMISSION_DENIED, "permission_denied"),
         (WireText::ACL_NOT_FOUND, "acl_not_found"),
@@ -87,7 +88,8 @@ pub fn error_type(text: &[u8]) -> &'static str {
         (WireText::NO_LEADER, "no_leader"),
         (WireText::NO_PATH_TO_DATACENTER, "no_path_to_datacenter"),
     ];
-    // The phrases follow only the prefixes of forwarding servers, and the rest of an error may be megabytes of its request.
+    // Search only the start. A known phrase is preceded only by the prefixes that forwarding servers add, and the rest
+    // of an error may quote megabytes of its request.
     let beginning = String::from_utf8_lossy(&text[..text.len().min(512)]);
     classes.iter().find(|(phrase, _)| beginning.contains(phrase.as_str())).map_or("_OTHER", |(_, class)| class)
 }

@@ -16,10 +16,12 @@ use crate::{
     Context, Entered, ErrorType, Kind, Record, TraceParent, Tracer, Value, context::RecordedCall, tracer::Decision,
 };
 
-/// Spans that one call records in one process, beside its own. A stream may otherwise add spans for days.
+/// Maximum number of child spans that one call records in one process. Without a limit, a streaming call could add
+/// spans for days.
 pub const SPANS_PER_CALL_MAX: u32 = 128;
 
-/// A span that ends when it is dropped, or nothing. The default is nothing.
+/// A span, which ends when it is dropped. A span may also be *empty*, in which case all its methods do nothing. The
+/// default is empty.
 ///
 /// Put no secret and no user's data into its name or attributes.
 #[derive(Debug, Default)]
@@ -47,10 +49,10 @@ impl Open {
 }
 
 impl Span {
-    /// Begins the span of a request, and decides whether it is recorded. `name` runs only then.
+    /// Starts the span of a request, and decides whether it is recorded. `name` is called only if it is.
     ///
-    /// A request that is not recorded still forwards its trace, so that the next process does not begin another one. Without a
-    /// [`Tracer`] and a `caller`, the span is nothing.
+    /// A request that is not recorded still forwards its trace, so that the next process does not start another one. If
+    /// there is neither a [`Tracer`] nor a `caller`, the span is empty.
     #[inline]
     pub fn server(name: impl FnOnce() -> Cow<'static, str>, caller: Option<Context>) -> Self {
         let tracer = Tracer::installed();
@@ -59,6 +61,7 @@ impl Span {
         }
         let is_remote = caller.is_some();
         let mut context = caller.unwrap_or_else(|| Context::remote(TraceParent::random(), false));
+        // The caller is a recorded call in this process, so this request is one of its steps.
         if context.call.is_some() {
             return context.child(name(), Kind::Internal);
         }
@@ -66,7 +69,8 @@ impl Span {
         match decision {
             Some(Decision::Sampled) => context.parent.is_sampled = true,
             Some(Decision::NotSampled) => context.parent.is_sampled = false,
-            // A limit protects only this process. Without the caller's flag, every later service would drop its spans.
+            // Leave the caller's flag unchanged. The rate limit protects only this process, and clearing the flag would
+            // make every downstream service drop its spans too.
             Some(Decision::Limited) | None => {}
         }
         let is_exported = decision == Some(Decision::Sampled);
@@ -77,7 +81,7 @@ impl Span {
         }
     }
 
-    /// Begins a step of the current call. It is nothing unless that call is recorded.
+    /// Starts a span for a step of the current call. The span is empty unless that call is recorded.
     #[inline]
     pub fn child(name: &'static str) -> Self {
         Context::recording().map_or(Self(None), |context| context.child(name.into(), Kind::Internal))
@@ -100,7 +104,7 @@ impl Span {
         Self(Some(Box::new(Active { context, open: None })))
     }
 
-    /// Returns true if the span is nothing.
+    /// Returns true if the span is empty: it neither records nor carries a context.
     #[inline]
     pub fn is_none(&self) -> bool {
         self.0.is_none()
@@ -161,7 +165,7 @@ impl Span {
         }
     }
 
-    /// Returns the span's place in its trace, unless the span is nothing.
+    /// Returns the span's context, or `None` if the span is empty.
     #[inline]
     pub fn context(&self) -> Option<&Context> {
         self.0.as_ref().map(|active| &active.context)
@@ -233,7 +237,8 @@ impl Context {
         let take_one =
             |call: &Arc<RecordedCall>| call.spans_left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok();
         if !self.call.as_ref().is_some_and(take_one) {
-            // The next process continues the trace below the innermost span that was recorded.
+            // The call has no spans left, so only propagate the trace. The next process attaches its spans to the
+            // innermost span that was recorded.
             return Span::carrying(Self { hops: None, call: None, ..self });
         }
         let parent_id = self.parent.span_id;
@@ -269,7 +274,7 @@ impl Context {
 }
 
 impl Span {
-    /// Returns the open record, which is then not finished by a drop.
+    /// Takes the unfinished record out of the span, so that dropping the span does not finish it.
     fn take(self) -> Option<Open> {
         self.0?.open.take().map(|open| *open)
     }

@@ -9,7 +9,8 @@ use proconsul_types::internal::TokenBucket;
 
 use crate::{Record, TraceParent};
 
-/// Default of the calls a second that a process records, for its own sampler and for its callers each.
+/// Default limit on the calls per second that a process records. It applies separately to traces that start here and to
+/// traces that callers continue.
 pub const TRACES_PER_SECOND_DEFAULT: u32 = 100;
 
 static INSTALLED: OnceLock<Tracer> = OnceLock::new();
@@ -23,7 +24,7 @@ pub trait Sink: Send + Sync + 'static {
     fn sampling_limited(&self) {}
 }
 
-/// The choice of the traces that are recorded, as OpenTelemetry's built-in samplers make it.
+/// Decides which traces are recorded, like OpenTelemetry's samplers `TraceIdRatioBased` and `ParentBased`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Sampler {
     ratio: f64,
@@ -31,7 +32,8 @@ pub struct Sampler {
 }
 
 impl Sampler {
-    /// Samples this part of all traces, from 0 to 1, by their IDs. Processes with the same ratio choose the same traces.
+    /// Samples this fraction of all traces, from 0 to 1, by their IDs. Processes with the same ratio choose the same
+    /// traces.
     pub fn ratio(ratio: f64) -> Self {
         Self { ratio, follows_parent: false }
     }
@@ -46,11 +48,12 @@ impl Sampler {
         if is_remote && self.follows_parent {
             return trace.is_sampled;
         }
+        // Treat 63 of the trace ID's low 64 bits as a uniform random number, and compare it with the ratio.
         (trace.trace_id as u64 >> 1) < (self.ratio * (1_u64 << 63) as f64) as u64
     }
 }
 
-/// What becomes of a call.
+/// The sampling decision for a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
     Sampled,
@@ -62,7 +65,8 @@ pub(crate) enum Decision {
 /// Decides which calls of a process are recorded, and passes their spans to a [`Sink`].
 pub struct Tracer {
     sampler: Sampler,
-    /// Traces that begin here, and traces of callers. They are apart so that callers cannot displace the process's own samples.
+    /// The rate limits for traces that start here, and for traces of callers. They are separate so that callers cannot
+    /// displace the process's own samples.
     buckets: [Mutex<TokenBucket>; 2],
     pub(crate) sink: Box<dyn Sink>,
 }
