@@ -1,9 +1,9 @@
 //! Sizes the batches of data that a connection hands to its socket.
 //!
-//! Bytes that are framed for the socket can no longer be overtaken, so a small call waits behind all of them. A batch
-//! of 256 KiB costs it two seconds at 1 Mbit/s, but batches of one frame would cost a fast link many system calls. So,
-//! like the segments of Linux's TSO autosizing, a batch is about as large as the socket takes in a short time. That
-//! sets neither the rate nor the bytes in flight, which are left to TCP.
+//! Once bytes are framed for the socket, nothing can overtake them, so a small call waits behind all of them. A batch
+//! of 256 KiB delays that call by two seconds at 1 Mbit/s, but batches of one frame would cost a fast link many system
+//! calls. So a batch is about as large as the socket accepts in a short time, like a segment in Linux's TSO autosizing.
+//! The batch size controls neither the sending rate nor the bytes in flight, which are left to TCP.
 use std::time::{Duration, Instant};
 
 /// Size of the first batch by default, and of each batch after a slow one: one frame of HTTP/2.
@@ -18,7 +18,7 @@ const WAIT_MAX: Duration = Duration::from_millis(10);
 pub struct BatchSize {
     bytes: u32,
     limit: u32,
-    /// Bytes of the last batch that the socket has not taken, and the time since which they wait.
+    /// The bytes of the last batch that the socket has not accepted yet, and the time at which they began to wait.
     waiting: Option<(u32, Instant)>,
 }
 
@@ -29,7 +29,7 @@ impl Default for BatchSize {
 }
 
 impl BatchSize {
-    /// Begins with batches of this size, within the limits.
+    /// Starts with batches of `bytes`, clamped to the range from 16 KiB to 512 KiB.
     pub fn new(bytes: usize) -> Self {
         let bytes = saturated(bytes.max(BATCH_BYTES_MIN)).min(BATCH_BYTES_MAX);
         Self { bytes, limit: bytes, waiting: None }
@@ -41,10 +41,10 @@ impl BatchSize {
         self.bytes as usize
     }
 
-    /// Returns the length of the unwritten output from which on data has to wait.
+    /// Returns the length of unwritten output at which the connection must stop adding data frames.
     ///
-    /// The next batch is due when the socket has taken the last one. It does not wait for an empty output, which a
-    /// connection with many small calls may never have.
+    /// The next batch may be added as soon as the socket has accepted the previous batch. It does not wait until the
+    /// output is empty, because the output of a connection with many small calls may never be empty.
     #[inline]
     pub fn output_limit(&self) -> usize {
         self.limit as usize
@@ -72,9 +72,10 @@ impl BatchSize {
             self.waiting = Some((unwritten, now()));
             return;
         }
+        // Only a full batch that left quickly is evidence that the link can take more.
         if was_full && !is_slow {
-            // Even on a narrow link, the kernel takes up to 64 KiB at once. With faster growth, the batch that follows
-            // such a burst would be as large again.
+            // Grow by only a quarter. Even on a slow link the kernel accepts up to 64 KiB at once, and with faster
+            // growth the batch after such a burst would be just as large.
             self.bytes = (self.bytes + self.bytes / 4).min(BATCH_BYTES_MAX);
         }
         self.limit = unwritten.saturating_add(self.bytes);

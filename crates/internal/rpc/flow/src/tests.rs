@@ -9,7 +9,7 @@ const INITIAL: u32 = 256 * KIB;
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 const STREAMS: usize = 12;
 
-/// A receiver that reopens its windows by halves.
+/// A receiver that sends a window update whenever half of a window has been consumed.
 struct Receiver {
     windows: ReceiveWindows,
     outstanding: [u32; STREAMS],
@@ -38,7 +38,7 @@ impl Receiver {
         }
     }
 
-    /// Reads up to so many bytes after a pause, and returns the window's size.
+    /// Reads up to `bytes` after a pause, and returns the window's size.
     fn read(&mut self, stream: u32, bytes: u32, pause: Duration) -> u32 {
         self.now += pause;
         let Self { unread, allowance, is_reply, is_used_up, least, now, .. } = *self;
@@ -54,7 +54,7 @@ impl Receiver {
         size
     }
 
-    /// Reads so many bytes in each of 30 round trips, and returns the window's size.
+    /// Reads `rate` bytes in each of 30 round trips, and returns the window's size.
     fn read_at(&mut self, stream: u32, rate: u32) -> u32 {
         (0..3000).fold(0, |_, _| self.read(stream, rate / 100, ROUND_TRIP / 100))
     }

@@ -5,16 +5,19 @@ use crate::{BUDGET_BYTES, REMEMBERED_BYTES_MAX, WINDOW_BYTES_MAX, flight::FirstF
 
 /// Reads are measured in steps of this size, so that small calls need neither a clock nor any state.
 const STEP_BYTES: u32 = 16 * 1024;
-/// Below this round trip, the smallest initial window carries a gigabyte a second, and no stream of items is measured. A reply is
-/// measured as if the round trip were this long, because each window update that it needs costs both sides a wake-up.
+/// Shortest round trip for which streaming calls are measured. Below it, even the smallest initial window carries a
+/// gigabyte a second. A unary reply is still measured, as if the round trip were this long, because each window update
+/// that it needs costs both sides a wake-up.
 const ROUND_TRIP_MICROS_MIN: u32 = 250;
-/// A longer round trip is taken for a queue on a narrow link, which larger windows would lengthen.
+/// Round trips are capped at this value. A longer one is assumed to come from a queue on a slow link, and larger
+/// windows would only lengthen that queue.
 const ROUND_TRIP_MICROS_MAX: u32 = 1_000_000;
 const UNKNOWN: u32 = u32::MAX;
-/// A sample of a slow reader ends after so many round trips, but no sooner than [`SAMPLE_TIME_MIN`].
+/// Number of round trips after which the sample of a slow reader ends, but no sooner than [`SAMPLE_TIME_MIN`].
 const SAMPLE_ROUND_TRIPS: u32 = 4;
 const SAMPLE_TIME_MIN: Duration = Duration::from_millis(500);
-/// Part of the budget and of the allowance that least sizes leave to the streams whose rates need growth.
+/// Memory that is reserved for streams whose measured rates need growth. [`Progress::least`] applies only while this
+/// much is left of both the budget and the allowance.
 const RESERVED_BYTES: usize = BUDGET_BYTES / 2;
 /// Streams for which a connection without transfers keeps room.
 const IDLE_CAPACITY: usize = 4;
@@ -40,7 +43,7 @@ const IDLE_CAPACITY: usize = 4;
 /// ```
 #[derive(Debug)]
 pub struct ReceiveWindows {
-    /// The shortest round trip so far. Longer samples include queues.
+    /// The shortest round trip so far. The minimum is used because longer samples include queueing delay.
     round_trip_micros: u32,
     transfers: Option<Box<Transfers>>,
 }
@@ -50,23 +53,27 @@ pub struct ReceiveWindows {
 pub struct Progress {
     /// The stream's identifier.
     pub stream: u32,
-    /// The result of [`ReceiveWindows::measurable`].
+    /// The bytes that were read, as [`ReceiveWindows::measurable`] has returned them.
     pub bytes: u32,
     /// The size of a window that has not grown.
     pub initial: u32,
-    /// The stream's unread bytes, and the bytes that its peer may still send.
+    /// The stream's unread bytes plus the bytes that its peer may still send.
     pub outstanding: u32,
     /// The unread bytes of the whole connection.
     pub unread: usize,
-    /// The limit that a server's memory puts on [`ReceiveWindows::promised`].
+    /// The upper limit for [`ReceiveWindows::promised`], which a server derives from its available memory.
     pub allowance: usize,
-    /// The bytes are part of one message that is sent and read without pauses, so a low rate is the link's.
+    /// True if the bytes belong to one message that is sent and read without pauses. A low rate then shows that the
+    /// link is slow, and not the application.
     pub is_reply: bool,
-    /// All that the peer may send has arrived.
+    /// True if the peer has exhausted the stream's window.
     pub is_used_up: bool,
-    /// The size that a window has whatever the rate, once it has been used up or has grown, if its initial size has been read and
-    /// memory is ample. A receiver that is short of CPU would otherwise measure its own pauses. On a narrow link a window is neither
-    /// used up nor grows, so no more data waits there in front of small calls.
+    /// A minimum size for the window that applies whatever the measured rate.
+    ///
+    /// A receiver that is short of CPU would otherwise mistake its own pauses for a slow link. The minimum applies only
+    /// if the window has been exhausted or has grown before, at least one initial window of data has been read, and
+    /// memory is ample. On a slow link a window is never exhausted and never grows, so the minimum queues no further
+    /// data in front of small calls there.
     pub least: u32,
     /// The time of the read.
     pub now: Instant,
@@ -74,32 +81,33 @@ pub struct Progress {
 
 #[derive(Debug, Default)]
 struct Transfers {
-    /// Ordered by stream. The connection's limit on streams bounds their number.
+    /// Sorted by stream ID. The connection's limit on streams also limits this list.
     streams: Vec<Transfer>,
-    /// The largest window that a stream has needed.
+    /// The largest window that a stream has needed. Later streams jump to it, and slow replies lower it.
     learnt: u32,
-    /// The window that suffices for the first round trip of a reply, once a reply has shown it.
+    /// The window that suffices for the first round trip of a reply. `None` until a reply has been measured.
     sufficient: Option<u32>,
-    /// The sums of the streams' fields.
+    /// The sums of `growth` and `promised` over all streams.
     growth: usize,
     promised: usize,
 }
 
-/// A stream of which at least one step has been read.
+/// The measurements of a stream from which at least [`STEP_BYTES`] have been read.
 #[derive(Clone, Copy, Debug)]
 struct Transfer {
     stream: u32,
     /// Bytes by which the window exceeds the initial size.
     growth: u32,
-    /// The growth, or more after the window has shrunk: credit that has been granted cannot be taken back.
+    /// The credit that the peer holds beyond the initial window. It exceeds `growth` after the window has shrunk,
+    /// because granted credit cannot be taken back.
     promised: u32,
     /// All bytes that have been read. The sum saturates.
     read_bytes: u32,
-    /// The window, and not the link, has held the sender back at some time.
+    /// True if the window, rather than the link, has limited the sender at some time.
     has_limited: bool,
     sample_bytes: u32,
     sample_began: Instant,
-    /// Only a reply has this, and only during its first round trip.
+    /// Set only for a reply, and only during its first round trip.
     first_flight: Option<FirstFlight>,
 }
 
@@ -110,7 +118,8 @@ impl Default for ReceiveWindows {
 }
 
 impl ReceiveWindows {
-    /// Takes the time from a frame to its acknowledgement. Without any, the windows stay fixed.
+    /// Records a round-trip sample: the time from a frame to its acknowledgement. Windows stay fixed until there is
+    /// one.
     pub fn observe_round_trip(&mut self, time: Duration) {
         let micros = time.as_micros().min(ROUND_TRIP_MICROS_MAX.into()) as u32;
         self.round_trip_micros = self.round_trip_micros.min(micros);
@@ -122,14 +131,14 @@ impl ReceiveWindows {
         self.round_trip_micros != UNKNOWN
     }
 
-    /// Returns the size to which a stream's window is to be reopened.
+    /// Returns the current size of a stream's window. A window update restores the peer's credit to this size.
     #[inline]
     pub fn size(&self, stream: u32, initial: u32) -> u32 {
         let Some(transfers) = self.transfers.as_ref().filter(|transfers| transfers.growth > 0) else { return initial };
         transfers.find(stream).map_or(initial, |place| transfers.streams[place].size(initial))
     }
 
-    /// Returns the window with which a response may begin, while the connection has so many `unread` bytes.
+    /// Returns the window to grant a response in advance. `unread` is the number of unread bytes on the connection.
     #[inline]
     pub fn remembered(&self, initial: u32, unread: usize) -> u32 {
         match &self.transfers {
@@ -140,14 +149,16 @@ impl ReceiveWindows {
         }
     }
 
-    /// Returns the bytes by which growth lets the unread data of all streams exceed their initial windows.
+    /// Returns the credit that all streams together have granted beyond their initial windows.
     #[inline]
     pub fn promised(&self) -> usize {
         self.transfers.as_ref().map_or(0, |transfers| transfers.promised)
     }
 
-    /// Returns the bytes to [record](Self::record) for a `read` that has left [`Progress::outstanding`] bytes. These
-    /// bytes fall with each read, so the steps that they cross add up small reads without a counter.
+    /// Returns the number of bytes to [record](Self::record) for a read, or `None` if the read is not measured.
+    ///
+    /// `outstanding` is [`Progress::outstanding`] after the read. It falls with each read, and this function counts the
+    /// multiples of 16 KiB that it crosses. That adds up small reads without a counter for each stream.
     #[inline]
     pub fn measurable(&self, read: u32, outstanding: u32, is_reply: bool) -> Option<u32> {
         if !self.knows_round_trip() || self.round_trip_micros < ROUND_TRIP_MICROS_MIN && !is_reply {
@@ -193,7 +204,8 @@ impl Transfers {
                     first_flight: progress.is_reply.then(|| FirstFlight::new(now)),
                 };
                 self.streams.insert(place, transfer);
-                // The first read has no rate. If it takes most of the window, the second read is a round trip away.
+                // One read gives no rate. But if it consumed half of the window or more, the second read is a round
+                // trip away, so grow now to the size that earlier streams needed.
                 if bytes >= initial / 2 {
                     self.resize(place, self.learnt, progress, round_trip);
                 }
@@ -209,26 +221,31 @@ impl Transfers {
         transfer.has_limited |= is_used_up || transfer.growth > 0;
         transfer.sample_bytes = transfer.sample_bytes.saturating_add(bytes);
         let (size, elapsed) = (transfer.size(initial), now.saturating_duration_since(transfer.sample_began));
-        // Of the four samples in a grown window, only one includes the sender's wait for a window update.
+        // A sample covers a quarter of a grown window, so only one sample in four includes the sender's wait for a
+        // window update.
         if transfer.sample_bytes < (size / 4).max(initial / 2) && elapsed < sample_time(round_trip) {
             return;
         }
         let least = if is_ample && transfer.has_limited && transfer.read_bytes >= initial { least } else { 0 };
         let wanted = resized(size, transfer.sample_bytes, elapsed, round_trip).max(least);
         (transfer.sample_bytes, transfer.sample_began) = (0, now);
+        // A slow reply shows that the link has become slower. Lower the remembered size, by at most half for each
+        // sample.
         if wanted < size && progress.is_reply {
             self.learnt = self.learnt.min(wanted.max(self.learnt / 2));
         }
         self.resize(place, if wanted > size { wanted.max(self.learnt) } else { wanted }, progress, round_trip);
     }
 
-    /// Gives a window the `wanted` size, as far as the budget allows. One step takes at most half of what is left.
+    /// Resizes a window to `wanted`, as far as the budget allows. One step takes at most half of the remaining budget.
     fn resize(&mut self, place: usize, wanted: u32, progress: Progress, round_trip: Duration) {
         let Transfer { growth: before, promised, .. } = self.streams[place];
         let wanted = wanted.saturating_sub(progress.initial);
         if wanted > 0 && self.budget_left(progress) / 2 <= wanted.saturating_sub(before) as usize {
             self.reclaim_idle(progress.now, 2 * sample_time(round_trip));
         }
+        // With the budget exhausted, the stream gives back half of its growth. Otherwise it leaves half of the
+        // remaining budget to the other streams.
         let growth = match self.room(progress) {
             0 => wanted.min(before / 2),
             left => wanted.min(before + (left / 2) as u32),
@@ -257,7 +274,7 @@ impl Transfers {
         BUDGET_BYTES.saturating_sub(progress.unread).saturating_sub(self.growth)
     }
 
-    /// Returns the growth of the streams that are not being read to the budget. Their unread bytes go on counting.
+    /// Takes the growth away from idle streams and returns it to the budget. Their unread bytes still count against it.
     fn reclaim_idle(&mut self, now: Instant, idle_time: Duration) {
         for transfer in self.streams.iter_mut().filter(|transfer| transfer.growth > 0) {
             if now.saturating_duration_since(transfer.sample_began) >= idle_time {
