@@ -7,7 +7,7 @@ use proconsul_types::Stop;
 
 use super::{OpenConnections, Stoppable};
 
-/// Time within which a client of a gRPC port has to send the preface of HTTP/2: Consul's since 2.0.3.
+/// Time within which a client of a gRPC port must send the HTTP/2 preface. Consul has used this value since 2.0.3.
 pub const GRPC_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Stoppable for Connection {
@@ -16,8 +16,9 @@ impl Stoppable for Connection {
     }
 }
 
-/// Serves a gRPC connection until it ends, and returns the reason. `id` is its number in `open`. The client has to send
-/// HTTP/2's preface within `preface_timeout`; 0 is no limit.
+/// Serves a gRPC connection until it closes, and returns the reason. The connection is registered in `open` under `id`.
+///
+/// The client must send the HTTP/2 preface within `preface_timeout`. Zero means no limit.
 pub async fn serve_grpc(
     open: &OpenConnections<Connection>,
     surface: &Arc<Surface>,
@@ -29,7 +30,7 @@ pub async fn serve_grpc(
     let Accepted { io, peer, entry, .. } = accepted;
     let connection = open.register(id, Connection::new(peer, filter));
     let begun = || entry.bytes_in() >= HTTP2_PREFACE.len() as u64;
-    // HTTP/2's keepalive begins only after the preface.
+    // The preface needs its own timeout, because HTTP/2's keepalive starts only after it.
     let no_preface = async {
         tokio::time::sleep(preface_timeout).await;
         if begun() {

@@ -1,6 +1,7 @@
 //! The open connections of a port, and the reasons that the port reports when they close.
 //!
-//! `proconsul-rpc` and `proconsul-server` share this crate, so that an edit of either does not rebuild the other.
+//! Both `proconsul-rpc` and `proconsul-server` need this code. It is a separate crate so that an edit of either does
+//! not rebuild the other.
 #[cfg(feature = "grpc")]
 mod grpc; // gRPC connections
 
@@ -16,9 +17,9 @@ use proconsul_yamux::SessionError;
 #[cfg(feature = "grpc")]
 pub use self::grpc::{GRPC_HANDSHAKE_TIMEOUT, serve_grpc};
 
-/// The handle of a connection.
+/// A connection that can be asked to close.
 pub trait Stoppable {
-    /// Asks the connection to end.
+    /// Asks the connection to drain, or to close at once.
     fn stop(&self, how: Stop);
 }
 
@@ -28,7 +29,7 @@ impl Stoppable for Connection {
     }
 }
 
-/// Open connections by their number in the port's registry.
+/// The open connections of a port, by their IDs in the port's registry.
 pub struct OpenConnections<C>(Mutex<State<C>>);
 
 struct State<C> {
@@ -43,7 +44,8 @@ impl<C> Default for OpenConnections<C> {
 }
 
 impl<C: Stoppable> OpenConnections<C> {
-    /// Lists a connection until the guard is dropped. After a stop, it is asked to end at once.
+    /// Registers a connection until the guard is dropped. If [`stop`](Self::stop) has already been called, the
+    /// connection is stopped at once.
     pub fn register(&self, id: u64, connection: Arc<C>) -> Registered<'_, C> {
         let mut state = self.0.lock();
         state.open.insert(id, Arc::clone(&connection));
@@ -53,7 +55,7 @@ impl<C: Stoppable> OpenConnections<C> {
         Registered { list: self, id, connection }
     }
 
-    /// Asks every connection to end, including later ones.
+    /// Stops every open connection, and every connection that is registered later.
     pub fn stop(&self, how: Stop) {
         let mut state = self.0.lock();
         state.stop = how;
@@ -81,7 +83,7 @@ impl<C: Stoppable> OpenConnections<C> {
     }
 }
 
-/// A connection in its list.
+/// A guard that keeps a connection in [`OpenConnections`] until it is dropped.
 pub struct Registered<'l, C> {
     list: &'l OpenConnections<C>,
     id: u64,
@@ -102,7 +104,8 @@ impl<C> Drop for Registered<'_, C> {
     }
 }
 
-/// Records the end of a net/rpc connection, counts a fault, and returns the reason.
+/// Returns the reason why a net/rpc connection has closed. After an error, it also notes the error in `entry`, and
+/// counts it if it is a fault.
 pub fn record_end(connection: &Connection, ended: Result<(), End>, entry: &Entry) -> Reason {
     let end = match ended {
         Ok(()) if connection.stopping() == Stop::No => return Reason::PeerClosed,
@@ -110,7 +113,8 @@ pub fn record_end(connection: &Connection, ended: Result<(), End>, entry: &Entry
         Err(end) => end,
     };
     let reason = close_reason(&end);
-    // Consul's count of connections that ended for a fault. A network that failed is nobody's.
+    // Consul's metric counts connections that were closed for a fault. A stop, a network failure or a close by the peer
+    // is not one.
     if !matches!(reason, Reason::Stopped | Reason::Reset | Reason::PeerClosed) {
         metrics::counter!(metric::RPC_REQUEST_ERROR.name).increment(1);
     }
@@ -119,7 +123,7 @@ pub fn record_end(connection: &Connection, ended: Result<(), End>, entry: &Entry
 }
 
 fn with_causes(end: &End) -> String {
-    // The session's error is in the text of the end already.
+    // The message of `End::Session` already includes the session's error, so start the chain at that error's source.
     let cause = if let End::Session(error) = end { error.source() } else { end.source() };
     cause.map_or_else(|| end.to_string(), |cause| format!("{end}: {}", ErrorChain(cause)))
 }
@@ -129,7 +133,8 @@ fn close_reason(end: &End) -> Reason {
     use SessionError::{GoAway, KeepaliveTimeout, OpenTimeout, WriteTimeout};
     match end {
         End::Stopped => Reason::Stopped,
-        // The end of a TLS session that was not announced: few peers but Go's announce it.
+        // A TLS connection was closed without `close_notify`. That is normal, because few peers other than Go's send
+        // it.
         End::Io(error) if error.kind() == ErrorKind::UnexpectedEof => Reason::PeerClosed,
         End::Io(_) => Reason::Reset,
         End::SlowReader { .. } | End::Session(WriteTimeout) => Reason::SlowReader,
