@@ -1,5 +1,6 @@
-//! A bad day: a client calls three servers, while one of them is frozen, killed and restarted. `cargo run -p proconsul-demo` shows where
-//! the calls go, and counts those that fail. The client has only defaults, and no code for any of these faults.
+//! Demonstrates failover: a client calls three servers, while one of them is frozen, killed and restarted.
+//! `cargo run -p proconsul-demo` shows which servers get the calls, and counts the calls that fail. The client uses the
+//! default settings, and has no code to handle any of these faults.
 mod processes; // each server is a process, so that it can be frozen and killed
 mod tally; // the calls that each server has served
 
@@ -15,13 +16,13 @@ use tokio::{
 use self::{processes::ServerProcess, tally::Tally};
 
 const NAMES: [&str; 3] = ["A", "B", "C"];
-/// The server that has the bad day.
+/// Index of the server that is frozen, killed and restarted.
 const VICTIM: usize = 1;
 const CALL_INTERVAL: Duration = Duration::from_millis(4);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that one line of the output covers.
 const LINE: Duration = Duration::from_secs(1);
-/// Lines for which the restarted server may stay without calls before the demonstration ends all the same.
+/// Maximum number of output lines for which the demonstration waits until the restarted server gets calls.
 const RETURN_LINES_MAX: usize = 20;
 
 #[proconsul_rpc::service]
@@ -46,7 +47,7 @@ fn main() -> Result<ExitCode> {
     }
 }
 
-/// Prints the server's address, and serves until the demonstration closes its input, or writes a line to freeze it.
+/// Prints the server's address, and serves until its standard input is closed. A line on that input freezes the server.
 #[tokio::main(flavor = "current_thread")]
 async fn serve(name: &str) -> Result<ExitCode> {
     let server = Server::builder().service(GreeterServer::new(name.to_owned())).bind("127.0.0.1:0").await?;
@@ -97,7 +98,8 @@ async fn demonstrate() -> Result<ExitCode> {
     Ok(if tally.print_total() == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Begins calls at a fixed rate, whether or not the earlier ones have ended, and then waits for all of them.
+/// Starts calls at a fixed rate until `stopped`, without waiting for earlier calls (an open-loop load). Then waits for
+/// all of them.
 async fn call_until(mut stopped: oneshot::Receiver<()>, greeter: GreeterClient, tally: Arc<Tally>) {
     let mut ticks = interval(CALL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);

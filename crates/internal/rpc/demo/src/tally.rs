@@ -8,9 +8,9 @@ use proconsul_rpc::CallError;
 
 use crate::NAMES;
 
-/// Columns of a bar that has all calls of its line.
+/// Width of the bar of a server that has served all calls of an output line.
 const BAR_COLUMNS: usize = 18;
-/// The terminal's colour of each server.
+/// The ANSI colour code of each server.
 const COLOURS: [u8; NAMES.len()] = [32, 33, 34];
 
 #[derive(Default)]
