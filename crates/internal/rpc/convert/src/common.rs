@@ -14,7 +14,7 @@ mirror!(RaftIndex => pbcommon::RaftIndex { create_index, modify_index });
 
 mirror!(WriteRequest => pbcommon::WriteRequest { token });
 
-// Consul leaves StaleIfError out, though the message has it.
+// The message has a field `StaleIfError`, but Consul does not convert it, so it stays unset here too.
 mirror!(QueryOptions => pbcommon::QueryOptions {
     token, min_query_index, max_query_time, allow_stale, require_consistent, use_cache, max_stale_duration, max_age,
     must_revalidate, filter,

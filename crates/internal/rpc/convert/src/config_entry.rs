@@ -20,11 +20,14 @@ use crate::{ConvertError, Mirror, Reason, define::words, mirror::Optional};
 
 words!(ConfigEntryKind);
 
-/// Defines the kinds that have a message: `entry kind = number and message, how an entry gets its name`.
+/// Defines the conversion for each kind of config entry that has a protobuf message.
+///
+/// A row is `Kind = ProtoName, named;`. `ProtoName` is the variant in both the message's `Kind` and its `Entry`. A kind
+/// with only one entry has `alone` in place of `named`.
 macro_rules! kinds {
     ($($kind:ident = $number:ident, $named:ident;)+) => {
-        /// An entry of a kind without a message is refused: `proxy-defaults`, `service-router`, `service-splitter`,
-        /// `terminating-gateway`, and kinds that we do not know.
+        /// Converting a kind that has no message is an error. These are `proxy-defaults`, `service-router`,
+        /// `service-splitter`, `terminating-gateway`, and all unknown kinds.
         impl Mirror<pbconfigentry::ConfigEntry> for ConfigEntry {
             fn to_proto(&self) -> Result<pbconfigentry::ConfigEntry, ConvertError> {
                 let (kind, entry) = match self {
@@ -60,7 +63,7 @@ macro_rules! kinds {
     };
 }
 
-/// Sets an entry's name, which the message has beside the entry. Kinds with a single entry have none.
+/// Copies the name from the outer message into the entry. A kind with only one entry (`alone`) has no name.
 macro_rules! named {
     (named $entry:ident $name:ident) => {
         $entry.name = Mirror::from_proto($name)?

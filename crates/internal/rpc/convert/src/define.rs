@@ -3,9 +3,10 @@
 /// Defines the conversions between a structure and its message, in both directions. Every field of both must be named: a new field on
 /// either side does not compile until it is added here.
 ///
-/// The fields of the same name in both come first. `renamed` have another name in the message. `never_nil` are lists of text or
-/// numbers that come back empty, not nil. `lost` have no field in the message; `filled` are in the message only.
-/// `again` precedes a structure that has another message already.
+/// The first list has the fields with the same name on both sides. `renamed` fields have another name in the message.
+/// `never_nil` fields are lists of strings or numbers that convert back as empty instead of nil. `lost` fields exist
+/// only in the structure, and `filled` fields only in the message. Start with `again` if the structure already has a
+/// conversion to another message.
 macro_rules! mirror {
     (again $ours:ident => $theirs:path { $($field:ident),* $(,)? }
         $(renamed { $($from:ident => $to:ident),+ })?
@@ -65,8 +66,8 @@ macro_rules! words {
 }
 pub(crate) use words;
 
-/// Defines the conversion of enums that messages carry as numbers: `word = number`. An empty word becomes the first number, and so do
-/// `also` words.
+/// Defines the conversion of string enums that messages carry as protobuf enums. Each pair is `Variant = ProtoVariant`.
+/// The empty string converts like the first pair, and so does the variant after `also`.
 macro_rules! numbers {
     ($($set:ident { $first:ident = $first_number:ident $(also $also:ident)? $(, $member:ident = $number:ident)* $(,)? })+) => {$(
         impl $crate::Mirror<i32> for $set {

@@ -1,4 +1,4 @@
-//! Errors of values without a counterpart.
+//! Errors for values that cannot be converted.
 
 use std::fmt;
 
@@ -8,31 +8,32 @@ use thiserror::Error;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{}cannot be converted: {reason}", Path(path))]
 pub struct ConvertError {
-    /// Names of the fields that lead to it, the innermost first, as the Rust structures have them. Empty for the value itself.
+    /// The path to the value, as field names of the Rust structures, innermost first. It is empty if the top-level
+    /// value itself is at fault.
     pub path: Vec<&'static str>,
     /// The reason.
     pub reason: Reason,
 }
 
-/// Reason why a value has no counterpart. Does not contain the value, which may be secret.
+/// Why a value cannot be converted. It does not contain the value, which may be secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Reason {
     /// Protobuf strings are UTF-8; Go's strings need not be.
     #[error("the text is not UTF-8, which protobuf requires: correct it where it was registered")]
     NotUtf8,
-    /// The other form has fewer bits.
+    /// The number does not fit into the target type.
     #[error("the number is outside the range of {0}")]
     Range(&'static str),
-    /// A word without a number in the protobuf enum, most likely of a newer version.
+    /// A string value that the protobuf enum lacks. It most likely comes from a newer version.
     #[error("{0} has no number for this word: the cluster may run a newer version")]
     UnknownWord(&'static str),
-    /// A number without a word, most likely of a newer version.
+    /// An unknown number of a protobuf enum. It most likely comes from a newer version.
     #[error("{0} has no word for the number {1}: the peer may run a newer version")]
     UnknownNumber(&'static str, i32),
     /// A free-form value that `google.protobuf.Value` cannot hold: a msgpack extension, or a map whose keys are no strings.
     #[error("an extension of msgpack has no form in JSON")]
     Extension,
-    /// Nanoseconds outside of one second.
+    /// A timestamp whose nanoseconds are negative, or a whole second or more.
     #[error("the timestamp's nanoseconds are not within a second")]
     Timestamp,
     /// A raw value whose bytes are no valid message of its type.

@@ -17,7 +17,7 @@ words!(SessionBehavior);
 
 mirror!(DirEntry => pbevents::KeyEntry { key, value, flags, lock_index, session, raft_index });
 
-/// Keys are any bytes.
+/// A KV key may be any bytes, so it is converted without a check for UTF-8.
 impl Mirror<Bytes> for GoStr {
     fn to_proto(&self) -> Result<Bytes, ConvertError> {
         Ok(self.clone().into())
@@ -32,7 +32,7 @@ mirror!(Session => pbevents::Session {
     id, name, node, lock_delay, behavior, ttl, node_checks, service_checks, raft_index,
 } lost { checks });
 
-/// Only the id: a namespace is empty here always.
+/// Converts only the check's ID, because its namespace is always empty in proconsul.
 impl Mirror<String> for ServiceCheck {
     fn to_proto(&self) -> Result<String, ConvertError> {
         self.id.to_proto()

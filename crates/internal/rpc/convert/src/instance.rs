@@ -1,8 +1,9 @@
 //! Encodes a service instance as a `pbservice.CheckServiceNode`, without building that message.
 //!
-//! Every server encodes an instance for each change of it. Its message has some 80 strings and maps to allocate, and prost measures each part
-//! once for every message around it. Here the bytes are written in one pass. They equal prost's: fields are in the order of their numbers,
-//! and defaults are left out. The parts that few instances fill are converted and left to prost.
+//! Every server encodes an instance whenever it changes. Building the message would allocate some 80 strings and maps,
+//! and prost computes the length of each nested part again for every message that encloses it. This module writes the
+//! bytes in one pass instead. The output is identical to prost's: fields are in the order of their numbers, and default
+//! values are omitted. Parts that few instances use are still converted and encoded by prost.
 
 use std::sync::LazyLock;
 
@@ -27,7 +28,7 @@ type Written = Result<(), ConvertError>;
 
 static NO_PROXY: LazyLock<EncodedDefault<ConnectProxyConfig>> =
     LazyLock::new(EncodedDefault::new::<pbservice::ConnectProxyConfig>);
-/// Agents keep the definitions of their checks to themselves.
+/// The definition of a check is usually empty, because agents do not send it to the servers.
 static NO_DEFINITION: LazyLock<EncodedDefault<HealthCheckDefinition>> =
     LazyLock::new(EncodedDefault::new::<pbservice::HealthCheckDefinition>);
 
@@ -36,7 +37,8 @@ static NO_DEFINITION: LazyLock<EncodedDefault<HealthCheckDefinition>> =
 /// # Errors
 /// As [`Mirror::to_proto`]. `out` then ends with a part of the message.
 pub fn encode_instance(instance: &CheckServiceNode, out: &mut Vec<u8>) -> Written {
-    // The conversion's error names the field.
+    // The fast encoder does not track field names. On an error, run the ordinary conversion, whose error names the
+    // field.
     write_instance(instance, out)
         .map_err(|error| Mirror::<pbservice::CheckServiceNode>::to_proto(instance).err().unwrap_or(error))
 }
@@ -54,7 +56,8 @@ pub fn encode_nested(number: u32, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec
     Ok(())
 }
 
-/// Replaces the byte at `start` by the number of bytes after it, which move if that number needs more room.
+/// Replaces the placeholder byte at `start` with the varint length of the bytes after it. Those bytes are moved if the
+/// varint needs more than one byte.
 fn fill_in_length(start: usize, out: &mut Vec<u8>) {
     let content = start + 1..out.len();
     let length = content.len() as u64;
@@ -160,7 +163,7 @@ fn write_check(check: &HealthCheck, out: &mut Vec<u8>) -> Written {
     texts([(15, interval), (16, timeout), (17, peer_name)], out)
 }
 
-/// The default of a large part, with its message.
+/// The default value of a large nested type, with its encoding. It saves encoding that common value again.
 struct EncodedDefault<T> {
     value: T,
     message: Option<Vec<u8>>,

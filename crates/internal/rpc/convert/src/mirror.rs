@@ -14,8 +14,9 @@ const NANOS_MAX: u32 = 999_999_999;
 
 /// A type of `proconsul-structs` that the protobuf type `P` mirrors.
 ///
-/// Fields that the message lacks are dropped by `to_proto`, and have their default after `from_proto`. Where `structs` tells nil from
-/// empty, protobuf does not: `from_proto` returns what Consul returns, nil for texts and numbers, empty for lists of messages.
+/// Fields that the message lacks are dropped by `to_proto`, and have their default after `from_proto`.
+/// `proconsul-structs` distinguishes a nil list or map from an empty one, and protobuf does not. `from_proto` chooses
+/// as Consul does: nil if the elements are strings or numbers, and empty if they are messages.
 pub trait Mirror<P>: Sized {
     /// True if an empty list or map of these becomes nil.
     const NONE_IS_NIL: bool = false;
@@ -23,7 +24,8 @@ pub trait Mirror<P>: Sized {
     /// Converts to the protobuf form.
     ///
     /// # Errors
-    /// Protobuf cannot represent the value: text that is not UTF-8, numbers of more bits than the message has, words without a number.
+    /// Protobuf cannot represent the value: a string is not UTF-8, a number is too large for its field, or an enum
+    /// value has no number.
     fn to_proto(&self) -> Result<P, ConvertError>;
 
     /// Converts to the form of `proconsul-structs`.
@@ -33,7 +35,7 @@ pub trait Mirror<P>: Sized {
     fn from_proto(proto: P) -> Result<Self, ConvertError>;
 }
 
-/// A mirrored type that has its default where its message is absent.
+/// A type that converts from an absent message to its default value.
 pub trait Part: Default {}
 
 /// A mirrored type that may be absent on both sides.
@@ -179,7 +181,8 @@ plain! {
     u64 => u64,
 }
 
-/// Defines the conversion of optional numbers. Protobuf does not tell an unset one from 0: it comes back as 0, as in Consul.
+/// Defines the conversion of optional numbers. Protobuf cannot distinguish unset from 0, so `None` converts back as
+/// `Some(0)`, as in Consul.
 macro_rules! plain_optional {
     ($($ours:ty => $theirs:ty,)+) => {$(
         impl Mirror<$theirs> for Option<$ours> {
@@ -201,7 +204,7 @@ plain_optional! {
 
 impl Mirror<Duration> for GoDuration {
     fn to_proto(&self) -> Result<Duration, ConvertError> {
-        // A remainder is less than a second of nanoseconds.
+        // The remainder is below one billion, so it fits an `i32`.
         Ok(Duration { seconds: self.0 / NANOS_PER_SEC as i64, nanos: (self.0 % NANOS_PER_SEC as i64) as i32 })
     }
 
@@ -216,7 +219,7 @@ impl Part for GoDuration {}
 
 impl Optional for GoDuration {}
 
-/// An instant; the zone is lost.
+/// Converts the instant. The time zone is lost.
 impl Mirror<Timestamp> for Time {
     fn to_proto(&self) -> Result<Timestamp, ConvertError> {
         let (seconds, nanos) = self.unix();
@@ -250,12 +253,13 @@ impl Mirror<Option<Timestamp>> for Option<Time> {
     }
 }
 
-/// Converts a list that is never nil in Consul, even where the message has none.
+/// Converts a list that Consul never leaves nil: an empty repeated field becomes an empty list.
 pub(crate) fn never_nil<T: Mirror<P>, P>(proto: Vec<P>) -> Result<List<T>, ConvertError> {
     proto.into_iter().map(T::from_proto).collect::<Result<_, _>>().map(Some)
 }
 
-/// Makes a map of converted pairs; the last of several pairs with the same key counts. `collect` would compile a sort for each caller.
+/// Builds a map from converted pairs. If a key repeats, the last pair wins. This is a loop because `collect` would
+/// instantiate a sort for each caller, which bloats the code.
 pub(crate) fn map_of<K: Ord, V>(
     pairs: impl Iterator<Item = Result<(K, V), ConvertError>>,
 ) -> Result<BTreeMap<K, V>, ConvertError> {

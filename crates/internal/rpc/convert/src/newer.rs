@@ -30,7 +30,7 @@ struct Port {
     is_default: bool,
 }
 
-/// A `CheckServiceNode`, as far as it has ports.
+/// A partial `CheckServiceNode` with only the fields that lead to the ports.
 #[derive(Message)]
 struct Instance {
     #[prost(message, optional, tag = "2")]

@@ -58,7 +58,7 @@ impl Mirror<JsonValue> for Value {
     }
 }
 
-/// Makes a message of pairs; the last of several pairs with the same key counts.
+/// Builds a `Struct` from pairs. If a key repeats, the last pair wins.
 fn fields<'a>(pairs: impl Iterator<Item = (&'a GoStr, &'a Value)>) -> Result<Struct, ConvertError> {
     let fields = pairs.map(|(key, value)| Ok((key.to_proto()?, value.to_proto()?)));
     Ok(Struct { fields: map_of(fields)? })

@@ -44,7 +44,7 @@ raw! {
     StorageLog => pbstorage::Log,
 }
 
-/// `AutoConfigRequest` is validated when it is read, so that not every message converts.
+/// `AutoConfigRequest` validates its bytes when it is created, so `from_proto` can fail for this type.
 impl Mirror<pbautoconf::AutoConfigRequest> for AutoConfigRequest {
     fn to_proto(&self) -> Result<pbautoconf::AutoConfigRequest, ConvertError> {
         let message = self.message().as_ref();

@@ -35,7 +35,7 @@ mirror!(Weights => pbservice::Weights { passing, warning });
 
 mirror!(ServiceConnect => pbservice::ServiceConnect { native, sidecar_service, peer_meta });
 
-/// The message is boxed in a service within a service.
+/// prost boxes this message because it is recursive: a service contains its sidecar service.
 impl Mirror<Box<pbservice::ServiceConnect>> for ServiceConnect {
     fn to_proto(&self) -> Result<Box<pbservice::ServiceConnect>, ConvertError> {
         self.to_proto().map(Box::new)

@@ -63,8 +63,8 @@ mirror!(BoundApiGateway => pbconfigentry::BoundApiGateway {
 
 mirror!(BoundApiGatewayListener => pbconfigentry::BoundApiGatewayListener { name, routes, certificates } lost { rest });
 
-/// Converts the routes of each service. Consul sends each list with as many empty references before it as it has: they
-/// are kept, as in Consul; `to_proto` adds none.
+/// Converts the routes of each service. Consul prefixes each list of N references with N empty ones. `from_proto` keeps
+/// those, as Consul does, and `to_proto` adds none.
 impl Mirror<BTreeMap<String, pbconfigentry::ListOfResourceReference>>
     for Option<Pairs<ServiceName, List<ResourceReference>>>
 {

@@ -11,7 +11,7 @@ use proconsul_structs::{
 
 use crate::define::{mirror, numbers};
 
-// A source that decides by permissions has no action, and the message has no number for that: as in Consul, it becomes `Deny`.
+// A source with L7 permissions has no action, which the protobuf enum cannot express. As in Consul, it becomes `Deny`.
 numbers! {
     IntentionAction { Deny = Deny also ByPermissions, Allow = Allow }
     IntentionSourceType { Consul = Consul also Unset }

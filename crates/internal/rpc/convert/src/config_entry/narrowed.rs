@@ -1,7 +1,9 @@
-//! Config entries for subscribers, whose messages have no place for the fields of newer Consul.
+//! Prepares config entries for subscribers. The protobuf messages lack the fields that newer versions of Consul have
+//! added.
 //!
-//! A subscriber may configure a gateway from these messages. Without `Invert` a route would match the opposite requests, and
-//! without its TLS settings a listener would accept plaintext. So the part of the entry that has such a field is left out with it.
+//! Dropping only such a field is unsafe, because a subscriber may configure a gateway from the message. Without
+//! `Invert` a route would match the opposite requests, and without its TLS settings a listener would accept plaintext.
+//! So the whole listener, rule or match that has such a field is removed.
 
 use proconsul_msgpack::Rest;
 use proconsul_structs::{
@@ -12,7 +14,7 @@ use proconsul_structs::{
     },
 };
 
-/// Returns the entry without the listeners, rules and matches whose meaning its message would change.
+/// Returns the entry without the listeners, rules and matches whose meaning would change in the conversion to protobuf.
 pub fn narrowed(entry: &ConfigEntry) -> ConfigEntry {
     match entry {
         ConfigEntry::ApiGateway(entry) => gateway(ApiGateway::clone(entry)).into(),
@@ -50,7 +52,7 @@ fn http_route(mut entry: HttpRoute) -> HttpRoute {
     let is_inverted =
         |one: &HttpMatch| one.headers.iter().flatten().any(|header| INVERT.get(&header.rest) == Some(true));
     rules.retain_mut(|rule| {
-        // A rule without matches takes every request, so a rule goes with its last match.
+        // A rule without matches applies to every request. So a rule that loses its last match must be removed too.
         let Some(matches) = rule.matches.as_mut().filter(|matches| !matches.is_empty()) else { return true };
         matches.retain(|one| !is_inverted(one));
         !matches.is_empty()
