@@ -46,7 +46,8 @@ impl Rest {
                 let resume = Arc::new(ResumeDriver(shared.clone()));
                 *self = Self::Yielded(Arc::downgrade(&resume));
                 // tokio keeps the waker of a task that yields until it has polled the operating system.
-                let _pending = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(&Waker::from(resume)));
+                // The first poll of `yield_now` is always pending, so its result is ignored.
+                let _ = pin!(tokio::task::yield_now()).poll(&mut Context::from_waker(&Waker::from(resume)));
                 Order::Wait
             }
             Self::Yielded(resume) if resume.strong_count() > 0 => Order::Wait,

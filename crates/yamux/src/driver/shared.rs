@@ -124,7 +124,7 @@ struct Cell {
     is_overdue: bool,
     exchange: exchanges::Exchange,
     reply: replies::Reply,
-    turn: streams::Turn,
+    turn: streams::BatchShare,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
@@ -139,7 +139,7 @@ impl Cell {
             is_overdue: false,
             exchange: exchanges::Exchange::default(),
             reply: replies::Reply::default(),
-            turn: streams::Turn::default(),
+            turn: streams::BatchShare::default(),
             reader: None,
             writer: None,
         }

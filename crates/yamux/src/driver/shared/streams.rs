@@ -22,12 +22,12 @@ const OVERDUE: &str = "the yamux stream was reset, because the peer did not ackn
 
 /// The number of bytes that a stream has written into one batch. It limits the stream's share of that batch.
 #[derive(Debug, Default)]
-pub(super) struct Turn {
+pub(super) struct BatchShare {
     batch_number: u64,
     bytes: usize,
 }
 
-impl Turn {
+impl BatchShare {
     pub(super) fn bytes_in(&self, batch_number: u64) -> usize {
         if self.batch_number == batch_number { self.bytes } else { 0 }
     }
@@ -136,7 +136,7 @@ impl Inner {
         let room = self.room().min(self.session.frame_bytes_max().saturating_sub(in_batch));
         if let count @ 1.. = length.min(room).min(window) {
             self.write_frame(key, parts, count);
-            self.cells[id].turn = Turn { batch_number: self.batch_number, bytes: in_batch + count };
+            self.cells[id].turn = BatchShare { batch_number: self.batch_number, bytes: in_batch + count };
             self.wake_driver();
             return Poll::Ready(Ok(count));
         }
