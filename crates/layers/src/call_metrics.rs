@@ -108,7 +108,9 @@ impl MethodMetrics {
     /// Records a client's attempt that has ended with the gRPC status of this number.
     #[inline]
     pub fn record_attempt(&self, status: usize, duration: Duration) {
-        self.attempts.iter().for_each(|attempts| attempts.record(&self.labels, status, duration));
+        if let Some(attempts) = &self.attempts {
+            attempts.record(&self.labels, status, duration);
+        }
     }
 }
 

@@ -198,7 +198,8 @@ pub trait RequestLimitsExt {
 impl<C: Clock + Clone> RequestLimitsExt for RequestLimits<C> {
     fn give_back(&self, operation: Operation) {
         if let Some(Bucket::Counted { returned, burst, .. }) = self.now.load().of(operation) {
-            let _full = returned.try_update(Relaxed, Relaxed, |calls| (calls < burst.get()).then(|| calls + 1));
+            // The update fails if a whole burst has been refunded already. This refund is then dropped.
+            let _ = returned.try_update(Relaxed, Relaxed, |calls| (calls < burst.get()).then(|| calls + 1));
         }
     }
 }

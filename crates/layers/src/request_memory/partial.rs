@@ -126,7 +126,9 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
                 grants.streams.push(stream);
                 let task = grants.task.take();
                 drop(grants);
-                task.into_iter().for_each(Waker::wake);
+                if let Some(task) = task {
+                    task.wake();
+                }
             });
             let bytes = if method.is_some() { class } else { missing };
             message.reservation = Some(Reservation::request(&self.memory, LaneKey { method, class }, bytes, on_grant));
