@@ -72,8 +72,12 @@ fn fill_in_length(start: usize, out: &mut Vec<u8>) {
 }
 
 fn write_instance(CheckServiceNode { node, service, checks }: &CheckServiceNode, out: &mut Vec<u8>) -> Written {
-    node.iter().try_for_each(|node| encode_nested(1, out, |out| write_node(node, out)))?;
-    service.iter().try_for_each(|service| encode_nested(2, out, |out| write_service(service, out)))?;
+    if let Some(node) = node {
+        encode_nested(1, out, |out| write_node(node, out))?;
+    }
+    if let Some(service) = service {
+        encode_nested(2, out, |out| write_service(service, out))?;
+    }
     checks.iter().flatten().try_for_each(|check| encode_nested(3, out, |out| write_check(check, out)))
 }
 

@@ -21,7 +21,9 @@ pub fn narrowed(entry: &ConfigEntry) -> ConfigEntry {
         ConfigEntry::HttpRoute(entry) => http_route(HttpRoute::clone(entry)).into(),
         ConfigEntry::TcpRoute(entry) => {
             let mut entry = TcpRoute::clone(entry);
-            entry.services.iter_mut().for_each(|services| services.retain(|service| !has_certificate(&service.rest)));
+            if let Some(services) = &mut entry.services {
+                services.retain(|service| !has_certificate(&service.rest));
+            }
             entry.into()
         }
         other => other.clone(),
@@ -30,7 +32,9 @@ pub fn narrowed(entry: &ConfigEntry) -> ConfigEntry {
 
 fn gateway(mut entry: ApiGateway) -> ApiGateway {
     let inherited = GATEWAY_TLS.get(&entry.rest).unwrap_or_default();
-    entry.listeners.iter_mut().for_each(|listeners| listeners.retain(|listener| fits(listener, &inherited)));
+    if let Some(listeners) = &mut entry.listeners {
+        listeners.retain(|listener| fits(listener, &inherited));
+    }
     entry
 }
 
