@@ -1,4 +1,4 @@
-//! The section "Discovery alone, and tonic".
+//! The section "Discovery without the mesh".
 use proconsul_mesh::{Agent, Instance};
 use proconsul_rpc::{Result, Server};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
