@@ -1,4 +1,4 @@
-//! Finds the restrictions that Consul accepts and then ignores, so that a new policy has none: denials, and exceptions from a wider grant.
+//! Rejects a new policy that has a restriction which Consul would accept and then ignore: a denial, or an exception from a wider grant.
 //!
 //! Any other ignored part is accepted. Consul's Helm chart, for example, writes the unknown key `intention`, and blocks of namespaces.
 use std::collections::HashMap;

@@ -1,4 +1,4 @@
-//! Rules sorted for look-ups.
+//! An index of rules, sorted by resource and name for binary search.
 use std::{cmp::Ordering, sync::Arc};
 
 use proconsul_types::internal::fold::fold;

@@ -1,4 +1,4 @@
-//! Rules from HCL and JSON. Where Consul refuses a text too, the error is Consul's.
+//! Parses ACL rules in HCL or JSON. For a text that Consul rejects too, the error message is the same as Consul's.
 use std::collections::HashSet;
 
 use proconsul_hcl::{Form, Item, Name, Position, Value, Written};

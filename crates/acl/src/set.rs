@@ -1,4 +1,4 @@
-//! Decisions of several policies. Source: Consul 1.21.4, `acl`.
+//! Decides whether the combined policies of a token allow an access. Source: Consul 1.21.4, `acl`.
 use std::sync::Arc;
 
 use proconsul_types::internal::fold::fold;
