@@ -1,7 +1,7 @@
 //! The language of filter expressions, as data for [`crate::peg`].
 //!
-//! Order of alternatives, shared prefixes and even the alternatives that can only fail are part of the language here:
-//! they decide which tokens an error names. Source: the grammar of go-bexpr 0.1.2, as its errors show it.
+//! The order of the alternatives, their shared prefixes, and even the alternatives that can only fail must stay as they are, because they
+//! decide which tokens a syntax error lists as expected. Source: the grammar of go-bexpr 0.1.2, as its errors show it.
 
 use crate::peg::{Class, Node, Rule, RuleRow};
 

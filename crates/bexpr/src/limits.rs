@@ -1,4 +1,4 @@
-//! Limits on the cost of a peer's expression.
+//! Limits on the size and cost of an expression, which may come from an untrusted client.
 
 /// Longest expression, in bytes. Consul has no such limit; its parser's time is exponential in nesting.
 pub const EXPRESSION_BYTES_MAX: usize = 64 * 1024;

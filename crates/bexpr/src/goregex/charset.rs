@@ -1,7 +1,7 @@
 //! Sets of characters, and letter case.
 //!
-//! A set refers to the tables of its named classes and is never closed under case, so it is built in time and space in
-//! proportion to its text. Case is applied to the character that is tested instead.
+//! A set only refers to the tables of its named classes, and is never expanded with the other letter case. So the time and memory to
+//! build it are proportional to its text. A case-insensitive match folds the input character instead.
 
 use std::cell::OnceCell;
 
