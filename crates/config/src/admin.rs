@@ -1,4 +1,4 @@
-//! Listeners of the admin interface, which shows connections and metrics: `ports.admin` and `data_dir`.
+//! Settings of the admin interface, which shows connections and metrics. It listens on `ports.admin`, and on a unix socket in `data_dir`.
 use std::path::PathBuf;
 
 use proconsul_server::AdminAt;

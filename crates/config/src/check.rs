@@ -1,4 +1,4 @@
-//! Checks a file's content by the table of keys, and sets the values.
+//! Validates a file's content against the table of keys, and calls the setter of each key.
 use std::{path::Path, sync::Arc};
 
 use proconsul_types::internal::key_text::hide_keys;

@@ -1,4 +1,4 @@
-//! Definitions of services, checks and watches: their conversion, and the rules by which Consul refuses one whose keys are each valid.
+//! Converts the definitions of services, checks and watches, and applies Consul's rules that concern several keys of one definition.
 //!
 //! Source: Consul 1.21.4, `CheckType.Validate`, `ServiceDefinition.Validate`, and `serviceVal` in `agent/config/builder.go`.
 use proconsul_agent::{CheckDefinition, watches::Watch};

@@ -1,5 +1,5 @@
-//! Lenient check of certificates for `validate`: configuration is often checked one file at a time, on a machine without the
-//! certificates.
+//! A lenient check of certificates for `proconsul validate`. A configuration is often checked one file at a time, on a machine that lacks
+//! the certificate files, so a missing file is only a warning.
 use std::{
     fs::{self, File},
     io,

@@ -1,4 +1,4 @@
-//! Setters that store a value in a field as it is. The table of keys passes the field.
+//! Setters that store a value without converting it. The key's row in the table of keys says which field gets the value.
 use std::{path::PathBuf, time::Duration};
 
 use super::{

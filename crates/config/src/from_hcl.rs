@@ -1,4 +1,4 @@
-//! HCL 1, which is Consul's language.
+//! Parses a configuration file in HCL 1, the version that Consul uses, into a tree.
 use proconsul_hcl::{Object, Value as Hcl};
 
 use super::{

@@ -1,4 +1,4 @@
-//! JSON, with the line of every key.
+//! Parses a configuration file in JSON into a tree that records the line of every key.
 //!
 //! `serde_json` validates the text and reports errors, but gives no positions of valid values. So a second, simple walk over the
 //! validated text builds the tree.

@@ -1,4 +1,4 @@
-//! Setters for the way through mesh gateways to other datacenters.
+//! Setters and validation for WAN federation through mesh gateways.
 //!
 //! Source: Consul 1.21.4, `agent/config/builder.go`.
 use proconsul_server::MeshGateways;

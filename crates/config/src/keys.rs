@@ -1,10 +1,10 @@
 //! The table of configuration keys, which defines loading, errors and the tables of `docs/configuration.md` and `docs/ignored-keys.md`.
 //!
-//! Source: Consul 1.21.4, names and types of `agent/config/config.go` and `deprecated.go`, defaults of `default.go`; the default of a key
-//! in effect is proconsul's.
+//! Source: Consul 1.21.4, names and types of `agent/config/config.go` and `deprecated.go`, defaults of `default.go`; for a supported key,
+//! the table has proconsul's default.
 mod acl; // the `acl` block
 mod agent; // keys of the top level
-mod blocks; // keys of the blocks below it
+mod blocks; // keys of the nested blocks
 mod callers; // the blocks `audit` and `limits.token_limits`
 #[cfg(test)]
 mod docs; // the generated tables in docs/

@@ -7,22 +7,22 @@ mod admin; // listeners of the admin interface
 mod agent; // the node's own services, checks and watches; rules of the command `agent`
 mod auto_config; // auto_config.authorization
 mod callers; // setters of the audit log and of the limits for each token
-mod check; // checks a file's content by the table of keys
+mod check; // validates a file against the table of keys
 mod client; // keys, defaults and rules of a client agent
 mod cluster; // keys, defaults and rules of a server without --dev
 mod connect; // setters for the certificate authority
 mod definitions; // definitions of services, checks and watches
 mod dns; // setters for the keys of dns_config
 mod duration; // durations in Go's notation
-mod elsewhere; // certificates on another machine
+mod elsewhere; // lenient check of certificate files, for `validate`
 mod entries; // config entries in files
 mod error; // errors and warnings
 mod fields; // setters that copy a value
 mod files; // list of files, their language and their text
 mod flags; // flags that set a key
-mod from_hcl; // HCL to a tree
-mod from_json; // JSON to a tree
-mod gateways; // setters for the way through mesh gateways
+mod from_hcl; // parses HCL into a tree
+mod from_json; // parses JSON into a tree
+mod gateways; // setters for WAN federation through mesh gateways
 mod gossip; // gossip: setters, and the configuration of the pools
 mod http; // setters for the keys of the HTTP API
 #[doc(hidden)]
@@ -30,11 +30,11 @@ pub mod internal; // for the other crates of this workspace
 mod keys; // the table of keys, which defines loading, errors, warnings and the reference pages
 mod nearest; // the known key nearest to a misspelt one
 mod newer; // setters for the keys of Consul 1.22 and later
-mod node; // the keys about this node
+mod node; // settings of the node itself
 mod peering; // the `peering` and `locality` blocks
 mod ports; // the HTTP, HTTPS and DNS ports
 mod reload; // keys that a reload applies
-mod settings; // setters for the other keys in effect
+mod settings; // the configuration during loading, and the remaining setters
 mod source; // reads files and flags into a configuration
 mod start; // from a loaded configuration to the arguments that start a server
 mod telemetry; // setters for the log and the metrics

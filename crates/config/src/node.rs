@@ -1,4 +1,4 @@
-//! The keys about this node.
+//! Settings of the node itself, such as `node_meta`, which belong to none of its components.
 use std::{
     net::{IpAddr, Ipv4Addr},
     path::PathBuf,

@@ -1,4 +1,5 @@
-//! Setters for the keys in effect. Each function belongs to one row of the table in `keys`.
+//! The configuration while it is being loaded, and the setters of the supported keys that have no module of their own. Each setter
+//! belongs to one row of the table in `keys`.
 use std::{path::PathBuf, time::Duration};
 
 use proconsul_agent::watches::Watch;

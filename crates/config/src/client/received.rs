@@ -1,4 +1,4 @@
-//! The configuration that `auto_config` has received, as a file that every other file and flag overrides.
+//! Converts the configuration that `auto_config` has received from the servers into a file. Every other file and flag overrides it.
 use std::{
     io::ErrorKind,
     net::SocketAddr,

@@ -1,4 +1,4 @@
-//! Keys of an agent: the top level.
+//! The top-level keys of an agent's configuration.
 use super::{
     Keys,
     Kind::{Bool, Duration, Float, Free, Int, Table, Tables, Text, TextMap, Texts},

@@ -1,4 +1,4 @@
-//! Keys of an agent: the blocks.
+//! The keys inside the blocks of an agent's configuration.
 use super::{
     Keys,
     Kind::{Bool, Duration, Float, Free, Int, Table, Text, TextMap, Texts, Uint},
