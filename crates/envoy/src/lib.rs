@@ -6,7 +6,7 @@ mod generated; // output of codegen, by package
 pub mod internal; // for the other crates of this workspace
 pub mod json; // protobuf JSON
 pub mod reflect; // descriptors, and messages known only at run time
-mod sorted; // the repeatable order of fields
+mod sorted; // sorts the fields of an encoded message
 
 pub use any::{MessageError, TopLevel, pack, unpack};
 // The packages in most use, under short names.

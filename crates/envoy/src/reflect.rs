@@ -1,4 +1,4 @@
-//! Descriptors of Envoy's whole API, and a repeatable encoding of messages that are known only at run time.
+//! Descriptors of Envoy's whole API, and a deterministic encoding of messages whose types are known only at run time.
 use std::{io::Read, sync::LazyLock};
 
 use flate2::read::GzDecoder;

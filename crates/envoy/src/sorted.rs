@@ -1,4 +1,4 @@
-//! The repeatable order of an encoded message's fields.
+//! Sorts the fields and map entries of an encoded message, so that equal messages have equal bytes.
 use prost::{
     Message,
     encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint},
