@@ -1,4 +1,4 @@
-//! Syntax errors as hashicorp/hcl words them. Consul's clients get these texts for ACL rules.
+//! Syntax errors with the messages of hashicorp/hcl. Consul's clients get these messages for invalid ACL rules.
 use std::fmt;
 
 use crate::{

@@ -1,7 +1,7 @@
 //! HCL 1: the language of Consul's configuration files, ACL rules and config entries.
 //!
-//! Pure: text in, an [`Object`] with the position of every key and value out. Start at [`parse`]. Not here: HCL 2, which is
-//! another language, and the meaning of keys.
+//! The crate does no I/O. [`parse`] turns a text into an [`Object`], with the position of every key and value. It does not read HCL 2,
+//! which is a different language, and it does not interpret any key.
 #![doc = include_str!("../README.md")]
 
 mod error; // syntax errors, each with its remedy
@@ -11,7 +11,7 @@ mod merge; // repeated keys
 mod parser; // items from tokens
 mod quoted; // quoted strings and heredocs
 mod tree; // parsed objects and values, with their positions
-mod written; // a text as it is written
+mod written; // the syntax tree, before repeated keys are merged
 
 pub use error::Error;
 pub use go_wording::GoError;

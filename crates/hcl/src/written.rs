@@ -1,4 +1,4 @@
-//! A text as it is written, before repeated keys are merged.
+//! The syntax tree of a text, with its labels, and before repeated keys are merged.
 use crate::tree::{Position, Value};
 
 /// `name = value`, `name { … }` or `name "label" { … }`.
