@@ -3,7 +3,7 @@ mod coordinate; // network coordinates
 #[doc(hidden)]
 pub mod internal; // for the other crates of this workspace
 mod member; // members with their tags and states
-mod server; // servers, as their tags describe them
+mod server; // a server's metadata, parsed from its gossip tags
 
 pub use coordinate::Coordinate;
 pub use member::{Member, MemberChange, Status, Tags, Versions};

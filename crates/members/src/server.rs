@@ -1,4 +1,4 @@
-//! Servers, as their tags describe them.
+//! Parses the gossip tags of a Consul server into its metadata: datacenter, ports, version and features.
 use std::{
     collections::BTreeMap,
     fmt,
