@@ -1,8 +1,8 @@
 //! The local agent's HTTP API.
-mod http2; // connections that carry many requests
+mod http2; // HTTP/2 connections to the agent
 mod pool; // the connections and watches that all users of an agent share
 mod request; // one request, and the meaning of its errors
-mod retries; // pauses after failures, and first reads
+mod retries; // backoff after failed requests, and retries at startup
 mod settings; // the `CONSUL_*` variables
 mod watch; // blocking queries
 

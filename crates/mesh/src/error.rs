@@ -1,4 +1,4 @@
-//! Errors with their remedies.
+//! The crate's errors, which say what failed and how to fix it.
 use std::fmt;
 
 use proconsul_rpc::BuildError;

@@ -1,4 +1,4 @@
-//! A running server, and its stop.
+//! The handle of a running server that is registered in Consul, and its shutdown.
 pub(crate) mod registrar; // keeps the registration and its check current
 
 use std::{

@@ -1,7 +1,7 @@
 //! The local copy of the intentions for one service, which watches keep current.
-mod path; // the readings of a path with escapes
+mod path; // the possible decodings of a percent-encoded path
 pub(crate) mod permission; // the calls that a layer 7 permission selects
-pub(crate) mod policy; // decisions by a list of intentions
+pub(crate) mod policy; // decides whether the intentions allow a call
 #[cfg(test)]
 mod tests;
 

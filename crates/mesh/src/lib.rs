@@ -6,11 +6,11 @@ mod agent; // the local agent's HTTP API
 mod chain; // a service's compiled discovery chain
 mod error; // errors with their remedies
 mod http_client; // plain HTTP, with an instance for each request
-mod identity; // the leaf and the roots, and TLS by them
+mod identity; // the leaf certificate, the CA roots, and TLS configurations
 mod ignored; // warnings of settings that only a sidecar applies
 mod instance; // a registered server, and its check
 mod intentions; // the local copy of a service's intentions
-mod keepalive; // how a client notices a dead host
+mod keepalive; // keepalives that detect a dead host
 mod lookup; // clients that follow a service's instances
 mod mesh; // a service's membership in the mesh
 mod registration; // the settings with which a server is registered

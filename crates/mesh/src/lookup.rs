@@ -1,5 +1,5 @@
 //! Clients that follow the healthy instances of a service.
-mod instances; // from the catalog's entries to addresses and weights
+mod instances; // converts catalog entries to addresses and weights
 mod names; // the names of servers, and their identities
 mod routing; // the servers by splits and failover targets
 pub(crate) mod upstream; // the watches of a discovery chain and of its targets

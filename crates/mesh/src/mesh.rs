@@ -1,4 +1,4 @@
-//! A service's membership in the mesh.
+//! The entry to the mesh: a service's identity, from which its servers and clients are created.
 use std::{fmt, sync::Arc};
 
 use proconsul_rpc::ServerBuilder;

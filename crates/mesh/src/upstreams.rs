@@ -1,4 +1,4 @@
-//! The services that streams and the HTTP client call, each with its routing and its router.
+//! The upstream services of mTLS streams and of the HTTP client. Each is looked up at its first use, and has its own router.
 use std::{
     collections::{HashMap, HashSet},
     sync::{Arc, Weak},

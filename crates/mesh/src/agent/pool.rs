@@ -1,8 +1,8 @@
 //! The connections and the watches that all users of one agent share.
 //!
 //! An agent accepts 200 connections from one address, for all programs of its host, and without [HTTP/2](super::http2) each blocking
-//! query holds one. So equal watches are one, only [`BLOCKING_WATCHES_MAX`] watches of upstreams block, and all other requests take turns
-//! on a few connections.
+//! query holds one. So identical watches share one query, at most [`BLOCKING_WATCHES_MAX`] watches of upstreams use blocking queries, and
+//! all other requests queue for a few connections.
 use std::{
     collections::HashMap,
     sync::{Arc, Weak},

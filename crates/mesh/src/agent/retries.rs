@@ -1,4 +1,4 @@
-//! Pauses after failed requests, and the failures that a start waits out.
+//! Backoff after failed requests to the agent, and retries at startup while the servers are not ready or limit the rate.
 use std::time::Duration;
 
 use proconsul_types::internal::{backoff::pause_after, metric};

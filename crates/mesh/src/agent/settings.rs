@@ -1,4 +1,4 @@
-//! The `CONSUL_*` variables, and connections by them.
+//! Reads the agent's address, token and TLS settings from the `CONSUL_*` variables, and opens connections with them.
 use std::{
     collections::BTreeMap,
     fs, io,

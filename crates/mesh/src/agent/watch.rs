@@ -1,7 +1,8 @@
 //! Watches: one task keeps a resource of the agent current for all its readers.
 //!
-//! The task makes blocking queries. If the [pool](super::pool) has none left for it, it follows the request's signals instead: a few
-//! resources, such as the list of all services, that change whenever this one may have changed. It then reads its resource again.
+//! The task normally makes blocking queries. If the [pool](super::pool) allows no further blocking query, the task watches the request's
+//! *signals* instead. These are a few shared resources, such as the list of all services, that change whenever the watched resource may
+//! have changed. After each such change, the task reads its resource again.
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::select_all};

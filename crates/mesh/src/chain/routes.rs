@@ -1,7 +1,7 @@
 //! The routes of a `service-router`, matched as Envoy matches the routes that the agent gives it.
 //!
-//! A header's value and a regular expression are compared as in intentions. The other rules differ, because a route has
-//! to decide where an intention can deny: paths and queries are matched as sent, and repeated headers are joined.
+//! Header values and regular expressions are compared as in intentions. The other rules differ: an intention can deny an ambiguous
+//! request, but a router must choose a route for it. So paths and queries are matched as they were sent, and repeated headers are joined.
 use std::{borrow::Cow, fmt, sync::Arc};
 
 use proconsul_router::internal::{RequestHead, RouteAction, RouteTable};

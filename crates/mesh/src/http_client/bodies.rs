@@ -1,4 +1,5 @@
-//! A request's body, whose failure is the caller's own, and a response's body, whose end is recorded.
+//! Wrappers for the bodies of requests and responses. A failure of the request's body does not count against the instance, and the end of
+//! the response's body is recorded.
 use std::{
     fmt, io,
     panic::{AssertUnwindSafe, catch_unwind},

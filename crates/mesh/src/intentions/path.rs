@@ -1,8 +1,8 @@
-//! The ways in which a path with percent-escapes can be read.
+//! The possible decodings of a percent-encoded path.
 //!
-//! A handler gets the path as it was sent, and its router may decode it once, twice or in part. So a call is allowed
-//! only if the permissions allow every reading. For example, `/admin%2Fusers` does not escape a denial of `/admin/`,
-//! whereas a permission for `/api/` allows `/api/group%2Fname`.
+//! A handler gets the path as it was sent, and its router may decode it once, twice or in part. So a call is allowed only if the
+//! permissions allow every decoding. For example, `/admin%2Fusers` does not escape a denial of `/admin/`, whereas a permission for
+//! `/api/` allows `/api/group%2Fname`.
 use std::borrow::Cow;
 
 use percent_encoding::percent_decode;

@@ -1,7 +1,7 @@
-//! Decisions by the intentions for one service.
+//! Decides whether the intentions for one service allow a call.
 //!
-//! The servers select and order the intentions, and [`Source`] and [`Effect`] are the rules of the agent's `connect/authorize`. The agent
-//! leaves layer 7 permissions to Envoy, so only those are evaluated by this crate.
+//! The servers select and order the intentions. [`Source`] and [`Effect`] apply the same rules as the agent's `connect/authorize`. The
+//! agent leaves layer 7 permissions to Envoy, so those are the only rules that this crate adds.
 use proconsul_rpc::guard::CallHead;
 use proconsul_types::internal::intention::{Effect, Source};
 use serde::Deserialize;

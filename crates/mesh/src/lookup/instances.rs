@@ -1,4 +1,4 @@
-//! From the catalog's entries to addresses and weights.
+//! Converts the catalog's entries to addresses and weights.
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},

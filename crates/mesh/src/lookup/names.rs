@@ -1,4 +1,4 @@
-//! The names by which a client tells servers apart, and knows whose certificate each has to show.
+//! Gives each server a name by which the client tells it from the others, and looks up the identity that its certificate must have.
 //!
 //! The catalog may list one address under two services of a chain, for example after a port was reused. A connection that
 //! was verified for one of them must carry no call for the other, so the later service gets an alias.

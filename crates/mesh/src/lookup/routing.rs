@@ -1,4 +1,4 @@
-//! The servers of a service by splits and failover targets, in the form that the picker takes. It is pure.
+//! Groups a service's instances by traffic split and failover target, in the form that the load balancer's picker takes. It does no I/O.
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use proconsul_router::internal::{RequestHead, SplitExt};

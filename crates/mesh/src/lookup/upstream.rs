@@ -1,4 +1,4 @@
-//! The watches of a service's discovery chain and of its targets, as one stream of lists of servers.
+//! Watches a service's discovery chain and its targets, and merges the results into one stream of server lists.
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::{pending, poll_fn},

@@ -1,6 +1,6 @@
 //! Finds the ends of HTTP/1 messages and of HTTP/2 frames in the bytes of a client's connection. It is pure, and changes no byte.
 //!
-//! Bytes that it cannot follow make it give up for good, and the connection is then never taken for idle.
+//! If the parser meets bytes that it does not understand, it stops for good, and the connection never counts as idle again.
 
 /// Size of the largest head, or line of a chunked body, that is followed.
 const HEAD_BYTES_MAX: usize = 64 << 10;

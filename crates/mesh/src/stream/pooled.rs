@@ -1,7 +1,7 @@
 //! Takes a connector's connection out of its pool, once its instance no longer gets calls.
 //!
-//! hyper and tonic give a connector no handle to a pooled connection. So the stream tells its client what a server would: an idle HTTP/1
-//! connection ends, and HTTP/2 gets a GOAWAY. Requests in flight finish, and the next request opens a new connection.
+//! hyper and tonic give a connector no handle to a pooled connection. So the stream imitates a server that shuts down: it closes an idle
+//! HTTP/1 connection, and gives an HTTP/2 client a GOAWAY. Requests in flight finish, and the next request opens a new connection.
 use std::{
     io,
     pin::Pin,
