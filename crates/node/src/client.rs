@@ -1,8 +1,8 @@
 //! A client agent: a member of the LAN pool that calls the servers which it finds there.
 mod certificates; // the certificates of the files, and the certificate that the servers issue
-pub(crate) mod defaults; // the defaults that follow the servers
+pub(crate) mod defaults; // default policies that are inherited from the servers
 mod enrollment; // the first certificate, by auto_encrypt or auto_config
-mod renewal; // the later certificates
+mod renewal; // renews the agent's certificate
 mod reports; // coordinates and full syncs
 mod stored; // the file auto-config.json
 

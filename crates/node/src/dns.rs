@@ -1,4 +1,4 @@
-//! The DNS ports, in front of the answerer that the node's gRPC DNS service uses.
+//! The node's DNS ports. They share their query handler with the node's gRPC DNS service.
 use std::{io, net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;

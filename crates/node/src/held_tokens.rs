@@ -1,4 +1,4 @@
-//! Reports the tokens that this node holds to a server, so that `acl token usage` does not take them for unused.
+//! Reports the ACL tokens that this node holds to a server, so that `acl token usage` does not list them as unused.
 use std::{collections::HashSet, time::Duration};
 
 use proconsul_agent::Agent;

@@ -1,4 +1,4 @@
-//! A server or a client agent as the [`Host`] of its agent and its HTTP API.
+//! Implements [`Host`], the trait through which the agent and the HTTP API use their node, for servers and for client agents.
 mod grpc; // unary gRPC calls over an in-memory connection
 mod grpc_retries; // retries of unary gRPC calls
 mod members; // gossip pools

@@ -7,7 +7,7 @@ mod debug_config; // the configuration as `/v1/agent/self` shows it
 mod dns; // the DNS ports
 mod error; // errors of a start and of a reload
 mod held_tokens; // reports the tokens that the node holds
-mod host; // a node as the host of its agent
+mod host; // implements `Host` for servers and client agents
 #[doc(hidden)]
 pub mod internal; // for the other crates of this workspace
 mod node; // a running node: start, reload and stop

@@ -1,5 +1,5 @@
 //! A running node.
-mod anti_entropy_since; // keeps the records of a version without an agent
+mod anti_entropy_since; // protects catalog entries from before the first anti-entropy sync
 mod for_test; // a node on free ports, for the tests of an application
 mod listeners; // the unix sockets of gRPC
 mod reload; // changes of the configuration at run time

@@ -1,4 +1,4 @@
-//! The typed entry of a client agent: calls to the servers, the agent's cache, and tokens resolved at the servers.
+//! The `Backend` of a client agent. It sends calls to the servers, caches replies, and has the servers resolve ACL tokens.
 //!
 //! Start at [`Remote`]. Its backend looks at the query options of each encoded request and chooses one of four paths:
 //!
@@ -9,14 +9,14 @@
 //! | any other blocking query | one query at the servers for all identical local ones |
 //! | everything else | one call through the router |
 //!
-//! Not here: gossip, which tells the [router](Remote::router) of the servers, and the HTTP API.
+//! Gossip and the HTTP API are outside this module. Gossip supplies the [router](Remote::router) with the list of servers.
 mod backend; // the choice of a path for each call
-mod cache; // replies that are kept, and kept current
+mod cache; // the agent's cache
 mod datacenters; // a server's cache of other datacenters
 mod encoded; // requests and replies, read and edited as msgpack
 mod flights; // identical queries that share one call
 mod grpc; // unary calls and subscriptions on the server port
-mod handle; // the handle, which wires the parts
+mod handle; // the handle `Remote`
 mod servers; // calls through the router: limits, errors, outages
 mod settings; // settings
 mod snapshot; // saving and restoring snapshots

@@ -1,4 +1,4 @@
-//! The parts that a server has only when it runs as a whole node.
+//! The parts that a server has only when it runs within a node: its cache of other datacenters' replies, and its background tasks.
 use std::{sync::Arc, time::Duration};
 
 use crate::remote::OtherDatacenters;

@@ -1,4 +1,5 @@
-//! The defaults that a client agent takes from its servers, and the file `acl-default-policy`, in which it saves their ACL default.
+//! The default ACL and intention policies that a client agent inherits from its servers. The ACL default is saved in the file
+//! `acl-default-policy`.
 use std::{
     fs, io,
     path::{Path, PathBuf},

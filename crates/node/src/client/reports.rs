@@ -1,4 +1,5 @@
-//! What a client agent reports to its servers besides its services: its coordinate, and its whole state when a server arrives.
+//! Background tasks of a client agent: it sends its network coordinate at intervals, and requests a full anti-entropy sync when a server
+//! joins or a leader is elected.
 use std::time::Duration;
 
 use crate::remote::Remote;

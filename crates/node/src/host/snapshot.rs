@@ -1,5 +1,5 @@
-//! Snapshots over an in-memory connection that speaks the protocol of type byte 5, so that the server checks and forwards the request
-//! as any other.
+//! Saves and restores snapshots over an in-memory connection. It speaks the server port's snapshot protocol (type byte 5), so the server
+//! authorizes and forwards the request like a remote one.
 use std::{
     io,
     pin::Pin,

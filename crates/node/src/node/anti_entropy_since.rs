@@ -1,8 +1,8 @@
 //! The file `anti-entropy-since`: the Raft index up to which this server ran without an agent.
 //!
-//! A server without an agent keeps the services and checks that clients register on its own node through the catalog. An agent would
-//! remove them at its first start on that data. It therefore leaves alone what was created up to this index.
-//! Without the file, a start takes its current index, which errs on the side of removing less.
+//! A server that runs without an agent does no anti-entropy, so the services and checks that clients register on its node through the
+//! catalog stay there. When the server first starts with an agent, anti-entropy would remove them. The agent therefore skips the records
+//! that were created up to this index. If the file is missing, the current index is used, which errs on the side of removing less.
 use std::{fs, io, path::Path};
 
 use proconsul_os::set_aside;

@@ -1,8 +1,8 @@
-//! The agent's cache: entries that are kept current, and last replies.
+//! The agent's cache. Some entries are refreshed in the background, and the others only hold the last reply to a request.
 //!
 //! Every entry belongs to one token, and to one version of the token's policies. The agent resolves the token before it serves an entry,
 //! so a revoked token or a changed policy takes effect within `acl.token_ttl` and `acl.policy_ttl`, even if the data never changes.
-mod followed; // entries that are kept current, and their readers
+mod followed; // entries that are refreshed in the background
 mod follower; // the task that keeps one entry current
 mod last_replies; // replies that are served until they are too old
 mod store; // a map with limits

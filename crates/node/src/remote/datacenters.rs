@@ -1,4 +1,4 @@
-//! The agent's cache on a server, where it holds the replies of other datacenters only.
+//! The agent's cache when it runs on a server. There it holds only the replies of other datacenters.
 use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;

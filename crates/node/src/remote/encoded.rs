@@ -1,4 +1,4 @@
-//! Requests and replies, read and edited as msgpack, so that the cache is compiled once for all methods.
+//! Reads and edits requests and replies as msgpack bytes, so that the cache is compiled once for all methods.
 use std::{
     hash::{Hash, Hasher},
     sync::LazyLock,

@@ -1,4 +1,4 @@
-//! Identical queries of local callers, which share one call to the servers.
+//! Coalesces the identical queries of local callers into one call to the servers, like Go's `singleflight`.
 use std::{
     collections::HashMap,
     sync::{

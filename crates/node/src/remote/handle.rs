@@ -1,4 +1,4 @@
-//! The handle of a client agent's link to its servers.
+//! The handle `Remote`, which assembles a client agent's router, cache and token resolver.
 use std::{fmt, sync::Arc, time::Duration};
 
 use proconsul_agent::host::{GrpcReply, GrpcRequest, GrpcStatus, SnapshotStream};

@@ -1,4 +1,5 @@
-//! Calls through the router, within the agent's limits, and the knowledge that no server responds.
+//! Sends calls to the servers through the router, within the agent's rate and time limits, and detects outages in which no server
+//! responds.
 use std::{
     sync::{
         Arc,

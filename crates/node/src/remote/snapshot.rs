@@ -1,4 +1,4 @@
-//! The calling side of type byte 5, by which snapshots are saved and restored.
+//! The client of the server port's snapshot protocol (type byte 5), which saves and restores snapshots.
 use std::io;
 
 use proconsul_agent::host::SnapshotStream;

@@ -1,4 +1,5 @@
-//! Token resolution on a client agent, by the resolver that a secondary datacenter uses for the primary one.
+//! Resolves ACL tokens on a client agent. It reuses the resolver with which a secondary datacenter fetches tokens from the primary
+//! datacenter.
 use std::sync::Arc;
 
 use proconsul_backend::{CallError, EncodedBackend, EncodedCall, EncodedReply, ErrorKind, SharedBackend};

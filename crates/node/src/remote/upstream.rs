@@ -1,4 +1,4 @@
-//! The source of the replies that are cached and shared.
+//! The source from which the cache fetches replies: the servers on a client agent, and the other datacenters on a server.
 use std::time::Duration;
 
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Entries that a task keeps current, and their readers.
+//! Cache entries that a background task refreshes, and their readers.
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;

@@ -1,4 +1,5 @@
-//! Replies that nothing keeps current: results of methods that cannot block, and the lookups that DNS falls back on.
+//! Cached replies that are not refreshed in the background: results of methods without blocking queries, and lookups that DNS serves
+//! while no server responds.
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
