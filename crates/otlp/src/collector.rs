@@ -1,4 +1,4 @@
-//! The connection to the collector: one for each batch, by HTTP/1 or gRPC, in clear or with TLS.
+//! The connection to the collector: each batch gets a new one, for HTTP/1 or gRPC, in plaintext or with TLS.
 //!
 //! The exporter's own clients would bring a second version of reqwest and tonic's transport, and install a process-wide TLS provider.
 use std::{sync::Arc, time::Duration};

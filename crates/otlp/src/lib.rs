@@ -6,12 +6,13 @@
 //! # Ok::<(), proconsul_otlp::Error>(())
 //! ```
 //!
-//! Calls only put their spans into a bounded queue. One thread sends them, so a collector that is down or slow costs spans, which the metric
-//! `trace.spans.dropped` counts, and nothing else. Not here: what a span is, and which calls have one.
+//! A call only puts its span into a bounded queue, and a dedicated thread sends the spans. If the collector is down or slow, spans are
+//! dropped and counted in the metric `trace.spans.dropped`, but no call is delayed. Other crates define spans and decide which calls have
+//! one.
 mod collector; // the connection to the collector
 mod environment; // the `OTEL_*` variables
 mod export; // the thread that converts and sends spans
-mod queue; // spans that wait
+mod queue; // the bounded queue of spans
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,5 @@
-//! Spans that wait for the exporter's thread. The SDK's batch processor has the same bounds, but does not tell what it drops.
+//! The bounded queue between calls and the exporter's thread. It replaces the SDK's batch processor, which has the same limits but does
+//! not report the spans that it drops.
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use metrics::Counter;
