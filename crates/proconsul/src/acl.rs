@@ -4,11 +4,11 @@
 mod agent_token; // acl set-agent-token
 mod auth_method; // acl auth-method
 mod binding_rule; // acl binding-rule
-mod expanded; // text of a token with all its rules
+mod expanded; // prints an expanded token
 mod explain; // acl explain
 mod flags; // flags that many subcommands have
 mod grants; // flags for links, identities and templated policies
-mod ids; // whole ids from their first characters
+mod ids; // expands a prefix to a full ID
 mod json; // records as Consul's commands print them in JSON
 mod policy; // acl policy
 mod role; // acl role

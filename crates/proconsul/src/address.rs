@@ -1,4 +1,4 @@
-//! Addresses of servers, as people write them.
+//! Parses the server addresses of the command line, and fills in a default host or port.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

@@ -1,5 +1,5 @@
 //! `proconsul conns`, `streams`, `slow` and `top`: clients of a server's admin listener, which show connections, streams and calls.
-pub(crate) mod human; // numbers and texts for people
+pub(crate) mod human; // formats durations, sizes and untrusted text
 pub(crate) mod listener; // address of the admin listener
 mod lists; // tables of conns, streams and slow
 mod proxies; // proconsul proxies

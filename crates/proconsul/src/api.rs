@@ -3,7 +3,7 @@ mod client; // connections, and the exchange of a request
 mod flags; // Consul's flags and environment variables, and the choice of a transport
 pub(crate) mod methods; // net/rpc methods as requests of the HTTP API
 mod request; // requests, responses and errors
-pub(crate) mod shaped; // JSON of the API, by the shapes of the structures
+pub(crate) mod shaped; // converts between Consul's structures and the API's JSON
 
 use std::pin::Pin;
 

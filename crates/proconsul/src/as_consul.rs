@@ -1,5 +1,5 @@
-//! Behaviour under the name `consul`, which a link gives the binary. Scripts, unit files and test harnesses that were written for
-//! Consul's command then find its version output and its exit codes.
+//! Behaviour when the binary is started through a link named `consul`. It then has Consul's version output and exit codes, which scripts,
+//! unit files and test harnesses rely on.
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
 use clap::{CommandFactory, error::ErrorKind};

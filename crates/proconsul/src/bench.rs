@@ -5,7 +5,7 @@
 mod blocking; // blocking queries, and writes that wake them
 mod cpu; // CPU time and memory of the server's process
 mod events; // subscriptions on one HTTP/2 connection
-mod load; // calls one after another on many streams
+mod load; // closed-loop load on many streams
 mod paced; // reads and writes at fixed rates
 mod report; // the printed table
 mod scenario; // table of scenarios

@@ -1,7 +1,7 @@
 //! The command line. Flags are named like Consul's.
 mod configuration; // files and flags of `server` and `agent`
 mod groups; // the commands in the help, by purpose
-mod words; // command lines as Consul reads them
+mod words; // rewrites arguments from Go's flag syntax
 
 use std::{ffi::OsString, path::PathBuf};
 

@@ -1,4 +1,5 @@
-//! The daily commands, which talk to an agent's HTTP API with Consul's flags, output and exit codes.
+//! The everyday commands, such as `kv`, `catalog` and `lock`. They call an agent's HTTP API, and have Consul's flags, output and exit
+//! codes.
 //!
 //! Source: Consul 1.21.4, behaviour of the commands with the same names. Scripts match on their messages, so an error is printed
 //! without a prefix, and its exit code is 1.
@@ -7,7 +8,7 @@ mod catalog; // catalog
 mod child; // child processes, and signals that stop a command
 mod debug; // debug
 pub(crate) mod envoy; // connect envoy
-mod go_flags; // values as Go reads them
+mod go_flags; // parses argument values as Go does
 mod kv; // kv
 mod lock; // lock
 mod login; // login and logout

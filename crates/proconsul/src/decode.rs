@@ -1,8 +1,8 @@
 //! `proconsul decode`: prints the traffic of a server port from a recording.
 mod body; // content as JSON
 mod filter; // selection of events
-mod line; // an event as a line for people
-mod object; // an event as an object for programs
+mod line; // formats an event as a line of text
+mod object; // formats an event as JSON
 pub(crate) mod protobuf; // messages by their descriptors
 mod secret; // hides tokens and keys
 

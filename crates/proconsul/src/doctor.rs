@@ -1,4 +1,4 @@
-//! `proconsul doctor`: walks every route of a server, pings its gossip ports, and says which check fails, and why.
+//! `proconsul doctor`: probes every route of a server's port, pings its gossip ports, and reports which check fails, and why.
 //!
 //! Probes collect facts, and a pure function turns facts into findings: start at [`diagnose`](diagnose::diagnose). No request
 //! changes anything on the server, see [`facts::Request`].
@@ -8,13 +8,13 @@ mod cluster; // doctor cluster
 mod credentials; // CA, client certificate and key of the command line
 mod diagnose; // from facts to findings
 mod dial; // the connections
-mod facts; // outcomes of the connections, without judgement
+mod facts; // the raw results of the probes
 mod finding; // a problem and its remedy
-mod gossip; // questions to the gossip ports
+mod gossip; // probes of the gossip ports
 mod migrate; // doctor migrate
 mod names; // server.<dc>.<domain>
 mod plan; // list of connections to make
-mod reading; // an outcome's meaning for one route
+mod reading; // interprets the result of one probe
 mod records; // stored policies and JWT providers
 mod report; // table for people, JSON for programs
 

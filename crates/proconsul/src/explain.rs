@@ -2,7 +2,7 @@
 mod entries; // config entries behind the steps
 mod proxy; // proconsul explain proxy
 mod steps; // a chain as a tree
-mod words; // routes and targets in words
+mod words; // describes routes and targets as text
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};

@@ -1,6 +1,6 @@
 //! Gossip commands: `proconsul members`, `servers`, `join`, `leave`, `force-leave`, `keygen`, `keyring`, `event` and `rtt`. Their flags and
 //! output are the same as for Consul's commands with the same names; Consul has no `servers`.
-mod answer; // texts of answers
+mod answer; // formats responses as text
 mod arguments; // command lines, and the requests that they stand for
 mod http; // the same requests over the HTTP API
 mod keyring; // keygen and keyring

@@ -14,7 +14,7 @@ macro_rules! eprintln {
 }
 
 mod acl; // proconsul acl
-mod address; // addresses of servers, as people write them
+mod address; // parses server addresses
 mod admin; // proconsul conns, streams, slow and top
 mod api; // client of the HTTP API
 mod as_consul; // behaviour under the name `consul`

@@ -1,4 +1,4 @@
-//! Return of freed memory from the binary's allocator to the operating system.
+//! Configures the binary's allocator to return freed memory to the operating system, also while the process is idle.
 use std::{ffi::c_long, io, thread, time::Duration};
 
 use mimalloc::sys::{mi_option_allow_thp, mi_option_arena_purge_immediate_size};

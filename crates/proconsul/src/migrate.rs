@@ -1,4 +1,5 @@
-//! `proconsul migrate`: the way back to Consul. The way here needs no command, as a server imports Consul's data when it starts.
+//! `proconsul migrate`: converts a data directory back for Consul. Switching to proconsul needs no command, because a server imports
+//! Consul's data when it starts.
 use std::{io, path::PathBuf};
 
 use anyhow::{Context, Result, bail};

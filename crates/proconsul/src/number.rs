@@ -1,4 +1,4 @@
-//! Numbers on the command line.
+//! Parses the whole numbers of the command line, and checks their ranges.
 use std::{
     fmt::Display,
     num::{IntErrorKind, ParseIntError},

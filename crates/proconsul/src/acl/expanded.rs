@@ -1,4 +1,4 @@
-//! Text of a token with all its rules.
+//! Prints a token in its expanded form, with the rules of all its policies.
 use std::collections::HashMap;
 
 use proconsul_acl::Template;

@@ -1,4 +1,4 @@
-//! Flags for links, identities and templated policies. The server removes duplicates.
+//! Flags that attach policies, identities and templated policies to a token or a role. The server removes duplicates.
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};

@@ -1,4 +1,4 @@
-//! Whole ids from their first characters.
+//! Expands the unique prefix of a record's ID to the full ID, as Consul's commands do.
 use anyhow::{Result, bail, ensure};
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{List, Shared};

@@ -1,4 +1,4 @@
-//! Numbers for people, and texts from peers without control characters.
+//! Formats durations and sizes for display, and replaces the control characters in text that a peer has sent.
 
 /// Most characters of a peer's text in a table.
 pub(super) const WORDS_CHARS_MAX: usize = 60;

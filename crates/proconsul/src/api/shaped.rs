@@ -1,4 +1,4 @@
-//! JSON of the HTTP API, converted by the shapes of the structures that it stands for.
+//! Converts between encoded structures and the JSON of the HTTP API, guided by each structure's `Shape`, its run-time type description.
 use anyhow::Result;
 use proconsul_msgpack::{Shape, Time};
 use proconsul_structs::{

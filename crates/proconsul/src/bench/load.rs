@@ -1,4 +1,4 @@
-//! Calls one after another, on a given number of streams.
+//! Closed-loop load: each of a given number of streams makes its next call when the previous one has returned.
 use std::{
     sync::{
         Arc,

@@ -1,8 +1,8 @@
 //! Rewrites a command line so that clap reads it as Consul's commands do, which use Go's package `flag`.
 //!
-//! In every command a flag has one dash or two, and a switch may be written `-name=false`. In the commands that Consul has too, the
-//! value of a flag may begin with a dash, an empty value stands for an unset variable, and most commands without arguments ignore
-//! them.
+//! In every command a flag has one dash or two, and a switch may be written `-name=false`. In the commands that Consul has too, the value
+//! of a flag may begin with a dash, an empty value stands for an unset variable, and most commands that take no positional arguments
+//! ignore any that are given.
 //!
 //! Source: Consul 1.21.4, behaviour of its commands.
 use std::{

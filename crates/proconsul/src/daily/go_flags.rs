@@ -1,4 +1,4 @@
-//! The forms of values that the daily commands share, as Go reads them.
+//! Parses the argument values that several commands share, such as numbers, `KEY=VALUE` pairs and key paths, as Go does.
 use std::env;
 
 use anyhow::{Result, ensure};

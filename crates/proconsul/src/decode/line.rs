@@ -1,4 +1,4 @@
-//! Events as lines for people.
+//! Formats each decoded event as a line of text.
 use std::{
     fmt::Display,
     io::{self, Write},

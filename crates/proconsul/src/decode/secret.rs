@@ -1,8 +1,8 @@
 //! Hides secrets, so that shared output does not reveal a cluster's keys. `--secrets` shows them.
 //!
-//! The definition of a field says whether it is a secret: a structure's field by its type, and a protobuf message's field by its
-//! option `debug_redact`. So the JSON of a body is walked together with its type. A body of an unknown type shows only the texts that the
-//! known types vouch for, so the secret of a new structure is hidden too.
+//! The definition of a field says whether it is a secret: a structure's field by its type, and a protobuf message's field by its option
+//! `debug_redact`. So the JSON of a body is walked together with its type. In a body of an unknown type, a string is shown only if its
+//! object matches known types and none of them has a secret in that field. So the secrets of a new structure are hidden too.
 mod configured; // the values of configured headers, and the passwords in URLs
 mod known_types; // the fields of all structures and messages
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `proconsul doctor agent`: says why a service of a node is not in the catalog. It changes nothing.
+//! `proconsul doctor agent`: reports why a service of a node is not in the catalog. It changes nothing.
 use anyhow::Result;
 use clap::Args;
 use proconsul_admin::view::{AgentView, RecordView, SyncError, SyncErrorKind};

@@ -1,4 +1,4 @@
-//! Outcomes of probing a server, without judgement.
+//! The raw results of probing a server. The module `diagnose` interprets them.
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 use proconsul_gossip::Reply;

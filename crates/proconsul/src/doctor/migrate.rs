@@ -1,4 +1,4 @@
-//! `proconsul doctor migrate`: says whether the host of a Consul agent can switch to proconsul. It changes nothing.
+//! `proconsul doctor migrate`: reports whether the host of a Consul agent can switch to proconsul. It changes nothing.
 mod checks; // the host's network checks
 mod cluster; // the cluster, as the running agent sees it
 mod data; // the data directory

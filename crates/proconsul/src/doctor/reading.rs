@@ -1,4 +1,4 @@
-//! Meaning of an outcome for one route: reached, refused, or another protocol answered.
+//! Interprets the result of probing one route: it was reached, it was refused, or another protocol responded.
 use proconsul_msgpack::{Decoder, Value};
 use proconsul_netrpc::internal::ResponseHeader;
 use proconsul_yamux::internal::{HEADER_BYTES, Header, Kind};

@@ -1,4 +1,4 @@
-//! Routes and targets in words.
+//! Describes the routes and targets of a discovery chain as text, with their conditions and main settings.
 use std::fmt::Display;
 
 use proconsul_msgpack::GoStr;

@@ -1,4 +1,4 @@
-//! Texts of answers, as Consul's commands print them, and what tables share.
+//! Formats the responses to gossip requests as Consul's commands print them.
 use proconsul_admin::view::GossipAnswer;
 
 use super::keyring::{Shown, listing};

@@ -1,4 +1,4 @@
-//! Peerings as Consul's commands print them. The progress of a stream is our addition.
+//! Peerings as Consul's commands print them. The progress of a stream is proconsul's addition.
 use proconsul_msgpack::Time;
 use proconsul_peering::Report;
 use proconsul_proto::pbpeering::Peering;

@@ -1,6 +1,7 @@
 //! Explanations of replies that are ambiguous by themselves.
 //!
-//! Source: Consul 1.21's endpoints, which return the result of their state machine. It has one only for conditional changes.
+//! Source: Consul 1.21's endpoints, which return the result of the state machine. The state machine has a result only for conditional
+//! changes.
 use serde_json::Value;
 
 /// Explanation of a reply.

@@ -1,4 +1,4 @@
-//! `proconsul rpc` for services that are built with `proconsul-rpc`. Their server gives the schema.
+//! `proconsul rpc` for services that are built with `proconsul-rpc`. The server supplies the schema of its methods.
 mod call; // rpc call, with watches and streams
 mod json; // values between JSON and the wire
 mod packed; // a value with bytes, wide numbers and keys of any type

@@ -1,4 +1,4 @@
-//! Judges the facts about a caller and its upstream. There is no I/O here.
+//! Turns the facts about a caller and its upstream into findings. It does no I/O.
 //!
 //! Envoy's counters only grow, so a failure in them may be long past. They count as evidence only while nothing has ever succeeded.
 mod proxies; // certificates, updates, streams, resources and connections

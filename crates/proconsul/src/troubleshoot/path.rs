@@ -1,4 +1,4 @@
-//! The way of an upstream's traffic through Envoy: a filter chain, perhaps a route configuration, and clusters.
+//! Follows an upstream's traffic through Envoy's configuration: a filter chain, perhaps a route configuration, and clusters.
 //!
 //! An explicit upstream has a listener of its own, named `ID:ADDRESS`. The other upstreams of a transparent proxy share the outbound
 //! listener, where only the names of a filter's statistics and clusters tell which service it leads to.

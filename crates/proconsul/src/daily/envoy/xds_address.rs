@@ -1,4 +1,4 @@
-//! Where Envoy finds the agent's gRPC port, and how it verifies it.
+//! Determines the address at which Envoy reaches the agent's gRPC port, and how Envoy verifies that port's certificate.
 use std::{fs, io, net::IpAddr, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};

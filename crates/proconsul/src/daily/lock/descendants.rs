@@ -1,4 +1,5 @@
-//! The processes that this process has started, directly or not. They are found in `/proc`, so other systems than Linux have none.
+//! The processes that this process has started, directly or not. They are found in `/proc`, so none are found on systems other than
+//! Linux.
 //!
 //! A process group would be simpler, but it would take the terminal from the program, and a process can leave its group.
 use std::{fs, time::Duration};

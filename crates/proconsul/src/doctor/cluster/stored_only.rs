@@ -1,4 +1,4 @@
-//! Fields of config entries that proconsul stores, and gives to no proxy.
+//! Finds the fields of config entries that proconsul stores but does not apply to any proxy.
 use proconsul_state::{Tables, WatchSet};
 use proconsul_structs::{
     __private::entry_fields::{Effect, used_by},

@@ -1,4 +1,5 @@
-//! Findings about the gossip ports. A fault of a port that no flag names is no problem: whoever calls the server may not need gossip.
+//! Findings about the gossip ports. A failure is less severe if no flag names the port, because a program that only calls the server may
+//! not need gossip.
 use proconsul_gossip::Reply;
 
 use super::View;

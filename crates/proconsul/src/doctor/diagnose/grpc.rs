@@ -1,4 +1,5 @@
-//! Findings about the gRPC ports. A port that no flag names may be missing or another service's, which is only noted.
+//! Findings about the gRPC ports. If no flag names a port, it may be disabled or belong to another service, so its failure is only a
+//! note.
 use rustls::AlertDescription as Alert;
 
 use super::View;

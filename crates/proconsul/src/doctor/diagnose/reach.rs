@@ -1,4 +1,4 @@
-//! Finding about the connection itself: nothing answers, or another protocol.
+//! Diagnoses a failure to reach the server port at all: nothing responds there, or the port speaks another protocol.
 use super::View;
 use crate::doctor::{
     facts::Unconnected,

@@ -1,4 +1,4 @@
-//! Messages to send.
+//! Builds the request messages of a gRPC call from JSON.
 use std::{
     io::BufRead,
     pin::Pin,

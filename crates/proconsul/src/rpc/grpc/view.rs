@@ -1,4 +1,4 @@
-//! `proconsul rpc call --view`: the state that the events of a subscription tell of.
+//! `proconsul rpc call --view`: applies the events of a subscription, and shows the resulting state whenever it changes.
 mod picture; // changing text on a terminal
 mod state; // a state as JSON and as a table
 

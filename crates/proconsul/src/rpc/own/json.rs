@@ -1,7 +1,7 @@
 //! Values between JSON and the wire, by their types in a schema.
 //!
-//! The JSON is what `serde_json` writes for the type. Where that has no form, NaN and the infinities are strings, and a key that is no
-//! string is JSON inside a string.
+//! The JSON is what `serde_json` writes for the type, with two additions for values that JSON cannot represent. NaN and the infinities
+//! are strings, and a map key that is not a string is written as JSON inside a string.
 #[cfg(test)]
 mod tests;
 

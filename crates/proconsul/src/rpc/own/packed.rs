@@ -1,4 +1,5 @@
-//! A value between JSON and the wire. Unlike `serde_json::Value` it has bytes, keys of any type, and numbers of every width.
+//! The intermediate value through which JSON is converted to and from the wire. Unlike `serde_json::Value`, it has byte strings, map keys
+//! of any type, and numbers of every width.
 use std::fmt;
 
 use anyhow::{Result, ensure};
