@@ -1,6 +1,6 @@
 //! Admin listeners of a server or a client agent, and the data source behind them.
 mod acl; // ACL tokens on the TCP listener
-mod raft; // admin view of the server's place in its cluster
+mod raft; // the server's Raft state, for the admin listener
 mod tokens; // admin view of the busiest tokens
 mod views; // admin views of connections, streams, calls and routes
 

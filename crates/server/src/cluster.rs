@@ -1,22 +1,22 @@
 //! A server that keeps its data and replicates it.
 mod acl_mismatch; // servers that disagree on `acl.enabled`
-mod apply_thread; // the state machine apart from Raft
-mod chunks; // large entries in pieces
+mod apply_thread; // the thread of the state machine
+mod chunks; // splits large commands into several log entries
 mod config; // configuration
 pub(crate) mod data_dir; // files that keep the wrong server from starting
 mod isolation; // finds out that this server is cut off
 mod leadership; // start and end of the leader tasks
-mod log; // Raft as the log of the services
+mod log; // implements the trait `Log` with Raft
 mod log_age; // age of the oldest entry in the log
-mod lost_leader; // calls for a leader that gossip has lost
-mod machine; // the store as Raft's state machine
-mod membership; // founding, autopilot, leaving
+mod lost_leader; // calls for a leader that gossip reports as gone
+mod machine; // the state store as Raft's state machine
+mod membership; // bootstrapping, autopilot, leaving
 mod node_id; // the node's id on disk
 mod own_node; // this server's node in the catalog
-mod replicated; // Raft on its threads and on the port
-mod runtime; // threads apart from calls
+mod replicated; // starts Raft, and serves its connections
+mod runtime; // runtimes with a dedicated thread
 mod stats; // Status.RaftStats
-mod store_check; // comparison of the servers' stores
+mod store_check; // detects servers whose state stores have diverged
 mod transport; // Raft's connections to other servers
 
 use std::{

@@ -5,13 +5,13 @@
 //!
 //! Source: Consul 1.21.4, `agent/consul/rpc.go`.
 mod abandoned; // writes whose clients have gone
-mod addressed; // a request as it is addressed to another datacenter
-mod audited; // writes in the audit log
+mod addressed; // removes a local token from a forwarded request
+mod audited; // records writes in the audit log
 mod costly; // moves costly calls to the pool
 mod datacenters; // datacenters that this server reaches
 mod grpc; // gRPC calls for other datacenters
 mod leader; // calls for the leader
-mod servers; // other servers, by the router
+mod servers; // the dialler and the routers for calls to other servers
 #[cfg(test)]
 mod tests;
 

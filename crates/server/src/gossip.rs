@@ -1,21 +1,21 @@
-//! Gossip of a server: its pools, and what the leader makes of their members.
+//! A server's gossip pools, and the leader's registration of their members in the catalog.
 mod admin; // requests to the pools through the admin listener
 mod config; // configuration of the pools
 pub(crate) mod discover; // addresses from a command
 mod federation; // gossip to other datacenters through mesh gateways
-mod flood; // servers of this datacenter into the pool of all
-pub(crate) mod gateway; // gossip that comes through mesh gateways
+mod flood; // joins this datacenter's servers to the WAN pool
+pub(crate) mod gateway; // receives gossip through mesh gateways
 pub(crate) mod grace; // planned restarts
-mod join; // joins at the start
+mod join; // `retry_join`
 mod keyring_file; // gossip keys on disk
-mod leader; // members as catalog entries
+mod leader; // registers members in the catalog
 mod locator; // mesh gateways that lead to other datacenters
 mod metrics; // metrics of the pools
-pub(crate) mod point; // network coordinates, converted
+pub(crate) mod point; // converts network coordinates
 mod pools; // start of the pools
-mod routing; // members as servers that calls are forwarded to
+mod routing; // supplies the router with servers from gossip
 mod rumours; // failures that a member may still refute
-mod services; // gossip as methods need it
+mod services; // user events and keyring operations for the handlers
 
 pub(crate) use admin::{AskedPools, leave_and_stop};
 pub use config::{

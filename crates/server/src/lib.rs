@@ -1,6 +1,7 @@
 //! Assembles a server from the protocol, service and state crates. No other library depends on all these crates.
 //!
-//! Start at [`Server::start`]. Other crates hold the command line, configuration files, method handlers and type bytes.
+//! Start at [`Server::start`]. The command line, configuration files, method handlers and the detection of a connection's protocol are in
+//! other crates.
 #![doc = include_str!("../README.md")]
 mod admin; // admin listeners and their data source
 mod advertise; // advertised addresses
@@ -18,16 +19,16 @@ mod grpc_routes; // gRPC connections
 pub mod internal; // for the other crates of this workspace
 mod leader_tasks; // work that only the leader does
 mod local; // access for the agent and the listeners of the same process
-mod mesh_tls; // TLS that follows the mesh's certificate authority
+mod mesh_tls; // keeps TLS up to date with the mesh's CA
 mod methods; // net/rpc methods behind their middleware layers
-pub mod migrate; // a data directory that changes between Consul and proconsul
+pub mod migrate; // converts a data directory between Consul and proconsul
 mod peer_network; // connections to peered clusters
-mod rpc_port; // connections of the server port after route detection
+mod rpc_port; // serves the connections of the server port
 mod secure; // TLS settings, certificate files, generated certificate
 mod server; // start and stop
 mod server_log; // the log of a server, in memory or replicated
 mod setup; // optional parts of a server
-mod side_effects; // records that an entry has changed without naming them
+mod side_effects; // records that a write changes indirectly, for the audit log
 mod snapshots; // type byte 5: save and restore of snapshots
 mod sole_log; // in-memory log of a single server
 mod start_error; // errors of a server's start

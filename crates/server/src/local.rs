@@ -1,5 +1,5 @@
 //! Access to a running server for the agent and the listeners of its own process.
-mod client_backend; // the typed entry behind the limits and metrics of a client's call
+mod client_backend; // applies limits and metrics to calls from the same process
 mod node; // the parts that servers and client agents share
 
 use std::{net::SocketAddr, sync::Arc};

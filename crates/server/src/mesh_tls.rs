@@ -1,4 +1,5 @@
-//! TLS that follows the mesh's certificate authority: its roots for clients, and the server's own leaf. Every server keeps these.
+//! Keeps a server's TLS up to date with the mesh's CA: the roots that verify clients, and the server's own leaf certificate. This runs on
+//! every server, not only on the leader.
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{FutureExt, OptionFuture, join};

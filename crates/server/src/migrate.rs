@@ -1,13 +1,13 @@
-//! A server's data directory that changes between Consul and proconsul.
+//! Converts a server's data directory between Consul and proconsul.
 //!
 //! A server imports Consul's Raft data when it starts. [`inspect`] tells beforehand whether that will work, and [`to_consul`] is the way
 //! back. The files outside `raft/` have the same format in both programs. While the Raft data is proconsul's, a marker keeps Consul from
 //! starting: it is written before the import takes effect, and removed after the export has.
 pub(crate) mod differences; // what Consul will read differently
 pub(crate) mod owner; // the user that Consul runs as
-mod privacy; // Consul's files, closed to other users
+mod privacy; // restricts access to Consul's Raft files
 pub(crate) mod resources; // permissions and free space
-pub(crate) mod voters; // the other servers, asked directly
+pub(crate) mod voters; // queries each voter's status
 
 use std::{
     fs, io,

@@ -1,4 +1,4 @@
-//! Connections of the server port after route detection.
+//! Serves each connection of the server port, once its first byte or its ALPN name has selected a route.
 use std::{
     future::Future,
     pin::Pin,

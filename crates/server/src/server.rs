@@ -1,6 +1,6 @@
 //! Start and stop of a server.
 mod reload; // configuration changes at run time
-pub(crate) mod served; // what a server of this version serves
+pub(crate) mod served; // lists the methods and routes of a server
 mod start; // assembly of a server
 
 use std::{net::SocketAddr, path::Path, pin::pin, sync::Arc, time::Duration};

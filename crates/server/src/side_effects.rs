@@ -1,5 +1,7 @@
-//! Records that an entry has changed without naming them, for the audit log: the services, checks and sessions of a node, the keys that a
-//! session has locked, and the tokens and binding rules of an auth method. Only the state store knows them.
+//! Finds the records that a log entry has changed indirectly, for the audit log.
+//!
+//! These are the services, checks and sessions of a node, the keys that a session has locked, and the tokens and binding rules of an auth
+//! method. The entry does not name them, so only the state store knows them.
 use proconsul_backend::audit::{CallRecord, Targets};
 use proconsul_state::{Change, Changes, Entry, RecordTable};
 use proconsul_structs::session::SessionOp;

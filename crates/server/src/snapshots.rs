@@ -5,7 +5,7 @@
 //! new tables as it arrives; these replace the old ones at the end, all at once or not at all. Packing and unpacking keep a core
 //! busy, so they run on a blocking thread. A bounded channel of pieces connects the thread and the connection.
 
-mod answer; // checks of a request, and error answers
+mod answer; // validates a request, and builds error responses
 mod pipe; // bounded channel between a blocking thread and a connection
 mod relay; // requests for other servers
 mod request; // decoding of a request from a byte stream

@@ -1,6 +1,6 @@
 //! `ACL.TokenUsage`: this server's counts, merged with the counts of every other server in the gossip pools.
 mod file; // the counts across restarts
-mod gaps; // servers that have gone, and restored snapshots
+mod gaps; // periods in which token uses were not counted
 mod held; // tokens that agents and prepared queries hold
 mod merged; // the sum of the servers' replies
 

@@ -1,5 +1,7 @@
-//! Reaping of tombstones. A deleted key leaves one, which keeps the index of its prefix from going back. Blocking queries depend on
-//! that index only as long as they may wait, so tombstones expire.
+//! Reaps expired tombstones.
+//!
+//! A deleted key leaves a tombstone, which keeps the index of its prefix from decreasing. A blocking query depends on that index only for
+//! as long as it may wait, so tombstones can expire.
 use std::{
     collections::VecDeque,
     sync::Arc,

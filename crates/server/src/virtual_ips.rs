@@ -1,4 +1,5 @@
-//! Keeps the virtual IPs of proxies current: by a leader task, and ahead of an entry that would take a proxy's address.
+//! Repairs the proxies whose destination has lost its virtual IP. A leader task does this, and so does a write that could assign the
+//! freed address to another service.
 use std::{
     collections::VecDeque,
     sync::{Arc, Weak},

@@ -1,4 +1,4 @@
-//! Admin view of a server's place in its cluster.
+//! Reports a server's Raft role, its log positions and its peers to the admin listener.
 use std::time::Duration;
 
 use proconsul_admin::view::{PeerView, RaftView, RoutedServerView};

@@ -1,4 +1,5 @@
-//! Large entries in pieces, as go-raftchunking 0.7 writes them: each piece is an entry, whose extensions say which it is.
+//! Splits a large command into several log entries and joins them again, in the format of go-raftchunking 0.7. The `Extensions` field of
+//! each entry identifies its chunk.
 use std::collections::BTreeMap;
 
 use bytes::Bytes;

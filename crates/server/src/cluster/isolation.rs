@@ -1,6 +1,7 @@
-//! Finds out that this server is cut off from a cluster that may have a leader.
+//! Detects that this server is partitioned from the rest of its cluster, which may still have a leader.
 //!
-//! Client agents find that out by asking the other servers. A data plane talks to one server only, so that server has to send it away.
+//! A client agent detects this by asking the other servers. A data plane is connected to one server only, so that server has to
+//! disconnect it.
 use futures_util::future::join_all;
 use proconsul_router::{
     Destination, RouteError,

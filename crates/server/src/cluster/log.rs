@@ -1,4 +1,4 @@
-//! Raft as the log of the services.
+//! Implements the trait `Log`, through which handlers write, by proposing each entry to Raft.
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! What becomes of the calls for a leader that gossip has lost, on net/rpc and on gRPC.
+//! Decides what happens to the net/rpc and gRPC calls for a leader that gossip no longer lists as alive.
 //!
 //! Consul's follower fails all these calls at once, until its Raft forgets that leader after one to three heartbeat timeouts
 //! (`getLeader` in `agent/consul/rpc.go`). proconsul does the same only if no server can handle the call. It forwards the call while the

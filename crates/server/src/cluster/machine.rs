@@ -1,4 +1,4 @@
-//! The store as Raft's state machine.
+//! Adapts the state store to Raft's state machine interface.
 use std::{
     any::Any,
     io,

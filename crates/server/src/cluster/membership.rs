@@ -1,8 +1,8 @@
 //! Membership of the cluster: bootstrapping, and servers that join and leave. [`Autopilot`] makes the decisions.
 mod bootstrap; // `bootstrap_expect`
-mod consensus; // answers for operators
+mod consensus; // implements `Consensus` for the Operator methods
 mod lead; // the leader's changes of the configuration
-mod mixed; // restraint among Consul servers
+mod mixed; // limits on voting and leading in a cluster with Consul servers
 mod observe; // facts for autopilot
 
 use std::{

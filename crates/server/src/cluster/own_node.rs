@@ -1,4 +1,5 @@
-//! This server's node in the catalog. The leader registers what gossip tells; the rest is the server's own to report, as an agent's.
+//! Keeps this server's node up to date in the catalog. The leader registers what it learns from gossip. The server reports its metadata,
+//! tagged addresses and coordinate itself, as an agent does.
 use std::{sync::Arc, time::Duration};
 
 use proconsul_backend::{Backend, CallError, Origin};

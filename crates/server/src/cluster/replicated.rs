@@ -1,4 +1,4 @@
-//! Raft on dedicated threads, and its share of the server port.
+//! Starts Raft on dedicated threads, serves its connections on the server port, and reserves file descriptors for it.
 use std::{io, net::SocketAddr, sync::Arc};
 
 use proconsul_mux::{Reason, driver::Accepted, internal::Reserve};

@@ -1,4 +1,4 @@
-//! Threads apart from those that answer calls.
+//! Runtimes with a dedicated thread, so that Raft and the accept loop never wait behind clients' calls, and metrics of their saturation.
 use std::{
     io,
     sync::LazyLock,

@@ -1,4 +1,5 @@
-//! `Status.RaftStats` of a server in a cluster. With an argument that Consul ignores, it answers a checksum of the store instead.
+//! The handler of `Status.RaftStats` on a server in a cluster. With an extra argument, which Consul ignores, it returns a checksum of the
+//! state store instead.
 use std::sync::Arc;
 
 use proconsul_msgpack::{DecodeError, Wire, from_slice};

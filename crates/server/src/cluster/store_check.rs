@@ -1,6 +1,7 @@
-//! Comparison of the servers' stores. Raft never notices stores that differ at the same index.
+//! Detects servers whose state stores have diverged. Raft itself never notices that two stores differ at the same index.
 //!
-//! Each server keeps its tables at the last barrier for a while. The leader appends one now and then, and asks for their checksums.
+//! The leader appends a barrier entry at intervals. Each server keeps its tables as of the last barrier for a while, and the leader
+//! compares their checksums.
 use std::{io, sync::Arc, time::Duration};
 
 use futures_util::{

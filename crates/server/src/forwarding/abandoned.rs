@@ -1,4 +1,4 @@
-//! Lets a forwarded write run to its end after its client has gone, unless it could overwrite that client's next write.
+//! Lets a forwarded write finish after its client has disconnected, unless it could overwrite that client's next write.
 use std::{
     pin::Pin,
     sync::Arc,

@@ -1,4 +1,4 @@
-//! A request as it is addressed to another datacenter.
+//! Removes a local token from an encoded request, before the request is forwarded to another datacenter.
 use proconsul_msgpack::{
     from_slice,
     internal::{decoding_request, without_defaults_and},

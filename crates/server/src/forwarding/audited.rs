@@ -1,4 +1,5 @@
-//! Writes on the server port in the audit log. Every server that a write passes logs it, also one that only forwards it.
+//! Records the writes that arrive on the server port in the audit log. Every server on a write's path logs it, even if it only forwards
+//! it.
 use proconsul_backend::audit::{Auditor, CallRecord, Request};
 use proconsul_netrpc::{Answer, Call, Fault, HandlerFuture, Reply, encoded};
 use proconsul_trace::internal::error_type;

@@ -1,7 +1,7 @@
-//! Starts a call in its connection's turn, and moves it to the pool if it is costly.
+//! Starts a call in its connection's task, and restarts it on the thread pool if it turns out to be costly.
 //!
-//! This is in front of forwarding, which reads a request too, and behind the layers, so that a call that starts again is counted and
-//! rate-limited once.
+//! This step comes before forwarding, because forwarding reads the request too. It comes after the middleware layers, so that a restarted
+//! call is counted and rate-limited only once.
 use bytes::Bytes;
 use proconsul_backend::audit::in_current_call;
 use proconsul_budget::{LARGE_REQUEST_BYTES, Reservation, Work};

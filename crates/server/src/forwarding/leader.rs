@@ -1,10 +1,10 @@
-//! Calls for the leader. Their picker has one server at a time: the leader that this server knows, which may become this server itself.
+//! Forwards calls to the leader. The picker offers one server at a time: the currently known leader, which may become this server itself.
 //!
 //! The waits, retries and hedged requests are the same for net/rpc and gRPC. A [`LeaderTransport`] makes one attempt.
 mod channels; // gRPC connections to the leader
 mod grpc; // attempts of a gRPC call
 mod netrpc; // attempts of a net/rpc call
-mod write_order; // writes that were given up before an election
+mod write_order; // keeps writes in order across an election
 
 use std::{future::pending, net::SocketAddr, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Other servers, by the router.
+//! The dialler and the routers through which a server calls other servers.
 use std::{
     future::pending,
     net::{IpAddr, SocketAddr},

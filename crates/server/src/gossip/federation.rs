@@ -1,4 +1,4 @@
-//! Gossip to the servers of other datacenters through mesh gateways.
+//! Sends gossip to the servers of other datacenters through mesh gateways.
 //!
 //! Source: Consul 1.21.4, `agent/consul/wanfed`.
 use std::{collections::HashMap, io, net::IpAddr, sync::Arc, time::Duration};

@@ -1,4 +1,5 @@
-//! Servers of this datacenter into the pool of all datacenters: a server that joins one pool is in both soon.
+//! Joins the servers of the LAN pool to the WAN pool, like Consul's flood join. So a server that joins the LAN pool is soon a member of
+//! both pools.
 use std::{collections::BTreeSet, time::Duration};
 
 use proconsul_gossip::{

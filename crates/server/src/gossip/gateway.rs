@@ -1,4 +1,4 @@
-//! Gossip of other datacenters that comes through mesh gateways, on the server port.
+//! Receives the gossip of other datacenters, which mesh gateways deliver to the server port.
 use std::{io, net::SocketAddr, time::Duration};
 
 use proconsul_gossip::Pool;

@@ -1,6 +1,7 @@
 //! A planned restart: a node announces that it will be back, and the leader holds back its critical `serfHealth` until then.
 //!
-//! The announcement is a gossip tag, which Consul's members ignore. The node's next start has no such tag, so a crash is never covered.
+//! The announcement is a gossip tag, which Consul's members ignore. The node's next start has no such tag, so a later crash gets no grace
+//! period.
 use std::{
     collections::HashMap,
     net::SocketAddr,

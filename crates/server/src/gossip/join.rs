@@ -1,4 +1,4 @@
-//! Joins at the start: the members that the configuration names, again and again until one answers.
+//! `retry_join`: at startup, tries to join the configured members until one of them responds.
 use std::sync::Arc;
 
 use proconsul_gossip::Pool;

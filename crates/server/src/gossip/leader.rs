@@ -1,4 +1,4 @@
-//! The leader's part: members of the datacenter's pool are nodes in the catalog.
+//! The leader task that keeps the catalog's nodes in step with the members of the LAN pool.
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use proconsul_gossip::{Event, Member, MemberChange, Pool, Status, consul::NEW_LEADER_EVENT, internal::PoolInternals};

@@ -1,4 +1,4 @@
-//! Network coordinates of the pools, as the catalog and its methods have them.
+//! Converts a gossip member's network coordinate to the type that the catalog stores.
 use proconsul_gossip::Coordinate;
 use proconsul_structs::coordinate::Point;
 

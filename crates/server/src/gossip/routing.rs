@@ -1,4 +1,4 @@
-//! Members of the gossip pools as servers that calls are forwarded to.
+//! Supplies the router with the servers of the gossip pools, so that calls can be forwarded to them.
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;

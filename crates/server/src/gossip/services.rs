@@ -1,4 +1,4 @@
-//! Gossip as the methods `Internal.EventFire` and `Internal.KeyringOperation` need it.
+//! Gives the handlers of `Internal.EventFire` and `Internal.KeyringOperation` access to the gossip pools.
 use std::{collections::BTreeMap, future::ready, sync::Arc, time::Duration};
 
 use bytes::Bytes;

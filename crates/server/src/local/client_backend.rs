@@ -1,4 +1,5 @@
-//! The typed entry behind the limits and metrics of a client's call.
+//! The backend through which the agent and the HTTP API call their own server. It applies the same limits and metrics as a remote call
+//! gets.
 //!
 //! Consul's agent calls its own server through the same net/rpc interceptors as a remote client, after a separate limiter
 //! (`limits.rpc_rate`). HTTP callers therefore share the buckets of `limits.request_limits` with all other clients.

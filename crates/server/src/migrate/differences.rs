@@ -1,7 +1,7 @@
-//! What Consul 1.21 will read differently after the way back.
+//! Finds the data that Consul 1.21 would drop or reject after a migration back to Consul.
 //!
-//! Consul drops the fields that it does not know, so for those the final state counts. It stops at a kind of record that it does not
-//! know, so for those the snapshot and every later entry count, even if the record was deleted since.
+//! Consul drops the fields that it does not know, so only the final state is searched for those. An unknown type of record stops Consul,
+//! even if the record was deleted later. So the snapshot and every later log entry are searched for those.
 use std::{collections::BTreeSet, fmt, fs, io, path::Path, sync::Arc};
 
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-//! Closes Consul's Raft files to other users.
+//! Removes other users' access to Consul's Raft files.
 //!
 //! Consul creates `raft/` with mode 0755, and its log and snapshots with 0644. They hold every secret, and outlast the import: the log is
 //! set aside, and the imported snapshot is a hard link to Consul's file.

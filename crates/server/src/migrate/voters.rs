@@ -1,4 +1,4 @@
-//! Asks the voters themselves, over the connections that a server would make. Autopilot's view of them is seconds old.
+//! Queries each voter's status directly, over the connections that a server would make, because autopilot's view is seconds old.
 use std::{error::Error, time::Duration};
 
 use futures_util::future::join_all;

@@ -1,4 +1,4 @@
-//! What a server of this version serves, for the commands that list it.
+//! Lists the methods and routes that a server of this version serves, for the commands that print them.
 use std::sync::Arc;
 
 use proconsul_grpc::{Deps, Surfaces};

@@ -1,5 +1,5 @@
-//! Checks of a snapshot request, and error answers. Texts are Consul's: `agent/consul/snapshot_endpoint.go`, golden groups `routing`
-//! and `acl`.
+//! Validates and authorizes a snapshot request, and builds the error responses. Their texts are Consul's: see
+//! `agent/consul/snapshot_endpoint.go`, and the golden groups `routing` and `acl`.
 use std::net::SocketAddr;
 
 use proconsul_msgpack::GoStr;

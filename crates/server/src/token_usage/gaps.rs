@@ -1,4 +1,5 @@
-//! Events after which the counts lack uses: a server goes with its counts or counts too little, or a snapshot is restored.
+//! Tracks the events that make the usage counts incomplete: a server disappears with its counts, a server misses uses, or a snapshot is
+//! restored.
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;

@@ -1,4 +1,5 @@
-//! Tokens that are needed although they make no call: the token of a healthy service is next used when its check fails.
+//! Tracks the tokens that agents and prepared queries hold. Such a token is needed even if it makes no call: for example, the token of a
+//! healthy service is next used when its check fails.
 use std::{
     collections::{BTreeSet, HashMap},
     sync::Arc,

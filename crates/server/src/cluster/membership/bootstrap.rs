@@ -1,6 +1,7 @@
-//! `bootstrap_expect`: servers without data found a cluster together.
+//! `bootstrap_expect`: servers without data wait for each other, and then bootstrap a cluster together.
 //!
-//! Source: Consul 1.21.4, `server_serf.go`. Consul gives up on a server that does not say whether it has a cluster. This one waits.
+//! Source: Consul 1.21.4, `server_serf.go`. If another server does not report whether it already belongs to a cluster, Consul gives up,
+//! whereas proconsul keeps waiting.
 use futures_util::future::join_all;
 use proconsul_raft::{Configuration, Server};
 use proconsul_services::autopilot::{Member, Presence};

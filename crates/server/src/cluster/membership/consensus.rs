@@ -1,4 +1,4 @@
-//! Answers for operators.
+//! Implements the trait `Consensus`, through which operators list and remove servers, read autopilot's state, and transfer leadership.
 use std::{future::pending, sync::Arc};
 
 use proconsul_netrpc::Fault;

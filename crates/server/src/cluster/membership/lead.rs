@@ -1,4 +1,4 @@
-//! The leader's changes of the configuration.
+//! The changes that the leader makes to Raft's configuration.
 use std::sync::Arc;
 
 use proconsul_gossip::consul::wan_name;

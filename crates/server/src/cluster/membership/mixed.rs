@@ -1,8 +1,10 @@
-//! Restraint among Consul servers: no vote if the operator wants none, and no leadership without the leader tasks that the cluster uses,
-//! or over servers of a newer Consul.
+//! Limits this server's role in a cluster that also has Consul servers.
 //!
-//! The autopilot of Consul's community edition promotes every healthy non-voter, whatever its tags. A server that refuses
-//! `Status.RaftStats` is never healthy.
+//! The server stays a non-voter if the operator has configured that. It declines leadership if it lacks leader tasks that the cluster
+//! uses, or if other servers run a newer Consul.
+//!
+//! The autopilot of Consul's community edition promotes every healthy non-voter, whatever its tags. To stay a non-voter, this server
+//! therefore refuses `Status.RaftStats`, so that it never counts as healthy.
 use std::sync::atomic::Ordering::Relaxed;
 
 use proconsul_raft::{Server, View, internal::write_durably, storage::FileSystem};

@@ -1,7 +1,7 @@
 //! The attempts of a gRPC call for the leader.
 //!
-//! Unlike a net/rpc call, it is held even if gossip has lost a quorum, because Consul's gRPC clients retry the error of
-//! a lost leader for about as long.
+//! Unlike a net/rpc call, a gRPC call keeps waiting for a leader even if gossip shows too few live voters for a quorum. Consul's gRPC
+//! clients would retry the error of a lost leader for about as long.
 use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;

@@ -1,4 +1,5 @@
-//! Keeps a write that was given up on its way to one leader from arriving after the writes to the next leader.
+//! Keeps writes in order across an election: a write that was abandoned on its way to the old leader must not arrive after later writes
+//! to the new leader.
 use std::{future::pending, net::SocketAddr};
 
 use super::Forwarder;
