@@ -1,18 +1,18 @@
-//! ACL: access control. Tokens have permissions by policies and roles; auth methods and binding rules give tokens to those who can
-//! prove who they are.
+//! Access control: tokens get their permissions from policies and roles. Auth methods and binding rules issue tokens to callers that
+//! prove their identity.
 //!
-//! For each noun there is the record itself, the requests and replies of its methods, and what the leader writes to the log.
-//! Requests name a datacenter; the log's entries do not.
+//! Each kind of record comes with the requests and replies of its methods, and with the Raft log entries that the leader writes. Requests
+//! name a datacenter, and log entries do not.
 
 mod auth_method; // auth methods, which check proofs of identity
 mod authorize; // checks of a token's permissions by a server
-mod binding_rule; // links that a token gets by a proof of identity
-mod identity; // permissions of services and nodes, without a policy of their own
-mod login; // login by a proof of identity, and logout
+mod binding_rule; // binding rules, which grant permissions at a login
+mod identity; // links, service and node identities, and templated policies
+mod login; // login and logout
 mod policy; // named sets of rules
-mod replication; // copies of another datacenter's records
+mod replication; // the status of ACL replication
 mod role; // named sets of policies and identities
-mod token; // tokens, by which callers are known
+mod token; // tokens, which identify callers
 
 pub use auth_method::{
     AclAuthMethod, AclAuthMethodBatchDeleteRequest, AclAuthMethodBatchSetRequest, AclAuthMethodDeleteRequest,

@@ -1,6 +1,6 @@
-//! AutoConfig: a first configuration for agents that have none. Its request and reply are protobuf within one raw value.
+//! AutoConfig: the initial configuration of an agent. Its request and its reply are each a protobuf message inside one msgpack raw value.
 //!
-//! Only the datacenter of a request is read: a server that gives no configurations needs nothing else.
+//! This module decodes only a request's datacenter, which is all that a server needs if it does not serve auto-config.
 use std::fmt;
 
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Conditions of queries on nodes and services. Filter expressions are elsewhere.
+//! Selects nodes and service instances by a query's metadata, tags and health. Filter expressions are in the module `filter`.
 use std::collections::BTreeMap;
 
 use proconsul_msgpack::GoStr;

@@ -1,4 +1,4 @@
-//! ConnectCA: the authority that signs certificates; and AutoEncrypt, which asks it on behalf of agents without one.
+//! ConnectCA, the mesh's certificate authority, and AutoEncrypt, through which an agent without a certificate gets one from that CA.
 
 mod certificate; // requests to sign certificates, and signed ones
 mod roots; // trusted roots, and the configuration of the authority

@@ -1,4 +1,4 @@
-//! Coordinate: positions of nodes on the network.
+//! Coordinate: the network coordinates of nodes, which estimate round-trip times.
 
 use proconsul_msgpack::{GoStr, Wire};
 

@@ -1,4 +1,4 @@
-//! DiscoveryChain: targets behind a service's name, with routers, splitters and resolvers taken into account.
+//! DiscoveryChain: a service's routers, splitters and resolvers, compiled into a graph that leads to its targets.
 
 use proconsul_msgpack::{GoStr, Wire};
 

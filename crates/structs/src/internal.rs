@@ -1,9 +1,10 @@
-//! Internal: requests of agents for people and for the mesh; dumps of the catalog, events, and the keys of gossip.
+//! Consul's `Internal` service, which agents call for the UI, for operators and for the mesh: dumps of the catalog, user events, the
+//! gossip keyring and virtual IPs.
 
-mod dump; // the catalog in larger pieces
+mod dump; // dumps of nodes and services
 mod event; // events
 mod keyring; // keys that gossip is encrypted with
-mod virtual_ip; // addresses by which the mesh reaches services
+mod virtual_ip; // virtual IPs of services
 
 pub use dump::{
     CatalogSummary, HealthSummary, IndexedNodeDump, IndexedNodesWithGateways, IndexedServiceDump, NodeInfo,

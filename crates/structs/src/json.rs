@@ -1,8 +1,9 @@
-//! Structures as JSON, checked against their shape, for types that are known only when the program runs.
+//! Converts structures between msgpack and JSON, when their type is known only at run time. The JSON is checked against the type's
+//! `Shape`, which describes its fields.
 //!
-//! Two forms. [`Form::Wire`] is Go's names and numbers: durations are nanoseconds. [`Form::Cli`] is what Consul's HTTP
-//! interface and its command line show: durations have units, numbers that stand for something are its name, and every config entry
-//! has its `Kind`. Common to both:
+//! There are two forms. [`Form::Wire`] has Go's names and numbers, so durations are nanoseconds. [`Form::Cli`] is what Consul's HTTP API
+//! and command line show: durations have units, enumerated numbers appear by name, and every config entry has its `Kind`. Both forms
+//! follow this table:
 //!
 //! | on the wire | in JSON |
 //! |---|---|
@@ -14,19 +15,19 @@
 //! | NaN and the infinities | `"NaN"`, `"Infinity"`, `"-Infinity"`; where there is no type `{"$float": "NaN"}` |
 //! | a map without a type that has several values for a key, or looks like one of these markers | `{"$map": [[key, value]]}` |
 //!
-//! Written to the wire: what is left out, or `null` where nil cannot be, is the zero value. What the wire had as a byte string
-//! or an extension where there is no type becomes a raw, as in [`proconsul_msgpack::Value`].
+//! When JSON is converted to the wire, a missing field gets its zero value, and so does `null` for a type that cannot be nil. In an
+//! untyped value, a byte string or an extension of the original message becomes a msgpack raw, as in [`proconsul_msgpack::Value`].
 
-mod any; // values without a type
-mod describe; // descriptions of types, as data for people
-mod error; // faults in JSON, and their places
-mod example; // JSON to edit
-mod forms; // names and scalars by form
-mod node; // a value ready to be written
+mod any; // untyped values
+mod describe; // descriptions of types, for display
+mod error; // errors in JSON, with their positions
+mod example; // example JSON for a type
+mod forms; // field names and scalars in each JSON form
+mod node; // a validated value, before it is encoded
 mod payload; // JSON of Consul's HTTP API
-mod read; // JSON to the wire
+mod read; // converts JSON to msgpack
 mod sequence; // config entries in the messages that carry them
-mod write; // the wire to JSON
+mod write; // converts msgpack to JSON
 pub(crate) mod zero; // zero values, for fields that are left out
 
 use proconsul_msgpack::{DecodeError, Decoder, Shape, Shaped, from_slice, internal::decoding_leniently, to_vec};

@@ -1,29 +1,29 @@
 //! The method table, and a type per method.
 //!
-//! [`METHODS`] is the truth about every net/rpc method of Consul. A handler is registered for a [`Method`], a marker type
-//! that ties a row to the types of its request and reply: without a row it does not compile.
+//! [`METHODS`] has one row for each net/rpc method of Consul. A handler is registered for a [`Method`], a marker type that ties a row to
+//! its request and reply types. So a handler without a row does not compile.
 
 mod draft; // builder of a row
 mod table; // the rows, and nothing else
 
-pub mod acl; // tokens and their rights
-pub mod auto_config; // a first configuration for an agent, over byte 7
-pub mod auto_encrypt; // a first certificate for an agent, over byte 7
+pub mod acl; // ACL methods
+pub mod auto_config; // an agent's initial configuration
+pub mod auto_encrypt; // an agent's initial certificate
 pub mod catalog; // nodes and services
 pub mod config_entry; // settings of the mesh
 pub mod connect_ca; // the authority of the mesh
-pub mod coordinate; // positions of nodes on the network
-pub mod discovery_chain; // targets behind a service's name
+pub mod coordinate; // network coordinates
+pub mod discovery_chain; // compiled discovery chains
 pub mod federation_state; // mesh gateways of each datacenter
 pub mod health; // checks
 pub mod intention; // allowed and denied calls between services
-pub mod internal; // requests of agents for people and for the mesh
+pub mod internal; // methods that agents call for the UI, operators and the mesh
 pub mod kvs; // keys and values
-pub mod operator; // consensus and the autopilot
-pub mod prepared_query; // stored questions
-pub mod session; // claims on keys
+pub mod operator; // Raft, autopilot and usage counts
+pub mod prepared_query; // prepared queries
+pub mod session; // sessions, which lock keys
 pub mod status; // leader, peers, liveness
-pub mod txn; // operations together
+pub mod txn; // transactions
 
 use proconsul_msgpack::Shape;
 use proconsul_types::{MethodRow, internal::same_text};

@@ -1,4 +1,4 @@
-//! Structures that are one raw value on the wire, which holds their encoding.
+//! Structures that are encoded twice: on the wire, a msgpack raw value contains the structure's own encoding.
 
 use std::ops::{Deref, DerefMut};
 

@@ -1,4 +1,4 @@
-//! Numbers with names.
+//! The macro that declares a numeric enumeration. Unknown numbers from a newer peer are preserved.
 
 /// Declares a number whose members have names. One that is not among them is kept as it came. Zero is the default.
 macro_rules! number_set {

@@ -1,4 +1,4 @@
-//! Operator: consensus, the autopilot that looks after it, and counts of what the cluster holds.
+//! Operator: Raft's configuration, autopilot, and the cluster's usage counts.
 
 mod autopilot; // configuration of the autopilot, and health of the servers
 mod usage; // counts of services and nodes

@@ -1,4 +1,4 @@
-//! Peerings with other clusters, and second-generation resources: protobuf in the raft log and in snapshots.
+//! Cluster peerings, and the resources of Consul's v2 API. The Raft log and snapshots store both as protobuf.
 
 use crate::protobuf::proto_messages;
 

@@ -1,4 +1,4 @@
-//! PreparedQuery: questions about services, stored under a name, with the failover for when no instance is healthy.
+//! PreparedQuery: stored searches for a service's instances, with failover if no instance is healthy.
 
 use proconsul_msgpack::{GoStr, Wire};
 

@@ -1,6 +1,6 @@
-//! Protobuf messages where Consul's codec or its raft log carries them: their bytes, with the message's name.
+//! Protobuf messages inside msgpack or in the Raft log. Each is kept as bytes, in a type that knows the message's name.
 //!
-//! Nothing here reads a message: that is for whoever has its definition, by [`ProtoMessage::FULL_NAME`].
+//! This crate does not decode the messages. A caller that has their definitions finds the right one by [`ProtoMessage::FULL_NAME`].
 
 use std::fmt;
 

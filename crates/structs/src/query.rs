@@ -1,4 +1,4 @@
-//! Common options and facts of reads and writes.
+//! The options that most requests embed, such as the token and the consistency mode, and the `QueryMeta` that most replies embed.
 
 use proconsul_msgpack::{GoStr, Wire};
 

@@ -1,7 +1,7 @@
 //! Raft indexes and message types.
 
-mod chunking; // entries in pieces
-mod payload; // payloads behind a type byte
+mod chunking; // chunks of large log entries
+mod payload; // the payload of each message type
 
 use proconsul_msgpack::{GoStr, Wire};
 use thiserror::Error;

@@ -1,4 +1,4 @@
-//! Every structure by the name that Consul has for it: for tools and tests that know a type only when they run.
+//! Finds a structure by its name in Consul, for tools and tests that choose a type at run time.
 //!
 //! Names are those of [`crate::METHODS`] (`arg` and `reply`) and of the raft log's payloads. One file per part of the crate.
 

@@ -1,4 +1,4 @@
-//! Common interface of requests and replies.
+//! Traits for the fields that many requests and replies share, such as the datacenter, the token and the query options.
 
 use proconsul_msgpack::GoStr;
 

@@ -1,7 +1,7 @@
 //! Services on nodes.
 
 mod ports; // named ports
-mod validate; // checks of a service as such
+mod validate; // validates a service definition
 
 use proconsul_msgpack::{GoStr, Wire};
 

@@ -1,4 +1,5 @@
-//! Session: claims on keys that end with the health of their holder.
+//! Session: sessions, which hold locks on keys. A session is invalidated when its node is deregistered, or one of its health checks turns
+//! critical.
 
 use proconsul_msgpack::{GoStr, Wire};
 

@@ -1,4 +1,4 @@
-//! Records that many replies share.
+//! Reference-counted records, so that replies can contain the state store's records without copying them.
 
 use std::{ops::Deref, sync::Arc};
 

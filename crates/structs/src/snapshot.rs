@@ -1,4 +1,4 @@
-//! Snapshots over byte 5: one request, one answer, each followed by a stream.
+//! The messages of the snapshot protocol (type byte 5): one request and one response, each followed by a stream of bytes.
 
 use proconsul_msgpack::{GoStr, Wire};
 

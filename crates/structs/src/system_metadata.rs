@@ -1,4 +1,4 @@
-//! Notes of the servers for themselves: texts by key, which survive them.
+//! System metadata: key-value pairs that the servers replicate and store for their own use.
 
 use proconsul_msgpack::{GoStr, Wire};
 

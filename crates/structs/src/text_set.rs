@@ -1,4 +1,4 @@
-//! Closed sets of words that stay open to unknown ones.
+//! The macro that declares an enum whose values are strings on the wire. Unknown strings from a newer peer are preserved.
 
 /// Declares an enum whose members are words on the wire. A word that is not among them is kept as it came, so that it can be
 /// named in an error or passed on unchanged. The default is what the empty word means.

@@ -1,4 +1,4 @@
-//! Txn: several operations that take place together or not at all.
+//! Txn: transactions, whose operations are applied atomically.
 
 use proconsul_msgpack::{GoStr, Wire};
 
@@ -15,7 +15,7 @@ use crate::{
     text_set::text_set,
 };
 
-mod ops; // the steps of a request
+mod ops; // decodes a request's operations, up to their limit
 
 /// Maximum number of steps of a transaction. Consul's HTTP API takes no more than 128, and its RPC system any number; a step of
 /// one byte is a few dozen in memory, so that some bound is needed where they are read.

@@ -1,4 +1,4 @@
-//! Binding rules: links that a token gets by a proof of identity.
+//! Binding rules, which decide the roles, policies and identities of the token that a login creates.
 
 use proconsul_msgpack::{GoStr, Wire};
 

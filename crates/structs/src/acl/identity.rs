@@ -1,4 +1,4 @@
-//! Links to policies and roles, and permissions of services and nodes.
+//! What a token or a role can be granted: links to policies and roles, service and node identities, and templated policies.
 
 use proconsul_msgpack::{GoStr, Wire};
 

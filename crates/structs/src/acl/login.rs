@@ -1,4 +1,4 @@
-//! Login and logout: a token for a proof of identity, and its end.
+//! Login, which exchanges a proof of identity for a token, and logout, which deletes that token.
 
 use proconsul_msgpack::{GoStr, Wire};
 

@@ -1,4 +1,4 @@
-//! Copies of another datacenter's records.
+//! The status of ACL replication from the primary datacenter.
 
 use proconsul_msgpack::{GoStr, Time, Wire};
 

@@ -1,4 +1,4 @@
-//! Tokens, by which callers are known.
+//! ACL tokens, which identify callers.
 
 use bytes::Bytes;
 use proconsul_msgpack::{GoStr, Time, Wire};

@@ -1,4 +1,4 @@
-//! `api-gateway` and `bound-api-gateway`: listeners of a gateway from outside into the mesh, and what is bound to them.
+//! `api-gateway` and `bound-api-gateway`: the listeners of an API gateway, and the routes and certificates that are bound to them.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 

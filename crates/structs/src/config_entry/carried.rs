@@ -1,7 +1,7 @@
-//! Requests and replies with entries. Those that hold entries are one raw value on the wire: first the kind, so that the reader
-//! knows what the entry is, then the message.
+//! Requests and replies for config entries. A message that contains entries is one msgpack raw value on the wire. It begins with the
+//! kind, so that the reader knows the entry's type.
 
-mod raw; // encoding of that raw value
+mod raw; // the encoding of messages that contain entries
 
 use proconsul_msgpack::{GoStr, Wire};
 

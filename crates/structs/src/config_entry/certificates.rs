@@ -1,4 +1,4 @@
-//! `inline-certificate` and `file-system-certificate`: certificates that API gateways show.
+//! `inline-certificate` and `file-system-certificate`: certificates that API gateways present.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 

@@ -1,4 +1,5 @@
-//! `exported-services` and `sameness-group`: services that other clusters may see, and clusters that stand for each other.
+//! `exported-services`, which lists the services that other clusters may use, and `sameness-group`, which lists the clusters whose
+//! services of the same name are interchangeable.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 

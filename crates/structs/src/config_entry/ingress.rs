@@ -1,4 +1,4 @@
-//! `ingress-gateway`: services that a gateway from outside into the mesh offers.
+//! `ingress-gateway`: the services that an ingress gateway offers to clients outside the mesh.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 

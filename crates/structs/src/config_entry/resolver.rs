@@ -1,4 +1,4 @@
-//! `service-resolver`: instances behind a service's name.
+//! `service-resolver`: which instances serve a service's name, with subsets, redirects and failover.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 

@@ -1,4 +1,4 @@
-//! `service-splitter`: shares of the requests to a service.
+//! `service-splitter`: splits the requests to a service by weight.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 

@@ -1,4 +1,4 @@
-//! Status of an entry that refers to others: kept by the servers, for people to read.
+//! The status of an API gateway or a route, as a list of conditions. The servers write it, and operators read it.
 
 use proconsul_msgpack::{GoStr, Rest, Time, Wire};
 

@@ -1,4 +1,4 @@
-//! `terminating-gateway`: services outside the mesh that a gateway leads to.
+//! `terminating-gateway`: the services outside the mesh that are reached through a terminating gateway.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 

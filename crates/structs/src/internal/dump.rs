@@ -1,4 +1,4 @@
-//! The catalog in larger pieces.
+//! Dumps of the catalog: nodes with all their services and checks, and service instances with their gateways.
 
 use proconsul_msgpack::{GoStr, Wire};
 

@@ -1,4 +1,4 @@
-//! Addresses by which the mesh reaches services, whatever their instances' are.
+//! Virtual IPs, by which the mesh reaches a service regardless of its instances' addresses.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,4 @@
-//! Values without a type.
+//! Converts untyped values, which are `interface{}` in Go, to and from JSON.
 
 use std::collections::BTreeSet;
 

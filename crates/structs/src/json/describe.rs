@@ -1,4 +1,4 @@
-//! Descriptions of types, as data for people.
+//! Describes the fields of a type, as data that a tool can display.
 
 use proconsul_msgpack::{Shape, StructShape};
 use serde_json::Value;

@@ -1,4 +1,4 @@
-//! Faults in JSON, and their places.
+//! Errors in the JSON, each with its position in the value.
 
 use std::fmt;
 

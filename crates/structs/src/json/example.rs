@@ -1,4 +1,4 @@
-//! JSON to edit: every field with a value of its kind.
+//! Generates example JSON for a type, with a placeholder in every field, which a user can edit into a request.
 
 use proconsul_msgpack::{OneOf, Shape, StructShape};
 use serde_json::{Map, Value, json};

@@ -1,4 +1,4 @@
-//! Names and scalars by form.
+//! Converts field names and scalar values to and from each of the two JSON forms.
 
 use proconsul_msgpack::{
     StructShape,

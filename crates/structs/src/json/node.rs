@@ -1,4 +1,4 @@
-//! A value ready to be written.
+//! A value that has been read from JSON and validated, and can be encoded as msgpack.
 
 use proconsul_msgpack::{EncodeError, to_vec};
 use serde::{Serialize, Serializer};

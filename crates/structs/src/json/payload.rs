@@ -1,7 +1,7 @@
-//! Payloads of Consul's HTTP API, made to what [`super::Json::to_wire`] takes.
+//! Normalizes a request body of Consul's HTTP API to the strict JSON that [`super::Json::to_wire`] takes.
 //!
-//! Source: `encoding/json`, which compares names without their case; `UnmarshalJSON` of Consul's structures; and mapstructure for
-//! config entries, which makes numbers of texts and lists of single values.
+//! Source: `encoding/json`, which matches names case-insensitively; `UnmarshalJSON` of Consul's structures; and, for config entries,
+//! mapstructure, which converts strings to numbers and single values to lists.
 
 use std::collections::BTreeSet;
 

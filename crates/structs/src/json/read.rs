@@ -1,4 +1,4 @@
-//! JSON to the wire, strictly: what is not understood is refused, with its place.
+//! Converts JSON to msgpack. Anything that does not fit the type is an error, which gives its position.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Config entries and what carries them: raws that hold several values one after another.
+//! Converts config entries and the messages that contain them. On the wire, each is a msgpack raw value that holds several values in
+//! sequence.
 
 use proconsul_msgpack::{DecodeError, Decoder, GoStr, Layout, OneOf, Shape, StructShape};
 use serde_json::{Map, Value};

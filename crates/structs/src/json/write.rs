@@ -1,4 +1,5 @@
-//! The wire to JSON: a shape as a serde seed, so that bytes are read exactly as the structures themselves read them.
+//! Converts msgpack to JSON. The type's shape acts as a serde `DeserializeSeed`, so the bytes are read exactly as the structure itself
+//! reads them.
 
 use std::{collections::BTreeMap, fmt};
 

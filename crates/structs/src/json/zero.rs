@@ -1,4 +1,4 @@
-//! The value of what is left out: Go's zero value.
+//! Go's zero values, which fill the fields that the JSON omits.
 
 use proconsul_msgpack::{Shape, StructShape, Time};
 

@@ -1,4 +1,4 @@
-//! Tokens and their permissions.
+//! Methods of the service `ACL`: tokens, policies, roles and logins.
 
 use proconsul_msgpack::GoStr;
 

@@ -1,4 +1,4 @@
-//! A first configuration for an agent, over byte 7.
+//! The method that gives an agent its initial configuration. It is served on type byte 7, which needs no client certificate.
 
 use super::methods;
 use crate::auto_config::{AutoConfigRequest, AutoConfigResponse};

@@ -1,4 +1,4 @@
-//! A first certificate for an agent, over byte 7.
+//! The method that gives an agent its initial certificate. It is served on type byte 7, which needs no client certificate.
 
 use super::methods;
 use crate::connect_ca::{CaSignRequest, SignedResponse};

@@ -1,4 +1,4 @@
-//! Positions of nodes on the network.
+//! The network coordinates of nodes.
 
 use super::methods;
 use crate::{

@@ -1,4 +1,4 @@
-//! Targets behind a service's name.
+//! A service's compiled discovery chain: its routers, splitters and resolvers.
 
 use super::methods;
 use crate::discovery_chain::{DiscoveryChainRequest, DiscoveryChainResponse};

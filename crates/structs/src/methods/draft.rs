@@ -1,4 +1,4 @@
-//! Builder of a table row: a kind with its defaults, then only what is out of the ordinary.
+//! The builder of a row of the method table. Each kind of method has defaults, so a row states only how it differs from them.
 
 use proconsul_types::{AnsweredBy, Category, Listener, MethodRow, Operation, Options};
 

@@ -1,4 +1,4 @@
-//! Requests of agents for people and for the mesh.
+//! Methods that agents call for the UI, for operators and for the mesh.
 
 use super::methods;
 use crate::{

@@ -1,4 +1,4 @@
-//! Consensus, the autopilot, and counts of what the cluster holds.
+//! Raft's configuration, autopilot, and the cluster's usage counts.
 
 use super::methods;
 use crate::{

@@ -1,4 +1,4 @@
-//! Questions about services, stored under a name.
+//! Prepared queries: stored searches for the instances of a service.
 
 use proconsul_msgpack::GoStr;
 

@@ -1,4 +1,4 @@
-//! Claims on keys that end with their holder.
+//! Sessions, which hold locks on keys.
 
 use proconsul_msgpack::GoStr;
 

@@ -1,7 +1,8 @@
 //! The table, and nothing else: one row per method, sorted by name.
 //!
-//! Read a row as: kind (`query`, `write`, or `plain` for one without options), name, category, request and reply; then what
-//! is out of the ordinary for that kind. Source: Consul 1.21.4, compared row by row with `tests/golden/wire/netrpc.json`.
+//! A row gives the method's kind (`query`, `write`, or `plain` for a method without options), its name, its category, and its request and
+//! reply types. The calls that follow override the defaults of that kind. Source: Consul 1.21.4, compared row by row with
+//! `tests/golden/wire/netrpc.json`.
 
 use proconsul_types::{
     AnsweredBy::{Datacenter, Everyone},

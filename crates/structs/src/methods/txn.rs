@@ -1,4 +1,4 @@
-//! Operations that take place together or not at all.
+//! Transactions: several operations that are applied atomically.
 
 use super::methods;
 use crate::txn::{TxnReadRequest, TxnReadResponse, TxnRequest, TxnResponse};

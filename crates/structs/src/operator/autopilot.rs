@@ -1,4 +1,4 @@
-//! The autopilot: it watches the servers, and takes care of those that are dead.
+//! Autopilot, which tracks the health of the servers and removes dead ones: its configuration and its state.
 
 use proconsul_msgpack::{GoStr, Time, Value, Wire};
 

@@ -1,4 +1,4 @@
-//! Entries too large for one piece of the raft log: they are written in pieces, each with its position.
+//! Chunks of a command that is too large for one Raft log entry. Each chunk records its position in the command.
 
 use std::collections::BTreeMap;
 

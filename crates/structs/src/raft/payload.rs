@@ -1,4 +1,4 @@
-//! Payloads behind a type byte, in the log and in snapshots: one table each.
+//! The payload that follows each message type byte. One table covers log entries, and another covers snapshot records.
 
 use proconsul_msgpack::EncodeError;
 use serde::Serialize;

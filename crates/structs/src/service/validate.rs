@@ -1,4 +1,4 @@
-//! Checks of a service as such, before anything else is looked at.
+//! Validates a service definition by itself, as Consul does before it checks names and permissions.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! The steps of a request: as many as may be taken, and one more to tell that there are too many.
+//! Decodes the operations of a transaction. At most one more than the limit is kept, which is enough to detect that there are too many.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Encoding of the raw value that such a message is on the wire: several values one after another.
+//! Encodes a message that contains config entries: one msgpack raw value, which holds several values in sequence.
 
 use std::{fmt, marker::PhantomData};
 
