@@ -1,4 +1,4 @@
-//! Metrics as text for people: a line for each series, sorted by name and labels.
+//! Metrics as plain text: a line for each series, sorted by name and labels.
 use std::fmt::{self, Write as _};
 
 use metrics::Key;

@@ -1,7 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod audit; // the files of the audit log
-mod dump; // text for people
+mod dump; // metrics as plain text
 mod exposition; // Prometheus's text format
 #[doc(hidden)]
 pub mod internal; // for the other crates of this workspace

@@ -1,4 +1,4 @@
-//! Published names of metrics: go-metrics' prefix, host name and prefix filter.
+//! Derives a metric's published name as go-metrics does: it adds the prefix and the host name, and applies the prefix filter.
 use crate::MetricsSettings;
 
 /// Metric that Consul blocks unless the filter allows it by name, because it has a series for every method.

@@ -1,7 +1,7 @@
 //! Recent samples: the difference between the present totals and a mark, a copy of the totals some time ago.
 //!
-//! Marks are set by readings, so that they cost nothing while nobody reads. The first reading, or one after a long time, returns
-//! all samples since the last mark.
+//! A mark is set only when the metrics are read, so marks cost nothing while nobody reads. The first reading, or a reading after a long
+//! pause, therefore returns all samples since the last mark.
 use std::{
     collections::HashMap,
     time::{Duration, Instant},
