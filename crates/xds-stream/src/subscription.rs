@@ -1,4 +1,5 @@
-//! What a proxy wants, has and was last sent of one resource type.
+//! The state of one resource type on a stream: what the proxy has subscribed to, which versions it has accepted, and what it was last
+//! sent.
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
