@@ -38,7 +38,7 @@ mod anti_entropy; // the task that syncs the local state to the catalog
 mod central; // follows the central settings of proxies
 mod commit; // saves and applies a change, and runs its checks
 mod precheck; // authorizes the names of a registration
-pub(crate) mod report; // how far the services have reached the catalog
+pub(crate) mod report; // reports the sync state of each service
 mod requests; // the changes that clients request
 mod restart; // keeps the status of checks over a restart
 #[cfg(test)]

@@ -14,7 +14,7 @@ mod spec; // definition of a check, and its kind
 pub(crate) mod status_index; // checks by service and status
 #[cfg(test)]
 mod tests;
-mod thresholds; // successes and failures in a row
+mod thresholds; // delays a change of status until several results agree
 mod ttl; // expiry of a TTL check
 
 pub use rehearsal::{Rehearsal, Rehearsed, rehearse};

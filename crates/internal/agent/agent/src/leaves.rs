@@ -1,8 +1,8 @@
 //! Leaf certificates of services, and their renewal.
 //!
-//! The private key is made here and never leaves the agent except in the response to its client. A leaf is renewed by the requests
-//! for it: by one that finds it due, or by a blocking query that waits until it is due. While the CA is unreachable, they get the
-//! leaf that is held, until it expires.
+//! The private key is made here and never leaves the agent except in the response to its client. Requests drive the renewal: a request
+//! renews a leaf that is due, and a blocking query waits until the leaf is due and then renews it. While the CA is unreachable, requests
+//! get the cached leaf until it expires.
 mod cache; // leaves by token, datacenter and service
 mod expiry; // metrics of expiry and failed renewals
 mod key; // the PEM form of a private key

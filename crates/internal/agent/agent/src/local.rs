@@ -1,6 +1,6 @@
 //! The node's services and checks as clients see them, and how they differ from the catalog.
 //!
-//! Pure: changes, results of checks and the time go in; catalog writes come out ([`sync`]).
+//! This module does no I/O. It takes changes, check results and the current time, and returns the writes for the catalog ([`sync`]).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ use crate::{
 };
 
 mod compare; // finds the differences between the catalog and the local state
-pub(crate) mod pacing; // when to sync
+pub(crate) mod pacing; // schedules full syncs
 pub(crate) mod sync; // the catalog writes that remove the differences
 #[cfg(test)]
 mod tests;

@@ -3,8 +3,8 @@
 //! A partial sync writes what has changed locally, and runs after each change. A full sync first reads the catalog, and so also repairs
 //! what others have changed there. Only this task writes, so the writes of a record reach the catalog in order.
 //!
-//! The records of different tokens are written side by side, and a token that has exceeded its rate is left out for a while. The servers
-//! hold each refusal back, so writing in turn would let one limited token delay the checks of all others.
+//! The records of different tokens are written concurrently, and a token that has exceeded its rate limit is skipped for a while. The
+//! servers delay each rate-limit error, so with sequential writes, one limited token would delay the checks of all other tokens.
 
 use std::{
     collections::{HashMap, HashSet},

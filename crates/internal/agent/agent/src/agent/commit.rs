@@ -1,4 +1,4 @@
-//! Saves and applies a change of the registrations, runs its checks, and takes their results.
+//! Saves and applies a change of the registrations, starts its checks, and receives their results.
 
 use std::{
     sync::{Arc, Weak},

@@ -1,4 +1,4 @@
-//! Authorizes the names of a registration, before its central settings are read.
+//! Checks that the token may write the names in a registration, before the service's central settings are read.
 
 use std::time::Duration;
 

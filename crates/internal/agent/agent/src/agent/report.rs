@@ -1,4 +1,4 @@
-//! Reports how far the node's services have reached the catalog, and what holds them up.
+//! Reports whether each of the node's services is in sync with the catalog and, if it is not, why.
 use std::{
     collections::{BTreeMap, VecDeque},
     time::{Duration, Instant},

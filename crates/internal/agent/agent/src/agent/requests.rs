@@ -1,7 +1,7 @@
 //! The changes that clients request.
 //!
-//! Each is authorised under the lock that orders all changes, is in `data_dir` when it succeeds, and has been offered to the catalog. As
-//! in Consul, a failure to reach the catalog is no error: anti-entropy repeats the write.
+//! Each change is authorised under the lock that orders all changes. When it returns successfully, it is saved in `data_dir`, and the
+//! agent has tried to write it to the catalog. As in Consul, a failure to reach the catalog is no error: anti-entropy repeats the write.
 //!
 //! A change that cannot be saved returns an error, but is in effect, and is saved when the disk recovers: a failing disk must not keep a
 //! node in service. The exception is the registration of a service, which then changes nothing.

@@ -4,8 +4,9 @@
 //! if that is recent, and runs at once. A check without a saved status, as after a switch from Consul, runs at once too, and the first
 //! sync with the catalog waits a moment for its result.
 //!
-//! A status is as old as the result that gave it, however often it is saved and restored. Once it is too old, the check begins as
-//! critical, also if its definition has an initial status. So restarts cannot keep a service passing whose check never finishes.
+//! The age of a status is counted from the check's run that produced it, however often the status is saved and restored. If the status is
+//! too old, the check starts as critical, even if its definition has an initial status. So restarts cannot keep a service passing whose
+//! check never finishes.
 use std::{collections::BTreeSet, time::Duration};
 
 use proconsul_msgpack::GoStr;

@@ -1,4 +1,5 @@
-//! Successes and failures in a row.
+//! Delays the change of a check's status until enough consecutive results agree, as `success_before_passing` and the failure thresholds
+//! require.
 use proconsul_structs::check::CheckType;
 
 use super::Status;

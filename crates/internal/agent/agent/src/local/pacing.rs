@@ -1,4 +1,4 @@
-//! When to compare the local state with the catalog. The intervals are Consul's.
+//! Schedules the full syncs of anti-entropy, at Consul's intervals.
 //!
 //! Each delay has a random part that grows with the logarithm of the cluster's size, so that the servers' load grows slowly and nodes
 //! that started together do not sync together.

@@ -1,4 +1,4 @@
-//! Keeps the end of an output.
+//! Keeps the last bytes of an output, such as a script's, and counts its total length.
 use std::collections::VecDeque;
 
 /// The last bytes of an output, and its total length.

@@ -1,4 +1,4 @@
-//! Keeps a damaged check file from making a service pass, as a service without its check would.
+//! Replaces a check whose file is damaged by a critical check. Otherwise its service would lose the check, and count as passing.
 //!
 //! The name of a file is the hash of its check's ID, and most IDs follow from the ID of the service. So the IDs that the loaded services
 //! could have are hashed, to find the owner of a damaged file.
