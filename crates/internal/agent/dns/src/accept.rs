@@ -1,4 +1,5 @@
-//! The checks of a DNS port before a query is answered. They are the same as in the Go library that Consul uses.
+//! Decides whether a message on a DNS port is answered, rejected with an error code, or ignored. The rules are the same as in
+//! `miekg/dns`, which Consul uses.
 use crate::{
     Request,
     record::{Code, bits},

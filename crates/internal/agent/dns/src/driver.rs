@@ -1,4 +1,4 @@
-//! The part of DNS that waits: lookups through a [`Backend`](proconsul_backend::Backend), recursors, and the ports.
+//! The asynchronous part of DNS: lookups through a [`Backend`](proconsul_backend::Backend), recursors, and the ports.
 mod answerer; // from a query to its response, for the ports and for gRPC
 mod datagrams; // a UDP socket that responds from the address that was asked
 mod exchange; // one query to another DNS server

@@ -1,4 +1,4 @@
-//! Options of a message: EDNS, and the client's network (ECS) that a resolver passes on.
+//! The EDNS options of a message, including the client subnet (ECS) that a resolver forwards.
 use std::net::IpAddr;
 
 use crate::Unreadable;

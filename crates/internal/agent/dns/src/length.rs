@@ -1,4 +1,4 @@
-//! Length of a message before it is written, as Go's library computes it: answers are truncated by it.
+//! Computes a message's length before it is encoded, as `miekg/dns` does. This length decides where a response is truncated.
 //!
 //! It equals the length of the written message, except that texts count with their escapes.
 use std::collections::HashSet;

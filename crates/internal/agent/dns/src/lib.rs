@@ -1,10 +1,10 @@
 #![doc = include_str!("../README.md")]
-mod accept; // messages that a port rejects unanswered or with an error code
+mod accept; // rejects invalid messages before they are answered
 mod addresses; // addresses and weights of nodes and services
 mod catalog; // trait and types of catalog lookups
 #[cfg(feature = "tokio")]
 pub mod driver; // lookups through a backend, recursors, and the ports
-mod edns; // options of a message
+mod edns; // EDNS options
 mod length; // length of a message before it is written
 mod listener_settings; // addresses, recursors and consistency
 mod name; // domain names as text

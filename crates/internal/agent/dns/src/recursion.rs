@@ -1,7 +1,7 @@
 //! Messages to and from recursors.
 //!
 //! A client's query goes to a recursor as it came, and the recursor's response comes back as it is, so every record type and option
-//! passes. Only the id changes, to a random one: a client must not know what a forged response would need.
+//! passes. Only the message ID is replaced by a random one, so that a client cannot forge the recursor's response.
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use crate::{

@@ -1,4 +1,4 @@
-//! From a query to its response, for the DNS ports and for gRPC.
+//! Resolves a query to its response, for the DNS ports and for gRPC.
 use std::{
     fmt,
     net::SocketAddr,

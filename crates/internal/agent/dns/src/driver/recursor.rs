@@ -1,4 +1,4 @@
-//! One recursor over one transport: its slots, and the probes that its [`Liveness`] asks for.
+//! Queries one recursor over one transport. It limits the queries in flight, and sends the probes that its [`Liveness`] asks for.
 use std::{
     io,
     net::SocketAddr,

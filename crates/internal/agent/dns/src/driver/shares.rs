@@ -1,8 +1,8 @@
-//! Decides which query loses its slot when too many wait. Pure: the only clock is the order of arrival.
+//! Decides which query is dropped when too many are waiting. It needs no clock, because it measures age by the order of arrival.
 //!
-//! A fixed share for each destination would not do, because clients can invent destinations, and any number of them can be silent at
-//! once. So every query is admitted, and a limit that is exceeded costs the destination whose queries have waited longest in sum. That
-//! destination loses its newest query, so its older queries still finish if it is only slow.
+//! A fixed share for each destination would not work, because clients can invent destinations, and any number of them can be unresponsive
+//! at once. So every query is admitted. When that exceeds the limit, a query is dropped from the destination whose queries have the
+//! highest total waiting time. That destination loses its newest query, so its older queries still finish if it is only slow.
 //!
 //! For example, 1,024 queries wait for a silent datacenter. A local query displaces the newest of them. A further query for the silent
 //! datacenter is itself the newest, and is rejected.

@@ -1,7 +1,8 @@
 //! Slots of the queries that wait, divided by [`Shares`].
 //!
-//! A port owns the slots, but only the lookups know what a query waits for, and that changes when the query follows a CNAME. Between
-//! the two stands any implementation of [`Respond`](super::Respond), so the query's [`Waiter`] travels in a task-local variable.
+//! A port owns the slots, but only the lookups know what a query waits for, and that changes when the query follows a CNAME. The port
+//! reaches the lookups through an arbitrary implementation of [`Respond`](super::Respond), so the query's [`Waiter`] travels in a
+//! task-local variable.
 use std::{net::IpAddr, sync::Arc};
 
 use parking_lot::Mutex;
