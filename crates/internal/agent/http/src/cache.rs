@@ -1,9 +1,8 @@
 //! Cache status of `?cached` queries.
 //!
-//! A server has the state store at hand, so it caches no results of its own datacenter:
-//! a `?cached` query is a stale read with the caller's own token. Clients
-//! still look at `X-Cache`, so the queries seen recently are remembered by a hash, and a repeated one is reported as a hit. On a
-//! client agent, and for other datacenters, the report of the backend's cache replaces that status.
+//! A server reads its state store directly, so it caches no results of its own datacenter: a `?cached` query is a stale read with the
+//! caller's own token. Clients still look at `X-Cache`, so the queries seen recently are remembered by a hash, and a repeated one is
+//! reported as a hit. On a client agent, and for other datacenters, the report of the backend's cache replaces that status.
 use std::{
     collections::HashSet,
     hash::{BuildHasher, Hash, RandomState},

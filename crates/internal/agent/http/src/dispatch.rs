@@ -1,10 +1,10 @@
-//! From a request whose head has been read to its response: routing, access rules, the handler, logging and encoding.
+//! Handles a request whose head has been read: routing, access rules, the handler, logging and encoding.
 mod audit; // a request in the audit log
 mod body; // the body of a response, as hyper takes it
 mod gzip; // compresses responses
 mod log; // the log lines of a request
 mod profiles; // profiles of CPU time and memory
-mod router; // finds the rows of a path
+mod router; // finds the routes of a path
 mod trace; // the span of a request
 mod ui; // the files of the web UI
 mod url; // paths and queries as Go reads them

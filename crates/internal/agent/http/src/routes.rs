@@ -20,7 +20,7 @@ mod newer; // routes of Consul 2.0 and 2.1
 mod operator; // Raft, autopilot, the gossip keyring and usage
 pub(crate) mod peering; // cluster peering
 mod query; // prepared queries
-mod read; // the driver of most reads
+mod read; // the shared handler of most reads
 mod resource; // resources, under `/api/`
 mod session; // sessions
 mod snapshot; // snapshots

@@ -1,7 +1,7 @@
 //! Keeps a token that exceeds `limits.token_limits` from using up the connections of its address.
 //!
-//! A server holds each refusal back, so at a steady 1,000 requests a second the token would occupy 200 connections. While the address has
-//! many connections open, the agent therefore repeats the servers' last refusal at once, and passes only a few requests on.
+//! A server delays each rate-limit error, so at a steady 1,000 requests a second the token would occupy 200 connections. While the
+//! address has many connections open, the agent therefore returns the servers' last error at once, and forwards only a few requests.
 use std::{
     collections::HashMap,
     hash::{BuildHasher, Hash, RandomState},

@@ -1,5 +1,5 @@
-//! Finds the rows of a path, by the rules of Go's `ServeMux`: the longest pattern wins, and a pattern that ends in a slash matches
-//! every path below it.
+//! Finds the rows of the route table for a path, by the rules of Go's `ServeMux`: the longest pattern wins, and a pattern that ends in a
+//! slash matches every path below it.
 use std::{collections::BTreeMap, sync::OnceLock, time::Duration};
 
 use http::Method;

@@ -1,4 +1,5 @@
-//! The span of a request, by OpenTelemetry's conventions for HTTP. It has the route's template in place of the path, which has keys in it.
+//! The span of a request, by OpenTelemetry's conventions for HTTP. It has the route's template in place of the path, because a path may
+//! contain KV keys.
 use std::{future::poll_fn, task::Poll};
 
 use http::{HeaderName, Method};

@@ -1,8 +1,8 @@
 //! Cancels the call of a write whose client has given up, if it could overwrite a later one.
 //!
-//! Servers hold a write for seconds while they have no leader or are over a rate limit. A client that gives up meanwhile goes on to its
-//! next write, which the held one would then overwrite. But a client may also close its side right after its request, and still read
-//! the response or rely on the write. TCP does not tell these two apart, so the time of the close decides.
+//! Servers delay a write for seconds while they have no leader or are over a rate limit. A client that gives up meanwhile may send its
+//! next write, which the delayed write would then overwrite. But a client may also close its side right after its request, and still read
+//! the response or rely on the write. The two cases look the same in TCP, so they are told apart by how soon the client closes.
 use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
 
 use futures_util::FutureExt;

@@ -1,5 +1,5 @@
 //! Routes of the services of this agent, and maintenance modes.
-mod content; // a value with the JSON and the content hash that Go gives it
+mod content; // builds a value's JSON and `ContentHash` as Go does
 mod health; // the aggregated health of local services
 mod view; // a service as these routes show it
 

@@ -1,4 +1,4 @@
-//! One driver for the reads of keys, sessions, the catalog, health, coordinates, prepared queries and the UI.
+//! The shared handler for the reads of keys, sessions, the catalog, health, coordinates, prepared queries and the UI.
 //!
 //! A route prepares a [`Read`] without waiting, and [`serve`] runs it. So a parked blocking query holds its encoded request and little
 //! else, and the future is compiled once for all of these routes.

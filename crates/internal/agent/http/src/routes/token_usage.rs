@@ -1,4 +1,5 @@
-//! The use of each token: the servers' counts, joined with the list of tokens, and what the counts cannot tell.
+//! Reports the use of each token. It joins the servers' counts with the list of tokens, and adds the reasons why a token that seems
+//! unused may still be in use.
 use std::{
     collections::{HashMap, HashSet},
     time::{Duration, SystemTime},

@@ -1,4 +1,4 @@
-//! A value with the JSON and the content hash that Go gives it.
+//! Builds a value's JSON and its `ContentHash` exactly as Consul's Go code does.
 //!
 //! Clients may keep a `ContentHash` across a change from Consul to proconsul, so it is the same number: mitchellh/hashstructure over the
 //! structures of Go's API package. The hash covers the names of types and fields, and fields that the JSON omits.
