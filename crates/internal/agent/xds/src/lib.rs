@@ -1,6 +1,6 @@
 //! Envoy's configuration service. Start at [`Xds`], or at [`stream::DeltaStream`] for the protocol alone.
 //!
-//! Not here: the state store, forwarding, ports and TLS.
+//! The state store, forwarding, ports and TLS belong to other crates.
 mod extensions; // the built-in Envoy extensions
 mod needs; // watches the data that a proxy needs
 pub mod stream; // the delta protocol, and its gRPC service

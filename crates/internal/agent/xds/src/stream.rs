@@ -1,8 +1,8 @@
 //! Delta ADS: Envoy's incremental protocol for all resource types on one stream.
 //!
-//! [`DeltaStream`] is the protocol as a pure state machine, for any control plane: [`Resources`] and requests in, responses out. It
-//! stands in `proconsul-xds-stream`, which needs nothing else of this workspace.
-//! [`Xds`] drives it over gRPC with the configuration of Consul's service mesh.
+//! [`DeltaStream`] is the protocol as a pure state machine, for any control plane: [`Resources`] and requests in, responses out. It is
+//! defined in `proconsul-xds-stream`, which needs nothing else of this workspace. [`Xds`] drives it over gRPC with the configuration of
+//! Consul's service mesh.
 mod capacity; // the limit of streams, and the pace of updates
 mod framing; // gRPC's message prefixes
 mod record; // what is reported about a stream

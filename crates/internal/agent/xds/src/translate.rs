@@ -10,7 +10,7 @@ mod chains; // clusters, endpoints and routes of a discovery chain
 pub(crate) mod clusters; // clusters and their settings
 mod connection_age; // the age at which callers' connections are drained
 mod context; // what applies to all resources of a proxy
-pub(crate) mod deprecated; // the successors of fields that Envoy has deprecated
+pub(crate) mod deprecated; // replaces the fields that Envoy has deprecated
 pub(crate) mod endpoints; // load assignments
 mod gateways; // the four kinds of gateways
 mod hatches; // resources that users write in Envoy's own JSON

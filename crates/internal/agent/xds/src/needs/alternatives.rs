@@ -1,4 +1,5 @@
-//! Other forms of a proxy's listeners, for a proxy that has rejected one. They have the current intentions and certificates.
+//! Builds fallback versions of a proxy's listeners, for when Envoy has rejected one. Each omits a setting that may have caused the
+//! rejection, and has the current intentions and certificates.
 use std::{collections::BTreeSet, sync::Arc};
 
 use proconsul_msgpack::GoStr;

@@ -1,4 +1,4 @@
-//! Proxies that share one gathering and one translation.
+//! Groups proxies with the same registration and permissions, so that their snapshot is built and translated only once.
 use std::{
     collections::HashMap,
     panic::{AssertUnwindSafe, catch_unwind},

@@ -2,8 +2,8 @@
 //!
 //! On Kubernetes every pod logs in, so the proxies of a service have equal permissions and different tokens. Their queries run with the
 //! token of any one of these proxies. That token may be deleted, or gain permissions, while a query waits. So it is resolved before the
-//! query and again after the reply, and a reply counts only if the token still has the permissions for which it was chosen.
-//! A token that has exceeded its rate goes to the end of the line.
+//! query and again after the reply, and a reply counts only if the token still has the permissions for which it was chosen. A token that
+//! has exceeded its rate becomes the last choice.
 use std::{
     collections::HashMap,
     sync::{

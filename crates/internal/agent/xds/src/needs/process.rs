@@ -1,4 +1,4 @@
-//! What the watching needs from the process that it runs in.
+//! The trait through which the watcher uses the agent and its node. Tests replace it.
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;

@@ -1,4 +1,4 @@
-//! Gives a gathering the current values of its queries, and records what it has read.
+//! Supplies the current results of queries to the code that builds a snapshot, and records which queries that code has read.
 use std::{
     any::{Any, TypeId},
     collections::BTreeMap,

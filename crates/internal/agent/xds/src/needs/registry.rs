@@ -1,4 +1,4 @@
-//! Values that all users of a key share, for as long as any user holds the value.
+//! A map of shared values. All users of a key get the same value, which is removed when its last user drops it.
 use std::{
     collections::HashMap,
     hash::Hash,

@@ -1,4 +1,5 @@
-//! The queries in flight: one for each distinct request and principal, for as long as any proxy reads it.
+//! The table of running queries. Each distinct request runs once for each *principal*, the party on whose behalf it is made, for as long
+//! as any proxy reads it.
 use std::{
     any::TypeId,
     collections::{BTreeMap, HashMap},

@@ -1,4 +1,4 @@
-//! The entry to the watching: one [`Watcher`] for a process, and one [`ProxyWatch`] for each stream.
+//! Creates the watches of proxies. A process has one [`Watcher`], and each stream has one [`ProxyWatch`].
 use std::{
     sync::{
         Arc, Weak,

@@ -1,4 +1,5 @@
-//! Consul's rule for spreading proxies over the servers. Pure: counts and instants in, decisions out.
+//! Consul's rules for the number of xDS streams that a server accepts, and for the rate of updates. It does no I/O, and the caller passes
+//! the time.
 use std::{
     collections::HashMap,
     time::{Duration, Instant},

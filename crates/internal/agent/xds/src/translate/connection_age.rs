@@ -1,4 +1,4 @@
-//! The age at which a proxy drains the HTTP connections of its callers in the mesh.
+//! The maximum age of inbound HTTP connections in the mesh, after which a proxy drains them.
 //!
 //! A caller's certificate is checked only in the handshake. With inline certificates, each renewal replaces the filter chain, which
 //! drains its connections. A renewal by SDS drains nothing, so a caller could keep its connection long after its certificate has expired.

@@ -1,7 +1,7 @@
-//! The successors of fields that Envoy has deprecated.
+//! Replaces the fields that Envoy has deprecated by their successors, for the versions of Envoy that know them.
 //!
 //! Envoy 1.31 to 1.34 get the fields that Consul 1.21 sends them, because the oldest of them do not know the successors. So does a proxy
-//! that states no version. The extensions choose their own fields, by the versions here.
+//! that states no version. The extensions choose their fields themselves, with the version checks of this module.
 use proconsul_envoy::{
     cluster::{
         Cluster,

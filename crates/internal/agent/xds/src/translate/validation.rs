@@ -1,8 +1,8 @@
-//! Leaves out of finished resources what Envoy would reject.
+//! Removes from the finished resources the parts that Envoy would reject.
 //!
-//! Consul's API accepts many values that Envoy does not, and stored entries keep them. Envoy rejects a whole resource for one such
-//! value, so the smallest part that contains it is removed here, with a warning. Nothing that is removed may open access: intentions
-//! and JWT providers are therefore checked where they are translated, which knows whether a rule allows or denies.
+//! Consul's API accepts many values that Envoy does not, and stored entries keep them. Envoy rejects a whole resource for one such value,
+//! so the smallest part that contains it is removed here, with a warning. A removal must never grant access. Intentions and JWT providers
+//! are therefore validated during their translation, where it is known whether a rule allows or denies.
 mod clusters; // clusters and endpoints
 mod listeners; // addresses of listeners, and matches of filter chains
 mod routes; // domains, routes and header changes

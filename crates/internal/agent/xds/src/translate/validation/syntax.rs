@@ -1,4 +1,4 @@
-//! Envoy's rules for texts.
+//! Envoy's syntax rules for header names and values, regular expressions and format strings.
 use std::sync::LazyLock;
 
 use proconsul_entries::compiles_in_envoy;
