@@ -2,17 +2,17 @@
 //!
 //! A listener describes a [`Request`], and gets an [`Operation`] from [`Auditor::start`]. That writes two events, each one line of JSON:
 //! `OperationStart` before the handler runs, and `OperationComplete` with its status. Both are made from the record of the call, which
-//! the code that acts on the request fills in. Not here: files, queues and the resolution of tokens, which are the functions that an
-//! [`Auditor`] is made of.
-mod auditor; // the two events of a request
-mod current; // the record of the call that a thread works for
+//! the code that acts on the request fills in. Files, queues and the resolution of tokens are outside this module: an [`Auditor`] gets
+//! them as functions.
+mod auditor; // writes the start and completion events of a request
+mod current; // the current call's record, in a thread-local
 mod event; // the format of an event
 mod facts; // the contents of a record, and the event that they make
-mod free_form; // secrets that are no UUIDs
-mod methods; // what the requests and replies of net/rpc say about a change
+mod free_form; // token secrets that are not UUIDs
+mod methods; // extracts audit facts from net/rpc requests and replies
 mod record; // the record of a call
 mod secrets; // finds and hides secrets in a caller's text
-mod targets; // names of the records that a call changes
+mod targets; // names the records that a call changes
 
 pub use auditor::{AuditLog, Auditor, Operation};
 pub use event::{Auth, Request, TEXT_CHARS_MAX, dropped_events};

@@ -1,4 +1,4 @@
-//! The kinds of error that callers of the typed entry act on.
+//! Classifies the error texts of net/rpc, so that the HTTP API, DNS and the agent can match on a kind of error.
 use proconsul_types::WireText;
 
 /// What an error means to its caller.

@@ -1,4 +1,4 @@
-//! Which writes do harm if they are applied after their client has given up.
+//! Decides whether a write could overwrite its client's later writes, if it is applied after the client has given up on it.
 use proconsul_msgpack::from_slice;
 use proconsul_structs::{
     acl::{AclBindingRuleSetRequest, AclPolicySetRequest, AclRoleSetRequest, AclTokenSetRequest},

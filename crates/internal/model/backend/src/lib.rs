@@ -1,8 +1,8 @@
 #![doc = include_str!("../README.md")]
 pub mod audit; // audit events in the format of Consul Enterprise
 mod cache_status; // how a cache served a call
-mod kind; // what an error means to its caller
-mod late_writes; // which writes do harm after their client has gone
+mod kind; // classifies error texts
+mod late_writes; // detects writes that could overwrite a later write
 mod shared; // a backend as a trait object
 pub mod token_usage; // the methods that report the use of tokens
 mod watch; // repeats a blocking query

@@ -1,4 +1,4 @@
-//! A backend whose type is erased, for listeners that are compiled once for every kind of process.
+//! A type-erased `Backend`, so that listeners are compiled once for both servers and client agents.
 use std::{fmt, pin::Pin, sync::Arc};
 
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! Two methods that only proconsul's servers have. `ACL.TokenUsage` returns the use of each token, merged over the servers, and by
 //! `ACL.HoldTokens` an agent reports the tokens that it will need.
 //!
-//! Times are milliseconds since 1970, and zero is never.
+//! Times are milliseconds since the Unix epoch, and zero means never.
 use std::time::Duration;
 
 use proconsul_msgpack::{GoStr, Wire};

@@ -1,4 +1,4 @@
-//! The two events of a request.
+//! Writes the two audit events of a request: one at its start, and one at its completion.
 use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;

@@ -1,7 +1,7 @@
-//! The record of the call that a thread works for.
+//! A thread-local that holds the audit record of the call which the thread is polling.
 //!
-//! A listener makes the record current while it polls its call. The resolver of tokens and the log find it there, so no handler has to
-//! pass it along, and none can forget to. Without an audit log there is no record, and each of them pays for one check of a null pointer.
+//! A listener sets the record while it polls its call. The token resolver and the log find it there, so no handler has to pass it along,
+//! and none can forget to. Without an audit log there is no record, and each lookup costs one check of a null pointer.
 use std::{cell::RefCell, future::poll_fn, pin::Pin};
 
 use crate::audit::CallRecord;

@@ -1,4 +1,4 @@
-//! The contents of a record, and the event that they make.
+//! The facts that a call's record collects, and their conversion to audit events.
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use proconsul_structs::Token;

@@ -1,6 +1,8 @@
-//! Secrets that are no UUIDs. They come from a configuration file, or from the oldest versions of Consul.
+//! Lists the token secrets that are not UUIDs, so that they can be hidden. They come from a configuration file, or from the oldest
+//! versions of Consul.
 //!
-//! A UUID is found in a text by its form, and then looked up. These secrets have no form, so the node lists them as it learns of them.
+//! A UUID is recognized in a text by its syntax, and then looked up. These secrets have no fixed syntax, so the node adds each one to a
+//! list when it learns of it.
 use std::{borrow::Cow, collections::HashMap, fmt};
 
 use parking_lot::RwLock;

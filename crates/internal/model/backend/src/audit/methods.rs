@@ -1,4 +1,5 @@
-//! What the requests and replies of net/rpc say about a change. They are all that a node knows of a call that it forwards or refuses.
+//! Extracts the audit facts of a write from its net/rpc request and reply. A node knows nothing else about a call that it forwards or
+//! rejects.
 use std::any::Any;
 
 use proconsul_msgpack::{GoStr, Wire, from_slice};

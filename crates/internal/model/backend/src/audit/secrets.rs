@@ -1,8 +1,8 @@
 //! Finds and hides secrets in a caller's text.
 //!
-//! A caller must not decide what is hidden, or it could blank the key that it deletes by presenting that key as a token. So a text is
-//! hidden for two reasons only: this node knows it as the secret of a token, or it stands where a user may put a secret by mistake and
-//! nothing has shown that it is none.
+//! A caller must not control what is hidden. Otherwise it could delete a key, and hide the key's name from the log by presenting that
+//! name as its token. So a text is hidden in only two cases: this node knows it as a token's secret, or it is in a field where users may
+//! put a secret by mistake and is not known to be harmless.
 use std::collections::BTreeMap;
 
 use proconsul_structs::Token;

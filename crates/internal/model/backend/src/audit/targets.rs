@@ -1,5 +1,5 @@
-//! Names of the records that a call changes. The requests here are also the payloads of log entries, so a server that forwards a call and the
-//! leader that appends it name its records alike.
+//! Names the records that a call changes. These requests are also the payloads of log entries, so a server that forwards a call reports
+//! the same names as the leader that appends it.
 use std::fmt::Display;
 
 use proconsul_structs::{
