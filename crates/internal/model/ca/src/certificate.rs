@@ -1,4 +1,4 @@
-//! Facts of a certificate.
+//! A parsed X.509 certificate: its fields, its fingerprint, and the verification of its signature.
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use x509_parser::{certificate::X509Certificate, extensions::ParsedExtension, prelude::FromDer};
 

@@ -1,4 +1,5 @@
-//! Refusals. Their texts reach clients, and are the same as in Consul 1.21.4 where it refuses the same input.
+//! Errors for rejected keys, requests and certificates. Their texts reach clients, and match Consul 1.21.4 where it rejects the same
+//! input.
 use crate::PEM_BYTES_MAX;
 
 /// Reason why a key, request or certificate is refused. It never holds a part of a private key.

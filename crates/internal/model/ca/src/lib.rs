@@ -4,12 +4,12 @@
 #![doc = include_str!("../README.md")]
 
 pub mod agent; // certificates of agents, for proconsul-tls
-mod certificate; // facts of a certificate
+mod certificate; // parsed certificates
 mod csr; // certificate signing requests
-mod error; // refusals
+mod error; // errors
 mod extension; // X.509 extensions, for writing
 mod names; // subject alternative names
-mod private_key; // keys that sign
+mod private_key; // private keys
 mod public_key; // kinds of keys, and verification of signatures
 mod signer; // a CA's certificate with its key
 mod spiffe; // SPIFFE IDs

@@ -1,4 +1,4 @@
-//! Keys that sign.
+//! Generates, parses and encodes private keys, and signs with them.
 use std::fmt;
 
 use aws_lc_rs::{
