@@ -1,8 +1,9 @@
-//! Routes bound to API gateways: the `Status` of both, and the `bound-api-gateway` entries that proxies read.
+//! Binds routes to API gateways. The result is the `Status` of each gateway and route, and the `bound-api-gateway` entries that proxies
+//! read.
 //!
 //! [`plan`] computes all of that from the entries alone, and returns the difference to what is stored.
 mod conditions; // the `Status` of an entry
-mod gateway; // a gateway while routes are bound to it
+mod gateway; // binds routes to one gateway's listeners
 mod route; // HTTP and TCP routes in one form
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,8 @@
-//! Guards in config entries: settings that admit a request only after a check.
+//! Finds the *guards* in config entries: settings that admit a request only after an authentication or authorization check.
 //!
 //! An API gateway cannot enforce `ExtAuthz`, `ExtProc` or `JWT`. A write with one of them is refused. An entry that is stored already, or
 //! that comes from a snapshot, a Consul leader or the primary datacenter, denies the requests that the guard covers. The functions here
-//! return a guard's path, such as `Filters.ExtAuthz`. A setting that only turns a guard off is no guard.
+//! return a guard's path, such as `Filters.ExtAuthz`. A setting that only turns a guard off does not count as a guard.
 use proconsul_msgpack::{Rest, Value, Verbatim};
 use proconsul_structs::{
     config_entry::{ApiGateway, ApiGatewayListener, ConfigEntry, HttpFilters, HttpRouteRule},

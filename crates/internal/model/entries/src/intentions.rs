@@ -2,8 +2,8 @@
 //!
 //! Lists are in the order in which they are evaluated. A store from before Consul 1.9 has intentions in a table of their own;
 //! reads use that table until a leader has [migrated](by_id::migrated) it.
-pub mod by_id;
-mod decision; // the intention that decides on a connection // Consul's legacy intentions, which have ids
+pub mod by_id; // Consul's legacy intentions, which have IDs
+mod decision; // finds the intention that decides on a connection
 
 use std::{cmp::Reverse, collections::HashSet, sync::Arc};
 

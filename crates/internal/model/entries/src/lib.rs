@@ -6,10 +6,10 @@ pub mod extensions; // arguments of Envoy extensions
 pub mod guards; // settings that admit a request only after a check
 pub mod intentions; // intentions as callers see them, and decisions by them
 pub mod key_servers; // the servers of JWT providers' keys
-pub mod loose; // untyped values into structures
+pub mod loose; // decodes untyped values into structures
 mod new_routes; // routes that Envoy would reject
-mod normalize; // stored form of an entry
-mod refusal; // building blocks of checks
+mod normalize; // normalizes an entry
+mod refusal; // helpers for validation errors
 mod syntax; // host names, URLs, JSON and regular expressions within entries
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
-//! Untyped values into structures, with the conversions and error texts of Go's `mapstructure`.
+//! Decodes untyped values into structures, with the conversions and error texts of Go's `mapstructure`.
 //!
 //! Keys match fields in any letter case, nil leaves a field at its default, and all faults are reported together.
-mod scalar; // numbers, text, truth values, durations and times
+mod scalar; // converts scalar values
 
 use proconsul_msgpack::{GoStr, Shape, Shaped, StructShape, Value};
 use proconsul_structs::{__private::entry_fields, json::same_name, proxy::Opaque};

@@ -1,7 +1,8 @@
 //! Refuses the new routes that Envoy would certainly reject.
 //!
-//! A proxy leaves such a route out, so its requests would reach the destination of a later route. Consul stores these routes, so they are
-//! not a matter of [`validate`](crate::validate()): an entry that has one must still load, replicate and take other changes.
+//! A proxy omits such a route, so its requests would reach the destination of a later route. The check is not part of
+//! [`validate`](crate::validate()), because Consul stores these routes: an entry that already has one must still load, replicate and
+//! accept other changes.
 use proconsul_bexpr::GoRegex;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{

@@ -1,4 +1,4 @@
-//! Stored form of an entry: defaults, letter case, order, hash.
+//! Normalizes a config entry before it is stored: defaults, letter case, order and hash.
 use std::sync::Arc;
 
 use proconsul_msgpack::{GoStr, Value, Wire};

@@ -1,4 +1,4 @@
-//! Building blocks of checks.
+//! Helpers that build and collect validation errors.
 use std::fmt::Display;
 
 use proconsul_msgpack::GoStr;

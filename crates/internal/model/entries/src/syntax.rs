@@ -1,4 +1,4 @@
-//! Small languages within entries. Each check is one pass without recursion.
+//! Validates the host names, URLs, JSON and regular expressions inside entries. Each check is one pass without recursion.
 pub(crate) mod json; // JSON, with Go's texts for faults
 pub(crate) mod url; // URLs, with Go's texts for faults
 

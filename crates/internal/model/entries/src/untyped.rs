@@ -1,4 +1,4 @@
-//! Entries from untyped maps.
+//! Decodes config entries from untyped maps, as users write them in HCL or JSON.
 use std::collections::BTreeMap;
 
 use proconsul_msgpack::{EncodeError, GoStr, Shape, Shaped, Value, from_slice, to_vec};

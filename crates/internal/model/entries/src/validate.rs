@@ -1,6 +1,6 @@
-//! Checks of one entry by itself. The store checks it against the others when it applies the change.
+//! Validates one config entry by itself. The state store validates it against the other entries when it applies the change.
 //!
-//! The order of checks is protocol, since a caller sees only the first fault. Source of rules and texts:
+//! The checks run in Consul's order, because a caller sees only the first error. Source of rules and texts:
 //! `agent/structs/config_entry*.go`.
 mod api_gateway; // API gateways and their routes
 mod certificate; // inline certificates

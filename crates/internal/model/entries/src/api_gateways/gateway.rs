@@ -1,4 +1,4 @@
-//! A gateway while routes are bound to it.
+//! The working state of one API gateway, while routes are bound to its listeners.
 use std::collections::{BTreeMap, HashMap};
 
 use proconsul_msgpack::GoStr;

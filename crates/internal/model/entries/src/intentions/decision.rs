@@ -1,4 +1,4 @@
-//! Decisions on connections by the intentions of one of their ends.
+//! Decides whether a connection is allowed, from the intentions of either its source or its destination.
 use std::collections::HashMap;
 
 use proconsul_msgpack::GoStr;

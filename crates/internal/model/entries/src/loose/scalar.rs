@@ -1,4 +1,4 @@
-//! Conversions of numbers, text, truth values, durations and times, and Go's names for what does not convert.
+//! Converts numbers, strings, booleans, durations and times. An error names a value's type as Go does.
 use proconsul_hil::go_value;
 use proconsul_msgpack::{GoStr, Shape, Time, Value};
 use proconsul_structs::GoDuration;

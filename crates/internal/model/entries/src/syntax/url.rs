@@ -1,4 +1,4 @@
-//! Syntax of URLs, with the verdicts and texts of Go's `net/url`, which takes much that browsers refuse.
+//! Validates URLs with the rules and error texts of Go's `net/url`, which accepts many URLs that browsers reject.
 use proconsul_types::internal::GoQuoted;
 
 use crate::refusal::{Verdict, Within, quoted, refusal, require};
