@@ -1,4 +1,4 @@
-//! Shapes combined with their JSON rules, compiled once per process.
+//! Combines each structure's shape, its run-time type description, with its JSON rules. The resulting plan is compiled once per process.
 use std::{
     collections::BTreeMap,
     sync::{LazyLock, OnceLock},

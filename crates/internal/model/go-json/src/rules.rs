@@ -1,4 +1,5 @@
-//! What JSON has beyond a structure's shape. Structures are named as in Rust, and fields by their keys on the wire.
+//! The table of the ways in which a structure's JSON differs from its wire form. Structures have their Rust names, and fields have their
+//! keys on the wire.
 //!
 //! Source: the struct tags and the `MarshalJSON` and `UnmarshalJSON` methods of Consul 1.21.4.
 
