@@ -8,7 +8,7 @@ mod machine; // runs a program
 mod parser; // from a text to a program
 #[cfg(test)]
 mod tests;
-mod token; // words of an expression
+mod token; // tokens of an expression
 mod value; // values and their conversions
 
 use std::{borrow::Cow, cell::Cell, collections::BTreeMap};

@@ -1,7 +1,7 @@
 //! Stack machine for the programs of templates.
 //!
-//! HIL reports an unknown name before a wrong type, and that before a wrong value. So names have a pass of their own, and a wrong
-//! value is noted while the run goes on with a zero of the same type.
+//! HIL reports an unknown name in preference to a wrong type, and a wrong type in preference to a wrong value. So names are checked in a
+//! separate pass first. A wrong value is only recorded, and the program continues with the zero value of the same type.
 use std::borrow::Cow;
 
 use crate::{

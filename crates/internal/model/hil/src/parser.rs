@@ -1,4 +1,5 @@
-//! From a text to a program, by precedence climbing. Open expressions are on the heap, so that no nesting exhausts the stack.
+//! Compiles a template to a program, by precedence climbing. Unfinished expressions are kept on the heap, so that deep nesting cannot
+//! overflow the stack.
 use crate::{Step, TemplateError, Value, place, token::Token, too_deep};
 
 /// Binary operators, the loosest first.

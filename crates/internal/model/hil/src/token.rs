@@ -1,4 +1,4 @@
-//! Words of an expression.
+//! The tokens of an expression.
 use std::fmt;
 
 use proconsul_types::internal::GoQuoted;
