@@ -1,7 +1,7 @@
 //! The client for outside services: Vault, the services of auth methods, and the clouds' APIs.
 //!
 //! It is the workspace's one wrapper around reqwest. Every request has a time limit, every response a size limit, and certificates are
-//! verified by Go's rules. What a status means, whether a request is a read, and the wording of errors are up to the caller.
+//! verified by Go's rules. The caller interprets the status, says whether a request is a read, and words the errors.
 mod tls; // accepted certificates, and the client's certificate
 
 use std::{

@@ -1,5 +1,7 @@
-//! What proconsul's HTTP clients share: an HTTP/1 [`Connection`] that runs in the task of its caller, the choice of a [`proxy`], and
-//! tunnels through it. Their users dial, and set time limits. The feature `bounded` adds a complete client for outside services.
+//! The parts that proconsul's HTTP clients share: an HTTP/1 [`Connection`] that runs in its caller's task, the choice of a [`proxy`], and
+//! tunnels through that proxy.
+//!
+//! The caller opens the socket and sets time limits. The feature `bounded` adds a complete client for outside services.
 #[cfg(feature = "bounded")]
 pub mod bounded; // the client for Vault, auth methods and cloud auto-join
 pub mod proxy; // proxies of the environment
