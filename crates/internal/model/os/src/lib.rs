@@ -1,8 +1,8 @@
-//! What the parts of a node share in their use of the operating system: side files on a disk that may fail, and child programs.
+//! Helpers that the parts of a node share: writing side files to a disk that may fail, and starting child programs.
 //!
 //! A side file is any file of a data directory outside `raft/`. [`Saver`] writes side files in the background until the disk accepts
-//! them, and [`set_aside`] moves a damaged file out of the way. `child` starts programs. Not here: the format of any file, and
-//! Raft's storage, which never continues past a failure.
+//! them, and [`set_aside`] moves a damaged file out of the way. `child` starts programs. This crate defines no file format. Raft's
+//! storage does not use it, because Raft never continues after a failed write.
 #[cfg(feature = "children")]
 pub mod child; // child programs, and their limit of open files
 mod faults; // damaged files, and errors of a failing disk
