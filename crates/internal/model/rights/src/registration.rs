@@ -1,4 +1,5 @@
-//! The one authorization of a service instance: in `Catalog.Register`, in a transaction, at an agent, and as a sidecar.
+//! Authorizes the registration of a service instance. `Catalog.Register`, transactions, the agent and sidecar registrations all use this
+//! check.
 use proconsul_msgpack::GoStr;
 pub use proconsul_netrpc::Fault;
 use proconsul_structs::service::{NodeService, ServiceKind};

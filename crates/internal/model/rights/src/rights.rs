@@ -1,7 +1,7 @@
 //! Access checks.
 //!
-//! A method never looks at a token. It is given [`Rights`] and demands one [`Access`] after another. An [`Authorizer`] decides;
-//! it is resolved from the token once a call. With ACLs off everything is allowed, and lists are not scanned.
+//! A method never looks at a token. It gets [`Rights`], and requires each [`Access`] that it needs from them. The decisions are made by
+//! an [`Authorizer`], which is resolved from the token once per call. With ACLs off, everything is allowed, and lists are not filtered.
 use std::{fmt, sync::Arc};
 
 use proconsul_msgpack::GoStr;

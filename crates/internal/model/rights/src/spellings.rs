@@ -1,4 +1,5 @@
-//! Service names that differ only in letter case. Lookups take them for one service, while a rule grants only one spelling.
+//! Authorizes access to service names that differ only in letter case. Lookups treat them as one service, but an ACL rule grants only one
+//! spelling.
 use std::collections::{BTreeMap, BTreeSet};
 
 use proconsul_msgpack::GoStr;
