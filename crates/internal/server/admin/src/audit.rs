@@ -1,4 +1,5 @@
-//! Requests for changes in the audit log. Reads have no events, because `top` and the page repeat them every second.
+//! Records the requests that change something in the audit log. Reads are not logged, because `top` and the live page repeat them every
+//! second.
 use hyper::{
     header::{HOST, USER_AGENT},
     http::request::Parts,

@@ -1,8 +1,8 @@
 //! Access checks, on a request's head alone.
 //!
-//! Every program of the machine can reach a loopback port, and so can every web page that a browser there shows. Pages
-//! are kept out by `Host` (a foreign name that resolves to the loopback is refused) and by `Origin`. Programs of other
-//! users may not change anything without a token. What they may read is up to the server's ACLs: see [`access`](crate::access).
+//! Every program on the machine can reach a loopback port, and so can every web page in a browser there. Web pages are rejected by their
+//! `Origin` header, and by their `Host` header if a foreign name resolves to loopback (DNS rebinding). Programs of other users need a
+//! token to change anything. The server's ACLs decide what they may read: see [`access`](crate::access).
 use hyper::{
     HeaderMap, StatusCode, Uri,
     header::{HOST, HeaderName, ORIGIN},

@@ -1,11 +1,13 @@
-//! The admin listener. Start at [`Admin::bind`]. Its answers come from a [`Source`], and [`client`] sends it requests. Not here: state of
-//! connections, meaning of methods, storage of metrics.
+//! The admin listener. Start at [`Admin::bind`].
+//!
+//! The listener gets its data from a [`Source`], and [`client`] sends it requests. Other crates track the connections, define the methods
+//! and store the metrics.
 //!
 #![doc = include_str!("../README.md")]
 
 mod access; // ACLs: the permission of each request
 mod answer; // responses to requests
-mod audit; // requests for changes in the audit log
+mod audit; // records changes in the audit log
 mod bind; // unix sockets with restricted access, and loopback ports
 mod events; // event stream: one snapshot a second, shared by all subscribers
 mod guard; // access checks: host, origin and token
@@ -14,14 +16,14 @@ mod page; // the live page, in one self-contained file
 mod request; // endpoints by path, and bounds of a request's body
 mod serve; // connections, from accept to stop
 mod socket_path; // paths that are too long for a socket address
-mod source; // traits that supply the answers
+mod source; // traits that supply the listener's data
 #[cfg(test)]
 mod test_source; // source for the tests of snapshots
 mod token; // token for changes over TCP
 mod write_timeout; // time limit for peers that do not read
 
 pub mod client; // client of an admin listener
-pub mod view; // types of the JSON answers
+pub mod view; // types of the JSON responses
 
 pub use access::{Authorizer, Permission};
 pub use bind::{Address, Admin, BindError, Listen, OwnSocket, bind_unix};

@@ -1,4 +1,4 @@
-//! Traits that supply the answers.
+//! Traits through which a server or an agent supplies the admin listener with data.
 use std::sync::Arc;
 
 use crate::Authorizer;

@@ -1,4 +1,4 @@
-//! Token for changes over TCP, where every user of the machine can connect.
+//! The token that authorizes changes on the TCP listener, to which every user of the machine can connect.
 use std::fmt;
 
 use uuid::Uuid;

@@ -1,11 +1,11 @@
-//! Types of the JSON answers. Fields have the names that they have here, times are milliseconds, absent facts are `null`.
+//! The types of the JSON responses. Fields have their Rust names, times are milliseconds, and missing values are `null`.
 //!
 //! A peer chooses the names in its certificate: a program that shows them must escape markup and control characters.
 mod agent; // a node's own services in the catalog
 mod agent_token; // change of a server's own ACL tokens
 mod gossip; // members of the gossip pools, requests to them
 mod proxies; // Envoy's xDS streams
-mod raft; // a server's place in its cluster
+mod raft; // a server's Raft role and log positions
 mod routed; // servers that calls are forwarded to
 mod tokens; // the busiest ACL tokens
 

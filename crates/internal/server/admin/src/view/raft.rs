@@ -1,4 +1,4 @@
-//! A server's place in its cluster.
+//! A server's Raft role, its log positions and its peers.
 use serde::{Deserialize, Serialize};
 
 /// Role and log positions of a server, at `/v1/raft`.
