@@ -1,4 +1,4 @@
-//! aws-lc as the cryptography of reqsign, which has none of its own.
+//! Implements reqsign's hashes and signatures with aws-lc, because reqsign has no cryptography of its own.
 use aws_lc_rs::{
     digest, hmac,
     rand::SystemRandom,

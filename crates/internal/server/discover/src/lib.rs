@@ -1,9 +1,9 @@
-//! The addresses that a configuration stands for: cloud auto-join entries (`provider=…` in `retry_join`), and the templates of
+//! Resolves the address expressions of a configuration: cloud auto-join entries (`provider=…` in `retry_join`), and the templates of
 //! [`sockaddr`], which select addresses of this machine.
 //!
 //! [`Entry::parse`] reads an entry, and [`Entry::addresses`] asks its provider. A lookup keeps nothing, not even credentials, and is
 //! limited in time, requests and bytes. No error and no `Debug` output has a secret of the entry, or text of a response other than an
-//! error code. Not here: when to repeat a whole lookup, and its metrics.
+//! error code. The caller decides when to repeat a lookup, and records its metrics.
 //!
 //! Source: go-discover 1.0.0 for the arguments, and the clouds' SDKs for the environment variables.
 pub mod aws; // EC2 and ECS; credentials and signatures, which `login` uses too

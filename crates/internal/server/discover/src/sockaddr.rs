@@ -1,8 +1,8 @@
 //! Addresses of this machine by go-sockaddr templates: `{{ GetPrivateIP }}`, `{{ GetInterfaceIP "eth0" }}`,
 //! `{{ GetAllInterfaces | include "network" "10.0.0.0/8" | attr "address" }}`.
 //!
-//! [`expand`] is pure: a [`Machine`] and a text in, a text out. [`Machine::read`] asks the operating system. Start at [`expand`].
-//! Not here: the use of an address, and names that need DNS.
+//! Start at [`expand`], which evaluates a template for a [`Machine`] without any I/O. [`Machine::read`] gets the machine's addresses from
+//! the operating system. Host names are not resolved here.
 //!
 //! Source: go-sockaddr 1.0.2, its functions and what they do with an address; Go's `text/template`, as far as such templates use it.
 mod address; // an address of an interface, and its attributes
@@ -10,7 +10,7 @@ mod error; // syntax errors and failures of templates
 mod function; // the functions of templates
 mod machine; // the machine's addresses, from the operating system
 mod math; // arithmetic on addresses
-mod networks; // networks, and those that RFCs define
+mod networks; // IP networks, and the ranges that RFCs reserve
 mod run; // evaluation of templates
 mod select; // include, exclude, sort
 mod syntax; // the parser of templates

@@ -1,4 +1,4 @@
-//! Networks, and those that RFCs define.
+//! IP networks in CIDR notation, and the address ranges that RFCs reserve.
 use std::{
     fmt,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
