@@ -1,4 +1,5 @@
-//! Attributes a call to the token in its metadata: the audit log, the token's usage and limits, and the caller's right to its hops.
+//! Attributes a call to the token in its metadata: it records the call in the audit log, counts it for the token's usage and limits, and
+//! decides whether the caller may see its trace spans.
 use std::{
     convert::Infallible,
     net::{Ipv4Addr, SocketAddr},

@@ -1,7 +1,7 @@
 //! Blocking queries, as net/rpc has them: a read waits for a change after its caller's index. Index and wait time come in the request's
 //! metadata, and the new index goes out in the response's metadata.
 //!
-//! Source: Consul 1.21, blocking queries over gRPC (peerings are read so).
+//! Source: Consul 1.21, blocking queries over gRPC, which it uses for reads of peerings.
 use std::sync::Arc;
 
 use proconsul_budget::{TURN, move_to_pool, within};

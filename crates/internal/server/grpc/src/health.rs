@@ -1,4 +1,5 @@
-//! Health service, which Consul's servers lack. It reports the server as a whole, and two of its states.
+//! The gRPC health service, which Consul's servers lack. It reports whether the server is serving, whether it is the leader, and whether
+//! it is ready.
 use tonic_health::{
     ServingStatus,
     pb::health_server::{Health as HealthService, HealthServer},

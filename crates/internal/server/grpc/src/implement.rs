@@ -1,4 +1,4 @@
-//! Implementations of the generated service traits.
+//! A macro that implements a generated service trait with a type's own `async fn`s.
 use std::pin::Pin;
 
 use tonic::{Response, Status};

@@ -12,7 +12,7 @@ mod details; // packed messages, and statuses with details
 mod dns; // DNS for data planes
 mod field_limit; // limit on repeated fields in a request
 mod health; // health of the server
-mod implement; // implementations of the generated service traits
+mod implement; // the macro that implements the generated service traits
 mod operator; // transfer of leadership
 mod options; // token and query options in a call's metadata
 mod other_datacenters; // calls for other datacenters
@@ -20,14 +20,14 @@ mod peer_stream; // streams of peered clusters
 mod peering; // stored peerings, and their tokens
 mod peers; // replication with peered clusters
 mod reach; // restriction of peered clusters to one service
-mod registered; // services on their surfaces
+mod registered; // registers each service on its surfaces
 mod resource; // resource service of the v2 API
 mod routing; // choice of the server that answers a call
 mod server_discovery; // servers that are ready
 mod subscribe; // subscriptions to events
 #[cfg(test)]
 mod test_server; // server for tests
-mod xds; // the place of Envoy's configuration service
+mod xds; // routes xDS calls to a service that is set later
 
 pub use client_surface::client_surface;
 pub use cluster::{CallKind, Cluster, Forwarded, LeaderForwarding};

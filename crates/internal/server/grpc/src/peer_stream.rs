@@ -1,7 +1,7 @@
 //! `hashicorp.consul.internal.peerstream.PeerStreamService`: the accepting end of a peering.
 //!
-//! A token's secret buys a pending stream secret, once. The first stream with that secret makes it the active secret, and revokes the
-//! previous secret.
+//! The dialling peer exchanges the secret in its peering token for a pending stream secret, which works only once. The first stream with
+//! the pending secret makes it the active secret, and revokes the previous secret.
 #[cfg(test)]
 mod tests;
 

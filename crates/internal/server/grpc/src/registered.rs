@@ -1,4 +1,5 @@
-//! Registration of every service on its surfaces. Source: Consul 1.21, setup of a server's gRPC interfaces.
+//! Registers each gRPC service on its *surfaces*. A surface is the set of services that one kind of connection can call. Source: Consul
+//! 1.21, setup of a server's gRPC interfaces.
 use std::sync::Arc;
 
 use proconsul_dns::driver::Answerer;

@@ -12,7 +12,7 @@ mod deletion; // resources marked for deletion
 mod demo; // types for demonstration
 mod errors; // statuses with Consul's texts
 mod forwarding; // reads and writes that followers forward to the leader
-mod leader; // a follower's calls of the leader
+mod leader; // calls from a follower to the leader
 mod list; // List
 mod list_by_owner; // ListByOwner
 mod multicluster; // exported services

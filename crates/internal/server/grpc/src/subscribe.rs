@@ -1,4 +1,4 @@
-//! `subscribe.StateChangeSubscription`: streams the events of a topic, from a snapshot on.
+//! `subscribe.StateChangeSubscription`: streams a snapshot of a topic, and then its events.
 //!
 //! Events are encoded once for all subscribers, so this service passes their bytes on as they are.
 use std::{

@@ -1,4 +1,4 @@
-//! The place of Envoy's configuration service on a surface. The service needs the node's agent, which starts after the ports.
+//! Routes xDS calls to a service that is set later. The service needs the node's agent, which starts after the ports are open.
 use std::{
     convert::Infallible,
     future::ready,

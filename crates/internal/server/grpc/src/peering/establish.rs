@@ -1,4 +1,4 @@
-//! Beginning of a peering: the accepting cluster makes a token, and the dialling one trades it for the secret of its streams.
+//! Establishes a peering: the accepting cluster generates a token, and the dialling cluster exchanges it for the secret of its streams.
 use std::{sync::Arc, time::Duration};
 
 use proconsul_peering::{Token, addresses, entry};

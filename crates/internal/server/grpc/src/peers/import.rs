@@ -1,4 +1,4 @@
-//! Applies a peer's resources, one log entry at a time: no peer has more than one in the log.
+//! Applies the resources that a peer sends. Each peer has at most one log entry in flight.
 use std::{
     sync::Arc,
     time::{Duration, Instant},

@@ -1,4 +1,4 @@
-//! State that the streams of one peering share. It outlives them, so that a peer gains nothing by opening another.
+//! State that the streams of one peering share. It outlives them, so that a peer cannot reset its limits by opening a new stream.
 use std::sync::Arc;
 
 use parking_lot::Mutex;

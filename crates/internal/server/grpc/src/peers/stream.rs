@@ -1,4 +1,5 @@
-//! One replication stream, in either role. It reads while its writes wait, as Consul does not: two such ends would block each other.
+//! One replication stream, at the dialling or the accepting end. It keeps reading while its writes are blocked. Consul does not, and two
+//! ends that both stop reading would deadlock.
 use std::{collections::BTreeSet, mem, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, Stream, StreamExt, future::Fuse, future::FusedFuture};

@@ -1,8 +1,8 @@
 //! `hashicorp.consul.internal.storage.raft.ForwardingService`: reads and writes that followers forward to the leader, on byte 9 of the
 //! server port.
 //!
-//! The followers have checked the requests. Any client of this route may write anything, as it may append to the log; in TLS, it needs a
-//! certificate of the cluster.
+//! The followers have already validated and authorized the requests. So any client of this route may write anything, just as it could
+//! append to the Raft log. With TLS, the client needs a certificate of the cluster.
 use std::sync::Arc;
 
 use proconsul_proto::pbstorage::{

@@ -1,4 +1,4 @@
-//! A follower's calls of the leader's `ForwardingService`.
+//! The client with which a follower calls the leader's `ForwardingService`.
 use std::sync::Arc;
 
 use proconsul_proto::{

@@ -1,7 +1,7 @@
 //! Retries after a conflict between two writers.
 //!
-//! Every write compares versions. A caller that gave no version did not ask for that and should not see a conflict, so the operation is
-//! repeated from the read on.
+//! Every write is a compare-and-swap on the resource's version. A caller that gave no version has not asked for that, and should not see
+//! a conflict. For such a caller, the read and the write are repeated.
 use std::{future::Future, time::Duration};
 
 use super::backend::StorageError;

@@ -3,8 +3,8 @@
 //! The store reports every entry in the order of the log, after it has applied it. A client subscribes first and takes a snapshot of the
 //! store then. Its queue has every later change; it skips those that the snapshot already has. So no change is lost.
 //!
-//! Queues have a bound. A client that reads more slowly than resources change is disconnected, as Consul disconnects all at a restored
-//! snapshot, and begins again.
+//! Each queue is bounded. A client that reads more slowly than resources change is disconnected, and has to watch again. Consul does the
+//! same to all clients when a snapshot is restored.
 use std::{
     collections::VecDeque,
     fmt,
