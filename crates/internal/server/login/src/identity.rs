@@ -1,4 +1,4 @@
-//! Verified facts about a caller, for selectors and bind names.
+//! A caller's verified identity, whose fields the selectors and bind names of binding rules use.
 use std::{borrow::Cow, collections::BTreeMap};
 
 use proconsul_bexpr::{EvalError, Evaluation, Filter, FilterError, Selectable, selectable};

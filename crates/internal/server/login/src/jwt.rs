@@ -4,7 +4,7 @@ mod discovery; // OpenID providers
 mod jws; // the signed form
 mod key; // public keys and signature algorithms
 pub(crate) mod key_set; // keys at a URL
-mod mapping; // from claims to facts
+mod mapping; // maps claims to an identity's fields
 mod settings; // `Config`
 
 use std::{collections::BTreeMap, time::SystemTime};

@@ -1,13 +1,13 @@
-//! Auth methods: bearer tokens in, verified identities out.
+//! Auth methods, which verify a bearer token and return the caller's identity.
 //!
-//! Start at [`Validator`]. The store, binding rules and ACL tokens are `proconsul-services`'.
+//! Start at [`Validator`]. `proconsul-services` stores the auth methods, applies the binding rules and creates the ACL tokens.
 //!
 #![doc = include_str!("../README.md")]
 mod aws; // the method `aws-iam`
 mod config; // an auth method's untyped settings
 mod gotext; // values and decoding errors in Go's notation
 mod http; // bounded calls to outside services
-mod identity; // verified facts, for selectors and bind names
+mod identity; // a caller's verified identity
 mod jwt; // the method `jwt`
 mod kubernetes; // the method `kubernetes`
 #[cfg(test)]

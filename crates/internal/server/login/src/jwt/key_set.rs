@@ -1,5 +1,5 @@
-//! Keys that an issuer publishes at a URL. A token that no known key verifies makes them be fetched again, and so does any
-//! token once the issuer's `max-age` has passed.
+//! Caches the keys that an issuer publishes at a URL. They are fetched again if no known key verifies a token, or if a token arrives
+//! after the issuer's `max-age` has passed.
 use std::{
     sync::{
         Arc,

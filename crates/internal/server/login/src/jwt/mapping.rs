@@ -1,4 +1,4 @@
-//! From the claims of a token to the facts of an identity.
+//! Maps the claims of a JWT to the fields of an identity.
 use proconsul_types::internal::GoQuoted;
 use serde::Deserialize;
 use serde_json::Value;
