@@ -1,4 +1,4 @@
-//! From tables to the resources that a peer lacks.
+//! Builds the resources that a peer lacks from the state store's tables.
 //!
 //! No change is queued. Each resource has a slot with the indexes at which it was built and a digest of what was sent, and is built
 //! again when the stream has room. So a slow peer costs no memory, and gets the newest state only.

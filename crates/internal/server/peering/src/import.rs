@@ -1,4 +1,4 @@
-//! From a peer's resources to log entries.
+//! Converts a peer's resources to log entries.
 //!
 //! Every entry names the stream's own peering, whatever the resource says, and a resource that changes nothing makes no entry.
 mod catalog; // differences between a resource and the catalog

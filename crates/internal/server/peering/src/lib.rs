@@ -1,14 +1,14 @@
-//! Consul's cluster peering without sockets and clocks.
+//! The protocol of Consul's cluster peering, as state machines that do no I/O.
 //!
-//! Start at [`Session`], one end of a replication stream. An [`Exporter`] turns tables into the resources that it sends; an
-//! [`Importer`] turns those that it receives into log entries. Streams, tasks and the log are `proconsul-grpc`'s.
+//! Start at [`Session`], one end of a replication stream. An [`Exporter`] turns tables into the resources that it sends; an [`Importer`]
+//! turns those that it receives into log entries. `proconsul-grpc` runs the streams and tasks, and appends to the log.
 //!
 //! Source: Consul 1.21.4, `peerstream.proto` and the behaviour of its servers.
 pub mod addresses; // addresses that peers dial
 pub mod entry; // log entries about peerings
-mod export; // from tables to resources
-mod import; // from resources to log entries
-mod pace; // rate of a peer's work, and pauses between dials
+mod export; // builds the resources that a peer lacks
+mod import; // converts a peer's resources to log entries
+mod pace; // a peer's rate limit, and the backoff between dials
 mod progress; // state of a peering's stream
 mod resource; // types of resources
 mod session; // one end of a stream

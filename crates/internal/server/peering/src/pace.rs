@@ -1,4 +1,4 @@
-//! Rate of the work that one peer causes, and pauses between dials.
+//! Limits the rate of the work that one peer causes, and computes the backoff between dials.
 use std::time::{Duration, Instant};
 
 use proconsul_types::internal::backoff::pause_after;

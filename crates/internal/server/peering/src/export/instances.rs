@@ -1,4 +1,4 @@
-//! Instances as peers see them: with one check in place of all, and with the mesh gateways in place of proxies.
+//! Converts instances for export to a peer: their checks are combined into one, and mesh gateways replace the proxies.
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use proconsul_convert::{Mirror, add_ports};
 use proconsul_msgpack::GoStr;

@@ -1,4 +1,4 @@
-//! Bounded decoding of resources. Two bytes of a list can stand for a kilobyte of memory, so lists are decoded item by item.
+//! Decodes resources within a memory limit. Two encoded bytes in a list can take a kilobyte of memory, so lists are decoded item by item.
 use std::{fmt::Display, iter};
 
 use proconsul_convert::{Mirror, read_ports};
