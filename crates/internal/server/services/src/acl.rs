@@ -7,7 +7,7 @@ mod expanded; // a token with every policy that it has
 pub(crate) mod gate; // steps that the methods of ACLs share
 pub(crate) mod grants; // links and identities of tokens and roles
 mod identity; // a token with its roles and policies
-mod initialization; // records that a new leader makes sure of
+mod initialization; // records that a new leader creates if they are missing
 pub mod login; // auth methods, binding rules, login and logout
 pub(crate) mod names; // ids and names of records
 mod own_rights; // methods by which a token learns its own permissions
@@ -18,11 +18,11 @@ mod replica; // replication from the primary datacenter
 mod resolver; // from a token to its permissions
 mod roles; // methods of roles
 mod settings; // the `acl` block
-mod stored; // records as callers see them
+mod stored; // reads tokens, policies and roles from the state store
 mod token_changes; // methods that change tokens
 mod token_reads; // methods that read tokens
 pub(crate) mod token_writer; // creation, change and deletion of tokens
-pub(crate) mod transcript; // the questions of a read to the permissions of its caller
+pub(crate) mod transcript; // records the ACL checks of a read
 pub mod usage; // the use of each token on this server
 pub(crate) mod visible; // ACL filters for the catalog
 

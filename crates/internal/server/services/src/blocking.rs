@@ -13,9 +13,9 @@
 //! agree on every item (`shared`).
 //!
 //! A method takes part by implementing [`Query`].
-mod cache; // cache of encoded answers
+mod cache; // cache of encoded replies
 mod guard; // guard of a parked query
-mod method; // handler of a query
+mod method; // the trait `Query`, and its handler
 mod parked; // parked queries
 mod shared; // evaluations that queries with different tokens share
 mod times; // wait times

@@ -1,12 +1,13 @@
 //! Events of state changes, by topic and subject.
 //!
-//! Events come from comparing two snapshots of the store, so that a subscriber who applies them has what the store would answer at
-//! each index that is announced. Start at [`Feed`], which follows the store and publishes; the table of topics is in `topic`.
+//! Events come from comparing two snapshots of the state store. So a subscriber that applies them has, at each announced index, the same
+//! result as a query would return. Start at [`Feed`], which follows the store and publishes the events. The table of topics is in
+//! `topic`.
 //!
 //! To add a topic, add its row there. The compiler then asks for its source of events, and a new kind of payload asks for its
 //! readers and its encoding. Source: `agent/consul/state/*_events.go`; golden group `subscribe`.
 mod batch; // events of one index, with their encoding
-mod event; // an event as a batch keeps it
+mod event; // the stored form of an event
 mod feed; // publishes the changes of a store
 mod messages; // encoded events as gRPC messages
 mod payload; // what an event holds, and who may read it

@@ -3,6 +3,6 @@
 pub(crate) mod api_gateways; // leader task that binds routes to API gateways
 pub mod autopilot; // health of servers, and the changes of membership that follow
 pub mod duties; // leader tasks that this server lacks
-pub mod members; // members of the datacenter's pool as catalog entries
+pub mod members; // converts the members of the LAN pool to catalog entries
 pub(crate) mod replication; // rounds that copy records from the primary datacenter
 pub(crate) mod session_clock; // session expiry and lock delays

@@ -5,7 +5,7 @@
 //! `proconsul-netrpc`, and the effect of a log entry on the state store to `proconsul-state`.
 pub mod acl; // ACL: tokens, policies and roles, and the permissions that they give
 pub mod blocking; // blocking queries: parked as data, evaluated once for identical requests
-pub mod call; // the path of a call: routing, token, handler forms, the typed entry
+pub mod call; // the path of a call: routing, token resolution and the handler
 pub mod events; // events of state changes, by topic and subject
 mod leader; // tasks that only the leader runs
 mod methods; // the handlers, one module for each service

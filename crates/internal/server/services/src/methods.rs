@@ -9,11 +9,11 @@ pub(crate) mod discovery_chain; // DiscoveryChain: compiled routes, splits and r
 pub(crate) mod exports; // Internal: services that cross peerings
 pub(crate) mod federation; // FederationState: mesh gateways of each datacenter
 pub(crate) mod filter; // fields that filter expressions can select
-pub(crate) mod forms; // cache of instances in the forms that responses show
+pub(crate) mod forms; // caches service instances in their response types
 pub(crate) mod fragments; // cache of encoded list elements
 mod generations; // cache that drops the entries which were not used recently
-pub(crate) mod go_list; // lists in Go's form
-pub mod gossip; // trait for the gossip of a server
+pub(crate) mod go_list; // empty lists as nil
+pub mod gossip; // the trait through which handlers use gossip
 pub(crate) mod health; // Health: checks, and services with them
 pub(crate) mod intention; // Intention: allowed and denied connections between services
 pub(crate) mod internal; // Internal: methods that agents call for the UI, for operators and for the mesh

@@ -4,10 +4,10 @@
 //! names in a request are not enough: the caller also needs write access to the owner of each record that the entry replaces or
 //! removes. `Catalog.Register`, `Catalog.Deregister` and the steps of a transaction are all reduced to the same [`Write`]s.
 //!
-//! The check must come before the log, yet the entry is applied to a later state than the checked state. [`GuardedLog`] closes
-//! that gap: it knows the entries in between, and the caller needs access to every owner that a record has now or may get from these
-//! entries.
-//! Earlier steps of the same transaction need no such care, because they only give a record an owner that the caller may write.
+//! The check must run before the entry is appended, but other entries may be applied between the check and the entry. [`GuardedLog`]
+//! closes that gap by tracking the entries in flight: the caller needs access to each record's current owner, and to every owner that
+//! those entries may give it. Earlier steps of the same transaction need no tracking, because they can only give a record an owner that
+//! the caller may write.
 //!
 //! See [docs/security/write-authorization.md](../../../../../../docs/security/write-authorization.md).
 mod in_flight; // entries that are appended and not yet applied

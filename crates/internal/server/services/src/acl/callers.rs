@@ -1,8 +1,8 @@
-//! Counts each call for its token, and holds the token to its rates.
+//! Counts each call for its token, and enforces the token's rate limits.
 //!
 //! Both happen at the server that handles the call, after the token is resolved. A forwarded call therefore counts once, whatever program
 //! forwards it, and the leader's buckets limit a token's writes for the whole datacenter.
-mod refusals; // holds refusals back
+mod refusals; // delays rate-limit errors
 
 use std::{
     borrow::Cow,

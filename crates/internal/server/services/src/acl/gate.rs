@@ -1,4 +1,4 @@
-//! Steps that the methods of ACLs share: the choice of a datacenter, and the write to the log.
+//! Steps that the ACL methods share: choosing the datacenter that handles a request, and appending to the log.
 use std::time::SystemTime;
 
 use proconsul_msgpack::{GoStr, Time};

@@ -1,4 +1,5 @@
-//! Links, identities and templated policies of a token or a role: checked, and brought into the form that is stored.
+//! Validates and normalizes the *grants* of a token or a role: its links to policies and roles, its identities, and its templated
+//! policies.
 pub(super) mod size; // limit on the rules that one token or role has
 
 use std::{

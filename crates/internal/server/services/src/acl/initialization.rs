@@ -1,4 +1,5 @@
-//! Records that a new leader makes sure of: built-in policies, the initial management token, the anonymous token, and the servers' token.
+//! Creates the records that a new leader finds missing: the built-in policies, the initial management token, the anonymous token, and the
+//! servers' token.
 use std::{sync::Arc, time::Duration};
 
 use proconsul_msgpack::GoStr;

@@ -1,19 +1,19 @@
-//! From a token to its permissions. Source: Consul 1.21.4, `ACLResolver`.
-mod accounts; // usage and limits of tokens outside the admission of a call
-mod asking; // tokens that this server lacks
-mod at_leader; // tokens on a follower that is behind its leader
-mod attribution; // the names and the limits of tokens
-mod cache; // answers of the primary datacenter
+//! Resolves a token to its permissions. Source: Consul 1.21.4, `ACLResolver`.
+mod accounts; // token usage and limits for forwarded calls and held tokens
+mod asking; // fetches the tokens that this server lacks
+mod at_leader; // resolves tokens at the leader while this follower lags
+mod attribution; // identifies tokens for the audit log
+mod cache; // caches the primary datacenter's replies
 mod client_agent; // the resolver of a client agent
 mod compiled; // compiled policies, shared between tokens
 mod dry_run; // reports of what a default of `deny` would refuse
-mod free_form; // secrets that are no UUIDs
-mod kept; // permissions by token
-mod links; // roles and policies that a replicated token is ahead of
+mod free_form; // token secrets that are not UUIDs
+mod kept; // caches the permissions of each token
+mod links; // linked roles and policies that are not replicated yet
 mod local_tokens; // tokens that must not leave the datacenter
-mod secrets; // secrets as keys of maps
+mod secrets; // a map that compares secrets in constant time
 mod servers_default; // the default policy of a client agent that sets none
-mod shared; // values that all users of one key share
+mod shared; // a map of shared values
 #[cfg(test)]
 mod tests;
 mod token_rights; // rules, then the default policy

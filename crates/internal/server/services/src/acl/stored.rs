@@ -1,4 +1,4 @@
-//! Tokens, policies and roles as callers see them in the store.
+//! Reads tokens, policies and roles from the state store, with their links brought up to date.
 use std::sync::Arc;
 
 use proconsul_msgpack::GoStr;

@@ -1,8 +1,7 @@
-//! The questions that a read asked of a caller's permissions, with their answers.
+//! Records the ACL checks that a read makes, with their results.
 //!
-//! A read learns about its caller only by asking. If another caller's permissions give the same answer to every question, the read would
-//! take the same path for that caller, and produce the same reply. So one reply can serve many tokens, without any rule about which
-//! tokens are equivalent.
+//! A read depends on its caller only through these checks. If another caller's permissions give the same result for every check, the read
+//! would produce the same reply for that caller. So one reply can serve many tokens, without any rule about which tokens are equivalent.
 use std::{mem, sync::Arc};
 
 use parking_lot::Mutex;

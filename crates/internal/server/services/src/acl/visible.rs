@@ -1,7 +1,7 @@
 //! ACL filters for the catalog.
 //!
 //! Each filter demands the same accesses as Consul for each item, in the same order. Permissions on names cover only this cluster's
-//! names. Items imported from a peer are visible to callers that may change at least one service, or read all. Source:
+//! names. Items imported from a peer are visible to callers that may change at least one service, or read all services. Source:
 //! `aclfilter`, `policy_authorizer.go`.
 use std::{
     cell::{Cell, RefCell},

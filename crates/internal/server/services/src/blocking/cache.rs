@@ -1,8 +1,8 @@
-//! Cache of encoded answers.
+//! A cache of encoded replies.
 //!
-//! Agents repeat the same large queries, and mostly nothing has changed. An answer is cached as bytes, with its watches; a change of
-//! anything that it watches evicts it. As in Consul, an index may move although the answer stays the same. So the index is computed for
-//! each call, which costs a few look-ups, and a cached answer with another index is not used.
+//! Agents repeat the same large queries, and usually nothing has changed. A reply is cached as bytes, and is evicted when anything that
+//! it watches changes. As in Consul, a query's index may advance although its result stays the same. So the index is computed for each
+//! call, which costs a few lookups, and a cached reply with a different index is not used.
 use std::{
     collections::VecDeque,
     hash::BuildHasher,

@@ -1,4 +1,4 @@
-//! Guard by which a connection holds a parked query.
+//! The guard that a connection holds for a parked query. Dropping it removes the query.
 use std::sync::Arc;
 
 use proconsul_netrpc::Parked;

@@ -1,4 +1,4 @@
-//! Handler of a query.
+//! The trait that a method with blocking queries implements, and the handler that replies at once or parks the query.
 use std::{
     hash::{DefaultHasher, Hasher},
     num::NonZeroU64,

@@ -1,11 +1,11 @@
 //! Parked queries.
 mod cost; // classes of queries by their cost
 mod entries; // entries and waiters
-mod erased; // a query without its types
+mod erased; // a type-erased query
 mod evaluation; // one evaluation of an entry, and its consequences
 mod evaluator; // workers that serve the queues, and end the waits that are over
 mod one_or_many; // collections that need no allocation for a single element
-mod parking; // a query that is about to be parked
+mod parking; // prepares a query for parking
 
 use std::sync::{
     Arc,

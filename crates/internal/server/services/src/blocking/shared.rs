@@ -1,12 +1,11 @@
 //! Evaluations that blocking queries with different tokens share.
 //!
 //! With ACLs, each agent has its own token, so the queries of 1,000 agents for one list are 1,000 entries. They are woken together, and
-//! their replies are nearly always equal. The first evaluation is therefore kept for a moment, with the [`Transcript`] of its questions
-//! to the caller's permissions. Each further query only repeats these questions with its own permissions, and gets the same bytes if all
-//! answers agree.
+//! their replies are nearly always equal. The first evaluation is therefore kept for a moment, with the [`Transcript`] of its ACL checks.
+//! Each further query only repeats these checks with its own permissions, and gets the same bytes if all results agree.
 //!
-//! The [answer cache](super::cache) solves another problem: it serves repetitions of one request, with the same token, until a change
-//! evicts the answer. No change evicts an evaluation. It belongs to one snapshot, and expires.
+//! The [reply cache](super::cache) solves another problem: it serves repetitions of one request, with the same token, until a change
+//! evicts the reply. No change evicts an evaluation. It belongs to one snapshot, and expires.
 use std::{
     collections::{HashMap, VecDeque},
     sync::Arc,

@@ -1,4 +1,4 @@
-//! Wait times of queries.
+//! Computes how long a blocking query waits: the default, the maximum, and random jitter.
 use std::time::Duration;
 
 use proconsul_structs::GoDuration;

@@ -1,4 +1,4 @@
-//! The typed entry of a server.
+//! The `Backend` of a server, through which code in the same process calls methods with typed requests.
 use std::{any::Any, sync::Arc, time::Instant};
 
 use bytes::Bytes;

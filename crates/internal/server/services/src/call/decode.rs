@@ -1,4 +1,4 @@
-//! Requests from msgpack.
+//! Decodes requests from msgpack.
 use proconsul_msgpack::{DecodeError, Decoder, internal::decoding_request};
 use proconsul_netrpc::Fault;
 use proconsul_structs::{Method, methods, newer};

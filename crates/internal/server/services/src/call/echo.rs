@@ -1,4 +1,4 @@
-//! Errors that repeat the caller's input.
+//! Errors that quote the caller's input. As in Go, the caller gets its own bytes back, even if they are not UTF-8.
 use proconsul_msgpack::GoStr;
 use proconsul_netrpc::Fault;
 use proconsul_types::WireText;

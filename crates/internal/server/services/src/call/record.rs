@@ -1,5 +1,5 @@
-//! Admission's part of the record of a call. The audit log, the usage of tokens and their limits all take a call's kind and its denial
-//! from here.
+//! Notes in a call's record what kind of call it is, and whether it was denied. The audit log, token usage and token limits all take
+//! these two facts from here.
 use std::any::Any;
 
 use futures_util::{FutureExt, future::BoxFuture};

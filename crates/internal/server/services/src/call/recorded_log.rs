@@ -1,6 +1,7 @@
 //! Notes each log entry, and its outcome, in the record of the call that appends it.
 //!
-//! This is below every handler of both RPC systems, so the audit log names what was written, whatever the request has said.
+//! Every handler of both RPC systems writes through this module, so the audit log names what was actually written, not what the request
+//! said.
 use std::{future::poll_fn, sync::Arc};
 
 use futures_util::{FutureExt, future::BoxFuture};

@@ -1,4 +1,4 @@
-//! An event as a batch keeps it.
+//! The compact form in which a batch stores an event, for subscribers that resume.
 use std::borrow::Cow;
 
 use proconsul_state::StoredHealth;

@@ -1,4 +1,5 @@
-//! Sources of events: how the state of a subject is read, what changes it, and what it depends on.
+//! The source of each topic's events. It reads a subject's state, compares two states, and lists the data to watch. Sources of events:
+//! how the state of a subject is read, what changes it, and what it depends on.
 mod catalog; // instances, endpoints, names of services, nodes, checks
 mod records; // config entries, roots, keys, sessions
 

@@ -3,10 +3,10 @@
 //! Pure: [`Autopilot::observe`] takes facts and the time, and returns the state that operators see. [`Autopilot::steps`] then
 //! lists the changes that a leader may make.
 //!
-//! Source: raft-autopilot 0.1.6, and Consul 1.21.4's `leader.go`. Unlike there, a failed server keeps its place for
+//! Source: raft-autopilot 0.1.6, and Consul 1.21.4's `leader.go`. Unlike in Consul, a failed server stays in the configuration for
 //! [`FAILED_SERVER_GRACE`] while fewer than three other voters respond, and a server that sends no stats is unhealthy.
 mod health; // state of the servers, for operators
-mod observation; // facts that autopilot decides by
+mod observation; // the input of autopilot
 mod steps; // changes of the configuration
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,9 @@
-//! Members of the datacenter's gossip pool as catalog entries. The leader appends them to the log.
+//! Converts the members of the LAN gossip pool to catalog entries, which the leader appends to the log.
 //!
 //! Start at [`reconcile`]. Nothing here waits or writes, or changes who belongs to the Raft cluster.
 //!
 //! Source: `leader.go`, `leader_registrator_v1.go`.
-mod server; // facts about a server, out of its tags
+mod server; // parses a server's gossip tags
 mod version; // version out of a build tag
 
 use std::{

@@ -1,8 +1,8 @@
 //! Session expiry and lock delays.
 //!
-//! The log has no clock, so that every server applies it with the same result. The leader therefore appends an entry for each
-//! session that expires, and checks lock delays before it makes an entry. Both are state of the leader alone, which one task
-//! watches. The store stays the only list of sessions: the clock follows the changes of the log.
+//! Applying the log must not depend on a clock, so that every server reaches the same result. The leader therefore appends an entry for
+//! each session that expires, and checks lock delays before it appends an entry. Only the leader has these deadlines, and one task
+//! watches them. The state store remains the only list of sessions, and the deadlines follow its changes.
 mod deadlines; // keys in the order of their deadlines
 
 use std::{collections::HashMap, sync::Arc, time::Duration};

@@ -1,7 +1,7 @@
 //! ConfigEntry: settings of the mesh by kind and name. The primary datacenter takes all writes.
 mod access; // permissions by kind
 mod consul_agents; // routes that a client agent of Consul would misread
-mod leader_task; // first entries, and copies in secondary datacenters
+mod leader_task; // bootstraps and replicates config entries
 mod older_servers; // entries that an older Consul server would misread
 mod read; // Get, List, ListAll, ResolveServiceConfig
 mod write; // Apply, Delete

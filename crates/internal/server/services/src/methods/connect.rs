@@ -3,9 +3,9 @@
 //! The state store holds the configuration and the roots, and for the built-in provider also the keys and the last serial number. A new
 //! leader, or one with a restored snapshot, has nothing to take over. Records and their ids are the same as in Consul 1.21.4, so that
 //! either server can lead.
-mod authority; // the store's authority, parsed for signing
+mod authority; // the active CA, parsed for signing
 mod expiry; // gauges and warnings about expiry
-mod leader_tasks; // the leader's upkeep
+mod leader_tasks; // the CA's leader tasks
 mod limit; // limits of the rate of signing
 mod methods; // net/rpc handlers
 mod primary; // roots of the primary datacenter: the first one, and rotation
@@ -15,7 +15,7 @@ mod secondary; // intermediate certificates of secondary datacenters
 mod server_leaf; // the server's own certificate
 mod server_names; // host names that only a server's leaf may have
 mod settings; // the `connect` block
-mod sign; // leaves and intermediates for callers
+mod sign; // signs leaf and intermediate certificates
 mod stored; // the authority's records
 mod vault; // Vault as the provider
 mod writes; // log entries

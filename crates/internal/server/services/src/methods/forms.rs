@@ -1,4 +1,4 @@
-//! Cache of instances in the forms that responses show.
+//! Caches service instances in their *forms*: the structures in which responses contain them.
 //!
 //! The state store holds compact rows, and building a form from them takes about as long as encoding it. Queries by service name
 //! repeat, so they take their forms from this cache. A form also keeps its addresses while it is cached, by which

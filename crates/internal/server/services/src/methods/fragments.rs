@@ -1,9 +1,9 @@
 //! Cache of encoded list elements.
 //!
-//! Agents ask for a service's instances in many forms: by tag, passing only, with various options. A change of one instance
-//! leaves the others as they were. So the encoding of each instance is cached under the records that it consists of. Records are
-//! immutable, so the same records have the same encoding, and [`FormCache`](super::forms::FormCache) returns the same records while an
-//! instance is unchanged.
+//! Agents ask for a service's instances in many ways: by tag, passing only, with various options. A change of one instance leaves the
+//! others as they were. So the encoding of each instance is cached under the records that it consists of. Records are immutable, so the
+//! same records have the same encoding, and [`FormCache`](super::forms::FormCache) returns the same records while an instance is
+//! unchanged.
 use std::{
     hash::{BuildHasher, Hash, Hasher},
     mem::size_of,

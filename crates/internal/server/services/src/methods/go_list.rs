@@ -1,4 +1,4 @@
-//! Lists in Go's form.
+//! Collects a list as Go's `append` does, so that an empty list is nil on the wire.
 use proconsul_structs::List;
 
 /// Collects a list as Go's `append` does: nil if empty. A vector is reused.

@@ -1,4 +1,4 @@
-//! Gossip of a server, as services need it.
+//! The trait through which handlers use the server's gossip pools.
 use std::{collections::BTreeMap, future::ready, pin::Pin};
 
 use bytes::Bytes;

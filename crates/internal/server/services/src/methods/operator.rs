@@ -1,6 +1,6 @@
 //! Operator: Raft's configuration, autopilot and usage counts.
 mod autopilot; // configuration and state of autopilot
-mod consensus; // trait for the servers of a datacenter
+mod consensus; // the trait through which handlers use Raft and autopilot
 mod raft; // Raft's configuration
 mod sole_server; // consensus of a server without Raft
 mod usage; // usage counts

@@ -1,8 +1,8 @@
-//! Holds back the refusals of `limits.token_limits`.
+//! Delays the errors with which `limits.token_limits` rejects calls.
 //!
-//! A refusal costs as much as a small read, so a client that repeats its call at once would load the server as much as it did without its
-//! limit. A held call, however, occupies a connection or a stream, whose limits it shares with other tokens. Only a fraction of those is
-//! therefore used for holding, and further refusals are sent at once.
+//! A rejection costs as much as a small read, so a client that retries at once would load the server as much as without its limit. A
+//! delayed call, however, occupies a connection or a stream, and all tokens share the limits on those. So only a fraction of them is used
+//! for delayed calls, and further errors are sent at once.
 use std::{
     collections::HashMap,
     net::{IpAddr, SocketAddr},

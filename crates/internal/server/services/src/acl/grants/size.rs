@@ -1,4 +1,4 @@
-//! Limit on the rules that one token or role has, all of which its first call compiles.
+//! Limits the total size of the rules of one token or role, because a token's first call compiles all of them.
 //!
 //! A token grows with its own links, with its roles and with their policies, so each of these writes is checked. Only growth is
 //! refused: a stored token beyond the limit keeps all its rules, and can be changed.

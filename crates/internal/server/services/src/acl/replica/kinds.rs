@@ -1,4 +1,4 @@
-//! Calls and entries of each kind of record.
+//! The RPCs and log entries with which each kind of ACL record is replicated.
 use std::future::Future;
 
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Usage and limits of tokens outside the admission of a call: forwarded calls, and the tokens that agents hold.
+//! Accounts for the token uses that a call's admission does not count: forwarded calls, and the tokens that agents hold.
 use std::sync::Arc;
 
 use proconsul_backend::ErrorKind;

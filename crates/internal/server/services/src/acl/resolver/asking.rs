@@ -1,4 +1,4 @@
-//! Tokens that this server lacks: asked of its leader, or of the primary datacenter.
+//! Fetches a token that this server lacks from its leader, or from the primary datacenter.
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,

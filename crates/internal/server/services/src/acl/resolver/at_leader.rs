@@ -1,4 +1,4 @@
-//! Tokens on a follower that is behind its leader.
+//! Resolves tokens at the leader, while this follower lags behind it.
 //!
 //! Its state store may still have tokens, roles and policies that were deleted or changed long ago. So each call fetches its token
 //! from the leader with all its roles and policies, and neither the state store nor a cache has a part in the result. If the

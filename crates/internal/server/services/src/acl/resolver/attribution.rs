@@ -1,4 +1,4 @@
-//! The names of tokens in the audit log, and the reload of their limits.
+//! Identifies tokens for the audit log, and reloads `limits.token_limits`.
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,

@@ -1,4 +1,4 @@
-//! Answers of the primary datacenter, by token.
+//! Caches the primary datacenter's replies, by token.
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-//! Lists the secrets that are no UUIDs, so that the logs can hide them.
+//! Lists the token secrets that are not UUIDs, so that the logs can hide them.
 //!
 //! An agent token that is set at run time is listed only once it has proved to exist. A caller could otherwise have any text hidden.
 use std::sync::Arc;

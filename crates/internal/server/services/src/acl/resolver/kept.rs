@@ -1,4 +1,4 @@
-//! Permissions by token, cached until any ACL record changes.
+//! Caches the permissions of each token until any ACL record changes.
 use std::{
     sync::atomic::{AtomicU64, Ordering::SeqCst},
     time::SystemTime,

@@ -1,4 +1,4 @@
-//! Secrets as keys of maps.
+//! A map whose keys are token secrets. It compares them in constant time, so the time of a lookup reveals nothing about a secret.
 use std::hash::{Hash, Hasher};
 
 use foldhash::fast::RandomState;

@@ -1,7 +1,8 @@
 //! The servers' `acl.default_policy`, for a client agent that sets none.
 //!
-//! Servers report it in an expanded `ACL.TokenRead`, Consul's too. Such an agent therefore expands each token that it fetches, so the default
-//! is as current as the token. It also reads the anonymous token now and then, so that an idle agent has the default before an outage.
+//! Both Consul's and proconsul's servers report it in the reply to an expanded `ACL.TokenRead`. The agent therefore fetches each token in
+//! expanded form, so the default is as current as the token. It also reads the anonymous token at intervals, so that an idle agent
+//! already has the default when an outage begins.
 use std::time::Duration;
 
 use proconsul_backend::{Backend, Origin, SharedBackend};

@@ -1,4 +1,4 @@
-//! Values that all users of one key share.
+//! A map in which all users of a key share one value, for as long as any of them holds it.
 use std::{
     collections::HashMap,
     hash::Hash,

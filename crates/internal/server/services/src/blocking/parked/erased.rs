@@ -1,4 +1,4 @@
-//! Query without its types: evaluated from the bytes of its request.
+//! A type-erased query, which is evaluated from the bytes of its request.
 use std::num::NonZeroU64;
 
 use proconsul_netrpc::{Fault, Reply};

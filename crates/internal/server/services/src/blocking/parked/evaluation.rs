@@ -1,4 +1,4 @@
-//! One evaluation of an entry: it answers all waiters, only those whose wait is over, or none.
+//! Evaluates one entry of the table of parked queries, and replies to all its waiters, only to those that have timed out, or to none.
 use std::{
     num::NonZeroU64,
     panic::{AssertUnwindSafe, catch_unwind},

@@ -1,7 +1,7 @@
 //! Workers that evaluate the queued entries, oldest first, and the timer that ends waits.
 //!
-//! Each [`Cost`] has one worker. So an entry waits for at most one evaluation of every other entry of its class, however often
-//! they are marked, and for none of a costlier class.
+//! Each [`Cost`] has one worker. So an entry waits for at most one evaluation of each other entry in its class, however often their data
+//! changes. It never waits for an entry of a costlier class.
 use std::{
     sync::Arc,
     time::{self, Duration},

@@ -1,4 +1,4 @@
-//! Query that is about to be parked.
+//! Prepares a query for parking. Its request is normalized, so that identical queries share an entry even if their wait times differ.
 use std::{num::NonZeroU64, sync::Arc};
 
 use proconsul_msgpack::internal::without_defaults_and;

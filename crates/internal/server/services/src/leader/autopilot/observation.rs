@@ -1,4 +1,4 @@
-//! Facts that autopilot decides by.
+//! The observations from which autopilot makes its decisions.
 use std::time::Instant;
 
 use proconsul_msgpack::{GoStr, Time};

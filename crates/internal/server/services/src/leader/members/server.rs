@@ -1,4 +1,4 @@
-//! Facts about a server, out of its tags.
+//! Parses the gossip tags of a server.
 //!
 //! Source: `metadata/server.go`.
 use std::collections::BTreeMap;

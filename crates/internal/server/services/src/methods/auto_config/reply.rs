@@ -1,4 +1,4 @@
-//! Settings, certificate and token of an agent whose right to its node's name is established.
+//! Builds the reply with an agent's settings, certificate and token, once the agent has proved that it may use its node name.
 use proconsul_ca::{Csr, Identity, SpiffeId};
 use proconsul_convert::Mirror;
 use proconsul_netrpc::Fault;

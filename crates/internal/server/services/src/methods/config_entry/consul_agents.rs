@@ -1,4 +1,4 @@
-//! Keeps an API gateway on a client agent of Consul from serving what that agent would misread.
+//! Hides a route from an API gateway on one of Consul's client agents, if that agent would misread the route.
 //!
 //! The agent reads the gateway and its routes with `ConfigEntry.Get`, and ignores a guard or a field that it does not know. Those entries
 //! must reach every reader whole, because a reader may write them back. But the agent serves only the routes that the gateway's

@@ -1,4 +1,5 @@
-//! A leader's work on config entries: it creates the first ones in the primary datacenter, and copies them in a secondary one.
+//! The leader task that creates the bootstrap config entries in the primary datacenter, and replicates all entries to a secondary
+//! datacenter.
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};

@@ -1,4 +1,4 @@
-//! Keeps an entry out of a cluster in which a Consul server would give it another meaning.
+//! Rejects a config entry if the cluster has an older Consul server that would misread it.
 //!
 //! Consul drops a field that it does not know. A gateway that gets its configuration from such a server would match the opposite requests
 //! without `Invert`, and accept plaintext without `TLS`.

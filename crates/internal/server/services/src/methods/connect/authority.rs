@@ -1,4 +1,4 @@
-//! The store's authority, parsed for signing.
+//! Parses the active CA's certificate and key from the state store, and signs with them.
 use std::{sync::Arc, time::Duration};
 
 use proconsul_ca::{Certificate, Names, Signer, Terms, VerifiedCsr, serial_text};

@@ -1,4 +1,5 @@
-//! The leader's upkeep: a first root, intermediates that follow the primary datacenter, and the removal of old roots.
+//! The CA's leader tasks: they create the first root, keep a secondary datacenter's intermediate in step with the primary's root, and
+//! remove old roots.
 use std::{future::pending, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;

@@ -1,7 +1,7 @@
 //! Roots of the primary datacenter: the first one, and rotation.
 //!
-//! A new key is stored beside the old one, then one entry switches root and configuration, then the old key is deleted. A leader that
-//! stops in between leaves an authority that signs.
+//! A new key is stored beside the old one, then one entry switches root and configuration, then the old key is deleted. If the leader
+//! stops between these steps, the CA can still sign.
 use std::sync::Arc;
 
 use proconsul_ca::{Certificate, PrivateKey, Signer};

@@ -1,5 +1,5 @@
-//! The host names by which agents, peers and other datacenters verify a server. Some of them trust the mesh's CA for that, so a leaf with
-//! such a name could pose as a server.
+//! Reserves the host names by which agents, peers and other datacenters verify a server. Some of them trust the mesh's CA, so any other
+//! leaf with such a name could pose as a server.
 use crate::Services;
 
 /// Labels that DNS and gateways put before the domain, as in `server.service.consul` and `*.ingress.consul`. They are no datacenters.

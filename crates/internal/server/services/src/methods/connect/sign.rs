@@ -1,4 +1,4 @@
-//! Leaves and intermediates for callers.
+//! Authorizes certificate signing requests, and signs leaf and intermediate certificates.
 use std::{fmt::Display, sync::Arc};
 
 use futures_util::future::try_join;

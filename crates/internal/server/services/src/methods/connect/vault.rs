@@ -1,7 +1,7 @@
 //! Vault as the provider.
 //!
-//! Vault has the keys, and the state store has the root with its intermediates, in the same records as under Consul. Also in the primary
-//! datacenter an intermediate signs the leaves. Vault switches to a new intermediate before the log entry that publishes it, and no
+//! Vault has the keys, and the state store has the root with its intermediates, in the same records as under Consul. An intermediate
+//! signs the leaves, even in the primary datacenter. Vault switches to a new intermediate before the log entry that publishes it, and no
 //! transaction spans the two. So every leaf is checked against the stored intermediate, and a leader that finds another usable
 //! intermediate in Vault publishes that one.
 mod replacement; // intermediates that cannot sign

@@ -1,5 +1,6 @@
-//! `Intention.Apply`: turns a change of one intention, named by its id or by its ends, into a mutation of a config entry. The
-//! store applies the mutation and checks the result, so that concurrent changes for one destination do not overwrite each other.
+//! `Intention.Apply`: turns a change of one intention, named by its id or by its source and destination, into a mutation of a config
+//! entry. The store applies the mutation and checks the result, so that concurrent changes for one destination do not overwrite each
+//! other.
 use std::{sync::Arc, time::SystemTime};
 
 use proconsul_entries::{

@@ -1,4 +1,4 @@
-//! The servers of a datacenter, as operators see and change them.
+//! The trait through which the `Operator` methods read and change Raft's configuration, and read autopilot's state.
 use std::{pin::Pin, sync::Arc};
 
 use proconsul_netrpc::Fault;

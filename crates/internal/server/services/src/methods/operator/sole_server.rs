@@ -1,4 +1,4 @@
-//! Consensus of a server without Raft.
+//! Implements `Consensus` for a server without Raft, as with `--dev`. It reports itself as the only voter and the leader.
 use std::{
     future::{pending, ready},
     sync::Arc,

@@ -1,4 +1,4 @@
-//! `Txn.Apply`: transactions that may write. Every refusal of this server comes before the log.
+//! `Txn.Apply`: transactions that may write. This server makes all its checks before it appends the transaction to the log.
 use proconsul_budget::{move_to_pool, repeatable};
 use proconsul_netrpc::Fault;
 use proconsul_state::{Entry, Outcome, WatchSet};

@@ -1,4 +1,4 @@
-//! Limit on the data that one write to the catalog multiplies.
+//! Limits how much data one catalog write can expand to, through fields that are copied into many records.
 //!
 //! In responses each instance has the fields of its node, each check the name and the tags of its service, and each upstream is indexed with its
 //! proxy's destination. So a small request can multiply into gigabytes: 200,000 tags and 20,000 checks are 4 billion strings.

@@ -1,8 +1,8 @@
 //! Replaces an intermediate that Vault cannot sign with, such as a revoked or deleted one, or one that a leaf would outlive.
 //!
-//! A failed leaf proves nothing about the intermediate, because its CSR may be at fault, and a client must not be able to order new
-//! intermediates. So the leader decides by a trial signature for a CSR that it makes itself. A new intermediate is published only after
-//! its own trial, because each published intermediate renews all leaves and lengthens their chains.
+//! A failure to sign a leaf proves nothing about the intermediate, because the CSR may be at fault, and a client must not be able to
+//! force new intermediates. So the leader tests the intermediate by having it sign a CSR that the leader makes itself. A new intermediate
+//! is published only after it has passed the same test, because each published intermediate renews all leaves and lengthens their chains.
 use std::time::Duration;
 
 use proconsul_ca::{KeyKind, Names, PrivateKey};
