@@ -1,4 +1,4 @@
-//! The store behind a server: tables, indexes, watches, and one pure [`Tables::apply`].
+//! A server's state store: tables, indexes, watches, and one pure [`Tables::apply`].
 //!
 //! Start at [`Store`]: it holds the newest [`Snapshot`], which readers take without waiting and keep as long as they
 //! like, and applies one log [`Entry`] after another.
@@ -58,7 +58,7 @@ mod entry; // a log entry, decoded and encoded
 pub mod ids; // checks of UUIDs
 mod newer; // types of entries and records of Consul versions after 1.21
 mod outcome; // results of applying an entry
-mod peer; // the cluster that data belongs to
+mod peer; // the cluster that a record belongs to
 pub mod radix; // the persistent tree under the tables
 pub mod snapshot; // the tables as a file
 mod store; // the newest snapshot

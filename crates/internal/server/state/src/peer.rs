@@ -1,4 +1,4 @@
-//! Cluster that data belongs to.
+//! Identifies the cluster that a catalog record belongs to: the local cluster, or the peer from which it was imported.
 
 use crate::compact::is_plain;
 use crate::fold::same;

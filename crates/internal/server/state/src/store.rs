@@ -1,4 +1,4 @@
-//! Newest tables, for many readers and one writer.
+//! Holds the newest snapshot of the tables, which many readers share while one writer applies the log.
 
 use crate::{Applied, Entry, Tables};
 use arc_swap::ArcSwap;

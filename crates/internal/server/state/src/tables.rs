@@ -1,6 +1,6 @@
 //! Tables and their changes.
 
-mod catalog; // registrations and deregistrations as a whole
+mod catalog; // applies registrations and deregistrations
 mod checks; // health checks
 mod comparison; // differences between two states of the tables
 mod coordinates; // network coordinates of nodes
@@ -17,13 +17,13 @@ mod metadata; // limits of service metadata
 mod nodes; // nodes
 mod orphaned_checks; // removals of instances that Consul rolls back
 mod records; // tables of records, one for each type
-mod resources; // resources of the second generation
+mod resources; // resources of the v2 API
 mod same; // comparison of new records with stored ones
 mod saved; // saving and restoring
 mod scan; // full scans of the catalog, for snapshots and counts
 mod services; // service instances
 mod sessions; // sessions, which lock keys
-mod topology; // services that call each other by registration
+mod topology; // upstreams and downstreams, from registrations
 mod transaction; // state of one entry while it is applied
 mod txn; // transactions of several steps
 mod usage; // usage counts

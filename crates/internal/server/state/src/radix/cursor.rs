@@ -1,4 +1,4 @@
-//! Iteration in byte order. Every scan of the state store passes here, so this is where a read spends its budget.
+//! Iterates over a tree in byte order. Every scan of the state store uses it, so it also charges the work to the read's budget.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Label of an edge.
+//! The label of an edge in the radix tree: a byte string that is stored inline if it is short.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Registrations and deregistrations as a whole.
+//! Applies a whole registration or deregistration atomically, across the tables of nodes, services and checks.
 
 use super::same;
 use super::transaction::Transaction;

@@ -1,8 +1,8 @@
 //! Modify indexes of tables, services and nodes, which blocking queries compare.
 //!
-//! Each is the index of the last entry that touched its subject; zero stands for a record that does not exist. Names follow
-//! Consul's `index` table, so that a snapshot file can carry them over. The catalog has its own indexes for each peer, and some
-//! that span all peers.
+//! Each is the Raft index of the last log entry that changed that table, service or node; zero stands for a record that does not exist.
+//! Names follow Consul's `index` table, so that a snapshot file can carry them over. The catalog has its own indexes for each peer, and
+//! some that span all peers.
 
 use super::copy_on_write::CopyOnWrite;
 use super::keys::{compose, decompose, of_peer};

@@ -1,8 +1,8 @@
-//! Names of services by kind. Local names only: Consul has no such table for imported ones.
+//! The names of local services, by kind. Consul has no such table for imported services.
 //!
-//! A name is listed under a kind while some instance has both; under [`ServiceKind::ConnectEnabled`] while the mesh can reach it;
-//! and under [`ServiceKind::Destination`] while its settings make it one. (Consul removes a name with its last instance of any
-//! kind, and keeps it when the instance takes another name.) Source: `catalog.go`.
+//! A name is listed under a kind while some instance has that name and that kind. It is listed under [`ServiceKind::ConnectEnabled`]
+//! while the mesh can reach it, and under [`ServiceKind::Destination`] while its settings define a destination. Consul differs: it
+//! removes a name with its last instance of any kind, and keeps the name when that instance is renamed. Source: `catalog.go`.
 
 use super::Tables;
 use super::keys::compose;

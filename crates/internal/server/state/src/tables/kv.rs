@@ -1,6 +1,6 @@
 //! Keys and values, and the tombstones that deleted keys leave.
 //!
-//! A tombstone keeps the index of a deletion for lists of what is above the key. Without it, the index of a list would go back
+//! A tombstone records the index of a deletion, for the lists of all prefixes of the key. Without it, the index of a list would go back
 //! when its newest key is deleted, and waiters would miss the deletion. Source: `kvs.go`, `graveyard.go`; golden group `kv`.
 
 use super::Tables;

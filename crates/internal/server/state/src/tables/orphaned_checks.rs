@@ -1,8 +1,8 @@
-//! Consul's refusal to remove an instance with a check that spells the instance's id in another letter case.
+//! Reproduces a quirk of Consul: an instance cannot be removed while one of its checks spells the instance's ID in another letter case.
 //!
 //! Consul's tables ignore letter case, but the code that turns a commit's changes into events does not. It takes the check's spelling for
-//! another instance, fails to read that, and the whole entry is rolled back. A cluster's servers must all keep the instance then; removing
-//! the check first is the remedy. Source: `ServiceHealthEventsFromChanges` in `catalog_events.go`.
+//! another instance, fails to read that instance, and rolls back the whole entry. All servers of a cluster must agree, so proconsul keeps
+//! the instance too. To remove it, remove the check first. Source: `ServiceHealthEventsFromChanges` in `catalog_events.go`.
 
 use std::sync::Arc;
 

@@ -17,7 +17,7 @@ mod key; // keys of records
 pub(super) mod newer; // entries and records of Consul versions after 1.21
 mod peering; // peerings, their trust bundles and secrets
 pub(super) mod prepared_queries; // prepared queries
-mod refusal; // parts of the texts of refusals
+mod refusal; // helpers for Consul's error texts
 mod system_metadata; // metadata that servers keep about themselves
 
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Resources of the second generation: messages of registered types, each under its type, a tenancy and a name.
+//! The resources of Consul's v2 API: protobuf messages of registered types, each stored under its type, tenancy and name.
 //!
 //! The writer assigns a resource's unique id and generation before the log. The version is assigned here: it is the entry's index
 //! as text. Every write compares versions, and none changes a unique id.

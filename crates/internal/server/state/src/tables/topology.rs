@@ -1,4 +1,4 @@
-//! Services that call each other by registration: through the upstreams of their proxies, or as ingress gateways.
+//! The table of which services call which, derived from the upstreams that proxies register and from ingress gateways.
 //!
 //! The links follow from the catalog and the gateways' rows, whatever the order of events. Snapshots have only their index.
 //! Source: `catalog.go`, `mesh-topology`.

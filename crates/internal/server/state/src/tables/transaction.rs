@@ -1,4 +1,4 @@
-//! State of one entry while it is applied.
+//! The working copy of the tables while one log entry is applied, and the changes that the entry has made so far.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Hash that also yields the hash of every prefix.
+//! A polynomial hash. One pass over a key yields the hash of each of its prefixes, which finds the prefix watches that the key matches.
 
 use std::hash::{BuildHasher, RandomState};
 

@@ -1,4 +1,4 @@
-//! Service instances that differ between two states, with the checks that count for them.
+//! Finds the service instances that differ between two states, including their own checks and the checks of their nodes.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};

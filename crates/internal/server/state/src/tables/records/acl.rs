@@ -3,7 +3,7 @@
 //! Source: `acl.go`. Rules of policies are not parsed here: the endpoint refuses invalid ones.
 
 mod lookups; // secondary indexes
-mod read; // reads by anything but ids
+mod read; // reads by secret, name or link
 
 use std::sync::Arc;
 

@@ -1,26 +1,26 @@
 //! Discovery chains, and the checks of a config entry's change against the other entries. One walk of the entries serves both.
 //!
-//! Consul makes the checks after the change is in the log, so every server must reach the same verdict. That includes the
-//! gaps: a change that breaks a chain which Consul does not look at is accepted. Of several broken chains Consul names any; this
-//! module names the first by name.
+//! Consul makes the checks after the change is in the log, so every server must reach the same result. That includes the gaps in Consul's
+//! checks: a change that breaks a chain which Consul does not look at is accepted. Of several broken chains Consul names any; this module
+//! names the first by name.
 //!
 //! Nothing here recurses, and no collection outlives one check. The largest holds the failover targets of each subset that a chain reaches.
 //! Source: `config_entry.go`.
 
 mod affected; // chains, listeners and intentions that a change may break
 mod chain; // walk of one discovery chain
-mod compile; // a walked chain as proxies get it
+mod compile; // compiles a chain for proxies
 mod dependents; // entries by the services that they name
 mod endpoints; // compiled resolvers and targets
 mod exports; // rules for services that peers may call
 mod overrides; // settings of one caller, and their hash
-mod read; // chains as answers
+mod read; // queries for discovery chains
 mod references; // rules between two entries, without a chain
 mod resolution; // redirects, subsets and failover
-mod scope; // entries that count for one chain
-mod splits; // nested splitters as one
-mod target; // ends of a chain
-mod upstream_watches; // watches on what intentions let one service call
+mod scope; // the entries that one chain can see
+mod splits; // flattens nested splitters
+mod target; // the targets of a chain
+mod upstream_watches; // watches the services that intentions let a service call
 mod view; // entries before and after a change
 mod walk_limits; // limits on the size of chains, before the log
 

@@ -1,4 +1,4 @@
-//! Rules for config entries that endpoints share with the state machine, which normalizes, checks and hashes a
+//! Rules for config entries that both the RPC handlers and the state machine apply. The state machine normalizes, validates and hashes a
 //! `service-intentions` entry whenever one of its sources changes.
 
 pub use super::{

@@ -1,4 +1,4 @@
-//! Keys of records. They give a tree the order of Consul's table.
+//! Builds the keys of records, so that each tree sorts in the same order as Consul's table.
 
 use crate::tables::keys::compose;
 

@@ -1,4 +1,4 @@
-//! Parts of the texts with which Consul refuses an entry.
+//! Helpers that build the error texts with which Consul rejects a log entry.
 
 use proconsul_types::{WireText, internal::GoQuoted};
 

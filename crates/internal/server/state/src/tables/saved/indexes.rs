@@ -1,7 +1,7 @@
 //! Records of Consul's index table, under Consul's names.
 //!
-//! Indexes that Consul has no record of are saved only if a restore would derive another value. Other servers keep such records
-//! under their names and never read them.
+//! An index that Consul does not have is saved only if a restore would derive a different value for it. Other servers store such records
+//! under their names, and never read them.
 
 use crate::Tables;
 use crate::peer::Peer;

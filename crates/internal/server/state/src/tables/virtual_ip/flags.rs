@@ -13,7 +13,7 @@
 //! | proconsul, without waiting | autopilot's configuration and `virtual-ips` at once; then the other flag; then the CA's roots |
 //! | proconsul | both flags ahead of any entry that may assign an address, see [`Tables::missing_virtual_ip_flags`] |
 //!
-//! So a missing flag counts only once the record that Consul's leader writes before it is there.
+//! So a missing flag prevents an assignment only if the store already has the record that Consul's leader writes before that flag.
 
 use proconsul_structs::connect_ca::CaRoot;
 use proconsul_structs::operator::AutopilotConfig;

@@ -1,9 +1,9 @@
 //! Services whose virtual IP a terminating gateway keeps from being freed. Source: `catalog.go`, `config_entry.go`.
 //!
-//! Consul frees no address while its `gateway-services` table links the service to a terminating gateway. Beside a `*`, that table
-//! depends on the order of events: a link stays when the last instance takes another name or becomes native, and the link of a service
-//! that the entry names is lost with its last instance. Responses show the links that the entry and the catalog imply, see
-//! `gateways::derive`. Addresses must be freed at the same entry on every server, so Consul's links are followed here as claims.
+//! Consul frees no address while its `gateway-services` table links the service to a terminating gateway. If the gateway's entry has a
+//! wildcard, that table depends on the order of events: a link stays when the last instance takes another name or becomes native, and the
+//! link of a service that the entry names is lost with its last instance. Responses show the links that the entry and the catalog imply,
+//! see `gateways::derive`. Addresses must be freed at the same entry on every server, so Consul's links are followed here as claims.
 //!
 //! Consul derives its table again after a restore. Servers of proconsul must agree whenever they restarted, so a snapshot has an index
 //! record for each claim that differs from the derived links.

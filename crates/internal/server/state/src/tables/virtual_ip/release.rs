@@ -1,8 +1,8 @@
 //! Rules for freeing a virtual IP.
 //!
-//! Each server computes addresses from the log by itself, so in a cluster all must free them at the same entry: Consul's rules
-//! hold there. They may free an address that [a proxy still shows](super::stale), and never free some others. A store that no cluster's
-//! leader has marked frees an address exactly when nothing uses it.
+//! Each server computes the addresses from the log by itself, so all servers of a cluster must free an address at the same entry. A
+//! cluster therefore follows Consul's rules, which may free an address that [a proxy still shows](super::stale), and never free some
+//! others. A store that no cluster's leader has marked as replicated frees an address exactly when nothing uses it.
 
 use proconsul_msgpack::GoStr;
 

@@ -2,8 +2,9 @@
 //!
 //! In a cluster, Consul's [rules](super::release) free the address of a service without instances although its proxies remain. Their
 //! tagged addresses would then attract the traffic of the next service that gets it. All servers must keep those rules, so the leader
-//! corrects the result with an entry that all of them know: it stores such a proxy again, which gives it a current address.
-//! If it does so [before the next service is registered](Tables::virtual_ip_repair), the destination gets its own address back.
+//! corrects the result with an ordinary log entry, which Consul's servers understand too: it registers such a proxy again, which gives it
+//! a current address. If it does so [before the next service is registered](Tables::virtual_ip_repair), the destination gets its own
+//! address back.
 
 use std::sync::Arc;
 

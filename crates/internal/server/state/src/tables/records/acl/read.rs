@@ -1,4 +1,4 @@
-//! Reads of ACL records by anything but their ids.
+//! Reads ACL records by their secrets, names or links.
 
 use std::sync::Arc;
 

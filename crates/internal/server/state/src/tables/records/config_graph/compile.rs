@@ -1,4 +1,4 @@
-//! A walked chain in the form in which proxies get it: nodes and targets by their keys.
+//! Compiles a discovery chain into the form that proxies get: maps of its nodes and targets.
 
 use std::collections::{BTreeMap, BTreeSet};
 

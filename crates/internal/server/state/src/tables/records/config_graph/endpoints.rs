@@ -1,4 +1,4 @@
-//! Compiled resolvers and targets: the ends of a chain, with the settings of their services.
+//! Compiles the resolver nodes and targets at which a discovery chain ends, with the settings of their services.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Settings by which one caller overrides a chain's settings, and their hash.
+//! The settings of a discovery chain that a request overrides, and the customization hash that identifies them.
 
 use proconsul_msgpack::GoStr;
 use proconsul_structs::GoDuration;

@@ -1,4 +1,4 @@
-//! Discovery chains as answers, with their indexes and watches.
+//! Queries for discovery chains, with their indexes and watches.
 
 use std::collections::{BTreeMap, BTreeSet};
 

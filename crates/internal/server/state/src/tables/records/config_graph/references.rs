@@ -1,4 +1,4 @@
-//! Rules between two entries that need no discovery chain.
+//! Validates a config entry against the entries that it refers to, where that needs no discovery chain.
 
 use std::collections::BTreeSet;
 

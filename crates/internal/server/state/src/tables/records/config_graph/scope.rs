@@ -1,4 +1,4 @@
-//! Entries that count for the discovery chain of one service.
+//! Finds the config entries that the discovery chain of one service can see.
 
 use std::collections::BTreeSet;
 

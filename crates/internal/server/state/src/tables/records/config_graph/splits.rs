@@ -1,4 +1,4 @@
-//! Nested splitters as one: a proxy divides a request's traffic only once, so each path to a target becomes one split.
+//! Flattens nested splitters. A proxy splits traffic only once, so each path to a target becomes one split.
 
 use std::collections::BTreeSet;
 

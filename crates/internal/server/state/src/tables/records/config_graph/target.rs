@@ -1,4 +1,4 @@
-//! Ends of a discovery chain: a service or a subset of it, in a datacenter or at a peer.
+//! The targets of a discovery chain. Each is a service or a subset of it, in a datacenter or at a peer.
 
 use proconsul_msgpack::GoStr;
 

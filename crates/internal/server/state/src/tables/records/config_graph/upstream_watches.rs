@@ -1,10 +1,11 @@
-//! Watches on what intentions let one service call.
+//! Watches the set of services that intentions allow one service to call.
 //!
 //! That depends on every `service-intentions` entry that names the service or `*` as a source, and on whether each entry's
 //! destination exists. A query cannot watch entries that do not name it yet, and should not hold a watch for each that does. So the
 //! write works out which sources it concerns, and a query watches only its own source and `*`.
 //!
-//! Sources are noted as records of [`RecordTable::Intentions`]. Their keys end in a zero byte, so they are no intention's id.
+//! Sources are noted as records of [`RecordTable::Intentions`]. Their keys end in a zero byte, so they cannot collide with an intention's
+//! ID.
 
 use std::collections::BTreeMap;
 
