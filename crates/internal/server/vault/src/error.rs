@@ -1,4 +1,4 @@
-//! Failures.
+//! Errors of the Vault client. None of them contains a token or a credential.
 
 /// Reason why Vault was not used, or did not do what it was asked. It never contains a token or a credential.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

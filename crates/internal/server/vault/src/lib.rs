@@ -1,9 +1,9 @@
 //! Vault's PKI secrets engine as the certificate authority of the service mesh.
 //!
 //! Start at [`Vault`], which is made from a [`Config`]. It calls only the paths that Consul 1.21.4 calls, because the Vault policies of
-//! existing clusters allow no others. Not here: the state store, the checks of certificates, and the decision when to renew one.
+//! existing clusters allow no others. The caller stores and validates the certificates, and decides when to renew them.
 mod config; // the provider's configuration
-mod error; // failures
+mod error; // errors
 mod files; // credential files, and the directories that they may be in
 mod login; // auth methods
 mod pki; // the calls of the PKI secrets engine
