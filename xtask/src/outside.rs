@@ -12,7 +12,7 @@ use crate::{
 /// The READMEs whose first Rust block is a program, and whose first TOML block is its manifest.
 const READMES: [&str; 6] = ["crates/mux", "crates/netrpc", "crates/router", "crates/client", "proto", "proto-public"];
 
-/// The guide with a manifest for each version of `metrics`, and the program that it shows in part.
+/// The guide to metrics, which has a manifest, and the program that it shows in part.
 const METRICS_GUIDE: &str = "docs/develop/metrics.md";
 const METRICS_PROGRAM: &str = "tests/tonic/examples/prometheus.rs";
 

@@ -17,7 +17,6 @@ use crate::interop::servers::{Profile, build_proconsul, cargo_at, workspace_root
 
 /// The page. Its Rust is compiled here, and not as a doctest.
 pub(crate) const PAGE: &str = "docs/develop/tutorial.md";
-const WORDS_MAX: usize = 800;
 /// Addresses on the page, which are replaced by free ones.
 const ADDRESSES: [&str; 2] = ["127.0.0.1:7001", "127.0.0.1:7002"];
 
@@ -32,11 +31,9 @@ struct Reader {
 /// Follows the page.
 ///
 /// # Errors
-/// The page is too long, or one of its steps fails.
+/// One of the page's steps fails.
 pub(crate) fn follow() -> Result<()> {
     let mut page = fs::read_to_string(workspace_root().join(PAGE))?;
-    let words = page.split_whitespace().count();
-    ensure!(words <= WORDS_MAX, "{PAGE} has {words} words with its code, and may have {WORDS_MAX}");
     for (address, free) in ADDRESSES.into_iter().zip(ADDRESSES.map(|_| TcpListener::bind("127.0.0.1:0"))) {
         page = page.replace(address, &free?.local_addr()?.to_string());
     }

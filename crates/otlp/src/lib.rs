@@ -1,14 +1,4 @@
-//! Exports the spans of `proconsul-trace` by OTLP, under the standard `OTEL_*` variables.
-//!
-//! ```no_run
-//! // Keep the exporter until the program ends: dropping it sends the last spans.
-//! let _exporter = proconsul_otlp::Options::new("my-service").install()?;
-//! # Ok::<(), proconsul_otlp::Error>(())
-//! ```
-//!
-//! A call only puts its span into a bounded queue, and a dedicated thread sends the spans. If the collector is down or slow, spans are
-//! dropped and counted in the metric `trace.spans.dropped`, but no call is delayed. Other crates define spans and decide which calls have
-//! one.
+#![doc = include_str!("../README.md")]
 mod collector; // the connection to the collector
 mod environment; // the `OTEL_*` variables
 mod export; // the thread that converts and sends spans
