@@ -10,11 +10,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::{
-    Failure, Node,
-    load::{Call, Load},
-    machine::State,
-};
+use crate::{Failure, Node, machine::State};
 
 #[derive(Deserialize)]
 #[serde(tag = "op", rename_all = "lowercase")]
@@ -31,8 +27,6 @@ enum Request {
     Restore { index: u64, count: u64, bytes: usize },
     State,
     Entries { index: u64, count: u64 },
-    Writes(Load),
-    Reads(Load),
 }
 
 #[derive(Deserialize, Serialize)]
@@ -94,8 +88,6 @@ async fn answer(line: &str, node: &Node) -> Result<Value, Failure> {
             let entries = raft.entries(index.saturating_sub(count) + 1..index + 1).await?;
             json!({"entries": entries.iter().map(fields).collect::<Value>()})
         }
-        Request::Writes(load) => load.run(node, Call::Write("v".repeat(load.bytes))).await?,
-        Request::Reads(load) => load.run(node, Call::ConsistentRead).await?,
     })
 }
 

@@ -4,7 +4,6 @@
 //! cargo run --example kv_server -- '{"id":"a","listen":"127.0.0.1:0","directory":"a","timeout_ms":1000,"trailing_logs":10240}'
 //! ```
 mod control; // requests of the driver
-mod load; // callers for the bench
 mod machine; // keys and values
 
 use std::{error::Error, io, path::PathBuf, process, sync::Arc, thread, time::Duration};
