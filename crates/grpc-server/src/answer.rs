@@ -1,4 +1,4 @@
-//! Answers and refusals of calls, as the layers see them.
+//! The results that the layers see for a call: a successful response, or a refusal with an error status.
 use std::{pin::Pin, task::Context, time::Instant};
 
 use http::{HeaderMap, Response};
@@ -10,12 +10,12 @@ use tonic::{Code, Status, body::Body};
 
 use crate::mark::Mark;
 
-/// Answer of a service that did not refuse the call: complete, or a stream of messages.
+/// A response whose head has no error status. It is either a unary response or the start of a stream of messages.
 pub(crate) struct Answer {
     pub(crate) response: Response<Body>,
-    /// True when the service may send any number of messages.
+    /// True for a server-streaming method, which may send any number of messages.
     pub(crate) streams: bool,
-    /// Latest end of the stream. Later, the client gets `DEADLINE_EXCEEDED`.
+    /// The call's deadline. A stream that is still open at this time ends with `DEADLINE_EXCEEDED`.
     pub(crate) deadline: Option<Instant>,
     trace: Span,
     finish: Option<Finish>,
@@ -28,7 +28,7 @@ impl Answer {
         Self { response, streams, deadline, trace, finish: None }
     }
 
-    /// Returns the response that goes to the client and, for a stream of messages, what belongs to the stream's end.
+    /// Returns the response for the client. For a streaming response, it also returns the state that ends the stream.
     pub(crate) fn into_parts(self) -> (Response<Body>, Option<StreamEnd>) {
         let Self { response, streams, deadline, trace, finish } = self;
         let end = || StreamEnd { finish, deadline, timer: None, trace };
@@ -55,25 +55,27 @@ impl Outcome for Answer {
     }
 }
 
-/// Deadline of a stream of messages, and the callbacks for its end.
+/// What the connection needs to end a streaming response: its deadline, and the callbacks that report the result to the
+/// layers.
 pub(crate) struct StreamEnd {
     finish: Option<Finish>,
     deadline: Option<Instant>,
-    /// Only a stream that has to wait gets a timer.
+    /// The timer for the deadline. It is created only when the stream first has to wait.
     timer: Option<Pin<Box<Sleep>>>,
-    /// The trace in which the stream makes its messages.
+    /// The span that is entered while the response's body is polled.
     pub(crate) trace: Span,
 }
 
 impl StreamEnd {
-    /// Returns the status of a stream whose deadline has passed.
+    /// Returns `DEADLINE_EXCEEDED` if the stream's deadline has passed.
     pub(crate) fn expired(&self) -> Option<Status> {
         self.deadline
             .filter(|deadline| *deadline <= tokio::time::Instant::now().into_std())
             .map(|_| deadline_exceeded())
     }
 
-    /// Returns the status of a stream that ends before its last message: at its deadline, or because the server stops.
+    /// Returns an error status if the stream must end early, because its deadline has passed or the server is stopping.
+    /// Otherwise it arranges for `cx` to be woken at the deadline.
     pub(crate) fn poll_early(&mut self, is_stopping: bool, cx: &mut Context<'_>) -> Option<Status> {
         if let Some(deadline) = self.deadline
             && self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline.into()))).as_mut().poll(cx).is_ready()
@@ -83,7 +85,8 @@ impl StreamEnd {
         is_stopping.then(|| Status::unavailable("the server stops"))
     }
 
-    /// Shortens the status in the stream's trailers, and runs the callbacks. gRPC-Web and plain HTTP end without trailers.
+    /// Truncates an overlong status message in the trailers, and tells the layers' callbacks whether the call
+    /// succeeded. A response without trailers, as in gRPC-Web and plain HTTP, counts as a success.
     pub(crate) fn finish(self, trailers: Option<&mut HeaderMap>) {
         let ok = trailers.is_none_or(|trailers| {
             crate::long_status::shorten(trailers);
@@ -93,7 +96,7 @@ impl StreamEnd {
     }
 }
 
-/// Refusal of a call by a layer or a service, as the response that goes to the client.
+/// The error response with which a layer or a service has rejected a call.
 pub(crate) struct Refusal(pub(crate) Box<Response<Body>>);
 
 impl Refusal {
@@ -108,7 +111,7 @@ impl From<Rejected> for Refusal {
     }
 }
 
-/// Translates the refusal of a layer into a status with the text of Consul or grpc-go.
+/// Converts a layer's rejection into a gRPC status, with the message that Consul or grpc-go would send.
 pub fn status_of_rejection(rejected: Rejected) -> Status {
     match rejected {
         Rejected::Panicked => Status::internal("grpc: panic serving request"),

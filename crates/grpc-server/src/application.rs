@@ -1,4 +1,7 @@
-//! The services of a program other than Consul, and what its whole server shares.
+//! The parts from which the server of an application is built.
+//!
+//! In this crate, an application is a program that serves its own gRPC services through `proconsul-rpc`, as opposed to
+//! a Consul server.
 use std::sync::Arc;
 
 use proconsul_layers::internal::RequestMemory;
@@ -6,7 +9,8 @@ use tokio::sync::watch;
 
 use crate::{GrpcServerSettings, Handler};
 
-/// Takes a service and a method, and returns true if its calls stay in their connection's task.
+/// A predicate on a service name and a method name. If it returns true, calls of that method run in their connection's
+/// task, and no task is spawned for them.
 pub type IsInline = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
 
 /// The argument of [`for_application`](crate::surface::SurfaceExt::for_application).
@@ -15,16 +19,16 @@ pub type IsInline = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
 pub struct Application {
     /// Services by their names. They need no method table.
     pub services: Vec<(&'static str, Arc<dyn Handler>)>,
-    /// Gets the calls of all other services.
+    /// The fallback handler for calls to a service that is not in `services`.
     pub unknown: Option<Arc<dyn Handler>>,
-    /// Gets the requests that are not gRPC.
+    /// The handler for HTTP requests that are not gRPC.
     pub plain_http: Option<Arc<dyn Handler>>,
     /// Settings of the connections.
     pub settings: GrpcServerSettings,
-    /// The server's bound on request bytes.
+    /// The server-wide limit on the memory that buffered requests may use.
     pub memory: Arc<RequestMemory>,
-    /// `None`: every call has its own task.
+    /// Selects the methods that run in their connection's task. With `None`, every call gets its own task.
     pub is_inline: Option<IsInline>,
-    /// The task of each call holds a receiver.
+    /// Each call's task holds a receiver of this channel, so a shutdown can wait until all of the tasks have ended.
     pub tasks: watch::Sender<()>,
 }

@@ -1,11 +1,13 @@
-//! Methods outside Consul's protocol: health, which Consul's servers lack, and reflection, which grpc-go provides.
+//! The method table's rows for the standard health and reflection services, which Consul's own table lacks.
 use proconsul_types::{
     Category, GrpcDuty, GrpcFacts,
     GrpcListener::{External, Internal},
     GrpcRow, Operation,
 };
 
-/// Rows of health and reflection in the method table. The rate limiter does not count these methods, as in Consul, whose table lacks them.
+/// The method table's rows for the health and reflection services.
+///
+/// These methods are exempt from rate limits, as they are in Consul.
 pub static BUILTIN_METHODS: [GrpcRow; 5] = [
     row(
         "grpc.health.v1.Health.Check",

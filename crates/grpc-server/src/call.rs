@@ -1,4 +1,4 @@
-//! Calls, as the layers see them, and the services that answer them.
+//! A gRPC call as it passes through the layers, and the trait of the services that handle it.
 use std::{
     any::Any,
     convert::Infallible,
@@ -18,12 +18,12 @@ use tower_service::Service;
 
 use crate::{own_task::TaskTicket, rules::Rules};
 
-/// Caller and deadline of a call. Every request has it as an extension.
+/// The caller's address and the call's deadline. The server inserts this into the extensions of every request.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer {
     /// Remote address of the connection.
     pub address: SocketAddr,
-    /// Latest time for the answer: the client's `grpc-timeout`, counted from the call's arrival.
+    /// The time by which the response is due: the arrival of the call plus the client's `grpc-timeout`.
     pub deadline: Option<std::time::Instant>,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct GrpcCall {
     pub(crate) rules: &'static Rules,
     /// `Some` if the handler gets its own task.
     pub(crate) own_task: Option<TaskTicket>,
-    /// The trace that the call continues.
+    /// The caller's trace context, if the call belongs to a trace.
     pub(crate) trace: Option<proconsul_trace::Context>,
 }
 
@@ -47,12 +47,14 @@ impl Call for GrpcCall {
     }
 }
 
-/// Service that answers calls. The servers that `tonic` generates implement it, also inside interceptors and tower layers.
+/// A service that handles gRPC calls.
+///
+/// The servers that `tonic` generates implement this trait, also when they are wrapped in interceptors or tower layers.
 pub trait Handler: Send + Sync {
-    /// Answers one call.
+    /// Handles one call.
     fn call(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible>;
 
-    /// As [`call`](Self::call), after the `poll_ready` of a tower service.
+    /// Like [`call`](Self::call), but first waits until a tower service's `poll_ready` reports that it is ready.
     fn call_when_ready(&self, request: Request<Body>) -> BoxFuture<Response<Body>, Infallible>
     where
         Self: 'static,
@@ -87,14 +89,15 @@ where
     }
 }
 
-/// Erases the types of a response's future and body. The future of a generated server has those types already, and gets no second box.
+/// Boxes a response future and its body. A server that tonic has generated already returns the boxed types, so its
+/// future is detected by a downcast and is not boxed twice.
 fn boxed<F, B>(mut future: F) -> BoxFuture<Response<Body>, Infallible>
 where
     F: Future<Output = Result<Response<B>, Infallible>> + Send + 'static,
     B: http_body::Body<Data = Bytes, Error: Into<StdError>> + Send + 'static,
 {
     match <dyn Any>::downcast_mut::<BoxFuture<Response<Body>, Infallible>>(&mut future) {
-        // The placeholder has no size, so it allocates nothing.
+        // The future is swapped out for a placeholder. `Pending` is zero-sized, so boxing it does not allocate.
         Some(erased) => std::mem::replace(erased, Box::pin(std::future::pending())),
         None => Box::pin(async { Ok(future.await?.map(Body::new)) }),
     }

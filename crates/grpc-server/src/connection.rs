@@ -21,21 +21,23 @@ use crate::{
     unfinished::UnfinishedMessages,
 };
 
-/// Time for the answer to a keepalive ping on the server port: Consul's.
+/// How long the server port waits for the reply to a keepalive ping. This is Consul's value.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for the answer on the gRPC ports: the default of Consul's `grpc_keepalive_timeout`.
+/// How long the gRPC ports wait for the reply to a keepalive ping. This is the default of Consul's
+/// `grpc_keepalive_timeout`.
 pub const EXTERNAL_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Shared handle of a connection: serves it, stops it, lists its calls.
+/// A shared handle through which one connection is served, stopped and inspected.
 pub struct Connection {
     pub(crate) peer: SocketAddr,
     pub(crate) filter: Box<dyn MethodFilter>,
     calls_begun: AtomicU64,
     calls_refused: AtomicU64,
     calls: Mutex<Slab<CallRecord>>,
-    /// A [`Stop`] as its number. The lock of a task's [`Wakeups`] orders a change before the task's next round.
+    /// The requested [`Stop`], as its discriminant. Relaxed ordering suffices: the writer locks the task's [`Wakeups`]
+    /// after the store, and the task takes the same lock before it goes to sleep.
     stop: AtomicU8,
-    /// See [`ConnectionExt::close_if_unused`]. It is ordered as `stop` is.
+    /// Set by [`ConnectionExt::close_if_unused`]. Relaxed ordering suffices for the same reason as for `stop`.
     closes_if_unused: AtomicBool,
     is_used: AtomicBool,
     /// Tasks that serve the connection; normally one.
@@ -46,7 +48,7 @@ pub struct Connection {
 struct CallRecord {
     row: &'static GrpcRow,
     begun: Instant,
-    /// The first answer of a stream of messages has gone out.
+    /// True once a streaming response has begun.
     streams: bool,
 }
 
@@ -55,14 +57,15 @@ struct CallRecord {
 pub struct CallDescription {
     /// Called method.
     pub row: &'static GrpcRow,
-    /// Time since its arrival.
+    /// The time since the call arrived.
     pub age: Duration,
-    /// True for a stream of messages whose first answer has gone out.
+    /// True if the call has a streaming response, and the head of that response has been sent.
     pub streams: bool,
 }
 
 impl Connection {
-    /// Connection of `peer`, which may call the methods that `filter` lets through; `()` lets all through.
+    /// Creates the handle for a connection from `peer`. `filter` decides which methods the client may call; pass `()`
+    /// to allow all of them.
     pub fn new(peer: SocketAddr, filter: impl MethodFilter + 'static) -> Arc<Self> {
         Arc::new(Self {
             peer,
@@ -78,7 +81,7 @@ impl Connection {
         })
     }
 
-    /// Asks the connection to end.
+    /// Asks the connection to close, either gracefully or at once.
     pub fn stop(&self, how: Stop) {
         self.stop.store(how as u8, Relaxed);
         self.interrupt();
@@ -88,7 +91,8 @@ impl Connection {
         self.tasks.lock().iter().filter_map(Weak::upgrade).for_each(|task| task.interrupt());
     }
 
-    /// Counts the calls so far: all, and those that were refused or failed before their first message.
+    /// Returns the total number of calls so far, and how many of them were rejected or failed before their first
+    /// response message.
     pub fn counts(&self) -> (u64, u64) {
         (self.calls_begun.load(Relaxed), self.calls_refused.load(Relaxed))
     }
@@ -105,11 +109,13 @@ impl Connection {
         calls.iter().map(describe).collect()
     }
 
-    /// Serves calls until the client disconnects or the connection is asked to stop. `begun` returns true once the client has sent its
-    /// preface: a connection without one has no calls, and a stop need not wait for it.
+    /// Serves calls until the client disconnects or the connection is asked to stop.
+    ///
+    /// `begun` must return true once the client has sent the HTTP/2 preface. Until then the connection cannot have
+    /// calls, so a graceful stop closes it at once.
     ///
     /// # Errors
-    /// The connection ended for another reason than its client's wish.
+    /// The connection was not closed in an orderly way. [`ConnectionError`] gives the reason.
     pub fn run<IO, B>(
         self: Arc<Self>,
         surface: Arc<Surface>,
@@ -125,7 +131,7 @@ impl Connection {
         poll_fn(move |cx| driver.poll(&mut io, &begun, cx))
     }
 
-    /// Makes [`stop`](Self::stop) wake a task.
+    /// Registers a task that [`stop`](Self::stop) has to wake.
     pub(crate) fn notify_of_stops(&self, task: &Arc<Wakeups>) {
         let mut tasks = self.tasks.lock();
         tasks.retain(|task| task.strong_count() > 0);
@@ -141,7 +147,8 @@ impl Connection {
         self.is_used.store(true, Relaxed);
     }
 
-    /// Returns true if the connection is unused, and has to close.
+    /// Returns true if the connection must close to make room for a new one: it was asked to close if unused, and the
+    /// client has never opened a stream.
     pub(crate) fn gives_way(&self) -> bool {
         self.closes_if_unused.load(Relaxed) && !self.is_used()
     }
@@ -159,7 +166,7 @@ impl Connection {
         self.calls.lock().insert(CallRecord { row, begun, streams })
     }
 
-    /// Marks a listed call as a stream whose first answer goes out.
+    /// Records that the streaming response of a listed call has begun.
     pub(crate) fn mark_streaming(&self, key: usize) {
         if let Some(record) = self.calls.lock().get_mut(key) {
             record.streams = true;
@@ -171,7 +178,7 @@ impl Connection {
     }
 }
 
-/// The methods of a [`Connection`] for the admission of new connections.
+/// The methods of a [`Connection`] with which a full listener evicts unused connections to admit new ones.
 pub trait ConnectionExt {
     /// Returns true once the client has opened a stream.
     fn is_used(&self) -> bool;

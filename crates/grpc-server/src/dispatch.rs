@@ -1,4 +1,4 @@
-//! The service behind the layers.
+//! The innermost tower service, which passes a call to its handler after all layers have admitted it.
 use std::{
     convert::Infallible,
     pin::Pin,
@@ -27,7 +27,7 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Dispatch;
 
-/// The future of [`Dispatch`]. It adds no box to the handler's own.
+/// The future of [`Dispatch`]. It is a named type, so that the handler's boxed future need not be boxed again.
 pub(crate) struct Dispatched {
     handling: Handling,
     row: &'static GrpcRow,
@@ -53,8 +53,9 @@ impl Service<GrpcCall> for Dispatch {
         let GrpcCall { info, row, request, handler, rules, own_task, .. } = call;
         let handling = match own_task {
             Some(ticket) => Handling::InTask(in_own_task(handler, request, ticket)),
-            // A request is consumed by its call, so the call cannot start again. It moves to the pool where it asks to: before a
-            // large message, or before a scan.
+            // The call is run like a write, because the handler consumes the request and so cannot be restarted as a
+            // read can. It starts on this thread, and moves to the thread pool for costly calls when it asks to: before
+            // it decodes a large message, or before a scan.
             None if rules.uses_pool => {
                 let handling = Span::current().instrument(handler.call_when_ready(*request));
                 Handling::Inline(Box::pin(async move { Work::write(info.method_index, 0).complete(handling).await }))
@@ -75,7 +76,8 @@ impl Future for Dispatched {
         });
         let Self { row, rules, deadline, .. } = *self;
         long_status::shorten(response.headers_mut());
-        // A handler may have forwarded another server's response.
+        // A handler may have forwarded another server's response. tonic panics on status details that are not valid
+        // base64, so they are removed before the status is parsed.
         fields::remove_malformed_details(response.headers_mut());
         let head = response.headers();
         Poll::Ready(match fields::find(head, "grpc-status").and_then(|_| Status::from_header_map(head)) {

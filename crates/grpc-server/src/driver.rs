@@ -1,14 +1,19 @@
 //! The task of a connection: it moves bytes between the socket and the [`Session`], and runs the calls.
 //!
-//! Each time the task is polled is a turn, and a turn consists of rounds. A round reads once, advances every call that can go on, and
-//! writes once. A new call begins only when the socket has been read empty, so a request whose cancellation has arrived does not begin.
-//! The buffers belong to the thread, so an idle connection holds none.
+//! This module calls one poll of the task a *turn*. A turn is a loop of *rounds*: each round reads from the socket
+//! once, polls the calls that can make progress, and writes once, so that many responses share one system call.
+//!
+//! A new call starts only after the socket has been drained, up to a limit. If the client has already cancelled the
+//! request, the server therefore sees the `RST_STREAM` first and never runs the handler.
+//!
+//! The read and write buffers are thread-local, and are lent to a connection for its turn. An idle connection holds
+//! none.
 mod age; // limits on the age and the idle time of a connection
 mod calls; // calls of one connection
 mod http1; // bodies of calls over HTTP/1
 mod request_body; // bodies of requests
 mod response; // sending of a response
-mod wakeups; // wake-ups of calls
+mod wakeups; // the queue of calls that were woken
 
 use std::{
     cell::Cell,
@@ -38,15 +43,18 @@ use age::{AgeLimit, IdleLimit};
 use calls::Calls;
 pub(crate) use {http1::read_in_task, request_body::BodyReader, wakeups::Wakeups};
 
-/// Unwritten bytes from which on nothing is read. A client that stays there fails its keepalive.
+/// The connection stops reading while this many bytes of output are unwritten. If the client does not read them, the
+/// keepalive eventually closes the connection.
 const BACKLOG_BYTES_STOP_READING: usize = 1024 * 1024;
-/// Bytes that are read ahead of a new request at most, so that a client that never pauses is served.
+/// The most bytes that are read while a new request waits to start. Without this limit, a client that sends
+/// continuously would never be served.
 const READ_AHEAD_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Bytes that each read counts at least towards [`READ_AHEAD_BYTES_MAX`].
+/// Each read counts as at least this many bytes towards [`READ_AHEAD_BYTES_MAX`], which limits the number of tiny
+/// reads.
 const READ_BYTES_MIN: usize = 4 * 1024;
-/// Rounds of one turn at most. Then the task yields to others.
+/// The most rounds in one turn. After them, the task yields to the runtime.
 const ROUNDS_MAX: usize = 16;
-/// Steps of calls in one turn at most.
+/// The most calls of `Calls::step` in one turn.
 const STEPS_MAX: usize = 1024;
 /// Time that a client has to read the last frames and close its side.
 const LINGERING_CLOSE_MAX: Duration = Duration::from_secs(1);
@@ -57,7 +65,7 @@ pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin {}
 impl<IO: AsyncRead + AsyncWrite + Unpin> Transport for IO {}
 
 thread_local! {
-    /// The buffer that a connection borrows for the output of its turn.
+    /// The thread's output buffer, which a connection borrows for the length of its turn.
     static OUTPUT: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
@@ -66,11 +74,12 @@ pub(crate) struct Driver {
     session: Session,
     calls: Calls,
     account: Account,
-    /// Bytes that were read, and that the session has left for the next turn.
+    /// Bytes that were read from the socket, but that the session has not processed because it reached its limit on
+    /// work. They are passed to it again in the next turn.
     unprocessed: Vec<u8>,
-    /// Bytes that were read since the oldest request that has not begun.
+    /// The bytes read since the arrival of the oldest request that has not started.
     read_ahead: usize,
-    /// What the session holds of an application's memory.
+    /// The session's share of the server's request memory. It is `None` on Consul's ports, which have no such limit.
     memory: Option<Box<SessionMemory>>,
     reader: Reader,
     writer: Writer,
@@ -84,12 +93,14 @@ pub(crate) struct Driver {
 
 struct SessionMemory {
     charge: MemoryCharge,
-    /// The log has one line for each connection.
+    /// True once the warning about refused calls was logged, which happens at most once for each connection.
     is_reported: bool,
 }
 
-/// Lingering close. TCP resets a connection that is closed with unread bytes, and the client may lose the last frames. So the server
-/// shuts down writing, and drops what it reads until the client closes too.
+/// The state of a lingering close (RFC 9112, 9.6).
+///
+/// Closing a TCP socket that has unread bytes sends a reset, which can make the client lose the server's last frames.
+/// So the server shuts down only its writing half, and discards what it reads until the client closes too.
 struct Closing {
     result: Result<(), ConnectionError>,
     until: Instant,
@@ -131,7 +142,8 @@ impl Driver {
         begun: &dyn Fn() -> bool,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), ConnectionError>> {
-        // A connection with a backlog appends to its own buffer.
+        // A connection that still has unwritten output keeps appending to its own buffer. Any other borrows the
+        // thread's buffer.
         let borrows_output = self.session.output().is_empty();
         if borrows_output {
             self.session.output().frames = OUTPUT.take();
@@ -139,6 +151,8 @@ impl Driver {
         let serving = self.account.begin_turn();
         let polled = with_read_buffer(|input| self.turn(io, input, begun, cx));
         self.account = serving.end();
+        // With a single call, that call's task may poll this connection itself when it has a response. That saves
+        // waking a task.
         if self.calls.has_only_one() {
             offer_turn();
         }
@@ -147,6 +161,8 @@ impl Driver {
         }
         let output = &mut self.session.output().frames;
         if borrows_output {
+            // Return the buffer to the thread. Bytes that the socket did not take are copied into a buffer of the
+            // connection's own, which allocates nothing if there are none.
             let backlog = output.clone();
             let mut buffer = replace(output, backlog);
             buffer.clear();
@@ -179,7 +195,8 @@ impl Driver {
                 Err(ConnectionError::KeepaliveTimeout) => false,
                 Err(ConnectionError::Stopped | ConnectionError::Io(_)) => return Poll::Ready(result),
             };
-            // A client that has closed or is unresponsive gets one attempt.
+            // If the client has closed the connection or is unresponsive, the last frames get one write attempt and the
+            // server does not wait.
             let until = Instant::now() + if lingers { LINGERING_CLOSE_MAX } else { Duration::ZERO };
             self.closing = Some(Box::new(Closing { result, until, is_shut_down: false }));
         }
@@ -187,7 +204,7 @@ impl Driver {
         Poll::Ready(self.closing.take().map_or(Ok(()), |closing| closing.result))
     }
 
-    /// Runs the rounds of a turn. It is ready when the connection is to be closed.
+    /// Runs the rounds of one turn. Returns `Ready` when the connection should be closed.
     fn serve(
         &mut self,
         io: &mut dyn Transport,
@@ -199,7 +216,8 @@ impl Driver {
         for _ in 0..ROUNDS_MAX {
             self.check_stop(begun, cx)?;
             if self.calls.connection().gives_way() {
-                // A new connection waits for this one's place, so the `GOAWAY` gets one attempt.
+                // A new connection is waiting for this one's slot, so the `GOAWAY` gets one write attempt, whose result
+                // is ignored.
                 self.session.go_away_at_once("too_many_connections");
                 let _unsent = self.poll_write(io, cx);
                 return Poll::Ready(Err(ConnectionError::Stopped));
@@ -215,7 +233,8 @@ impl Driver {
                     Poll::Pending => is_readable = false,
                 }
             }
-            // The timer comes after the read: if this process was stalled, the client's response may have arrived long ago.
+            // Check the timer only after reading. If this process was stalled, the reply to a keepalive ping may have
+            // been waiting in the socket for a long time, and the client must not be blamed for that.
             let has_expired = self.session.poll_timeout().is_some_and(|at| self.timer.poll(at.into(), cx));
             if has_expired {
                 self.calls.shrink();
@@ -225,7 +244,8 @@ impl Driver {
             }
             self.calls.take_wakeups(&mut self.session);
             self.calls.pace_messages(&mut self.session, cx);
-            // Once the output is full it is written first, so that calls do not queue for a socket that has room.
+            // Stop polling calls as soon as the output becomes full, and write it. Otherwise calls would queue behind a
+            // full buffer although the socket has room.
             let was_congested = self.session.is_congested();
             while self.can_serve() && self.session.is_congested() == was_congested && !is_turn_over(steps) {
                 self.calls.step(&mut self.session);
@@ -243,6 +263,7 @@ impl Driver {
             if self.poll_write(io, cx)?.is_ready() && self.session.is_finished() {
                 return Poll::Ready(Ok(()));
             }
+            // Sleep only if nothing is left to do. A timer that has fired needs another round, which sets it again.
             let can_read = is_readable && self.backlog() < BACKLOG_BYTES_STOP_READING;
             if !can_read && !has_expired && !self.can_serve() && self.calls.wakeups().park(cx.waker()) {
                 return Poll::Pending;
@@ -264,7 +285,8 @@ impl Driver {
         }
     }
 
-    /// Begins a graceful stop, unless it has begun. A connection without a preface has no calls to wait for.
+    /// Starts a graceful shutdown, unless one is in progress. If the client has not sent its preface, there are no
+    /// calls to wait for, and the connection stops at once.
     fn drain(&mut self, reason: &str, begun: &dyn Fn() -> bool) -> Result<(), ConnectionError> {
         if !begun() {
             return Err(ConnectionError::Stopped);
@@ -274,7 +296,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Charges what the session holds to the server's memory, and tells the session how that memory stands.
+    /// Charges the session's buffered bytes to the server's memory limit, and passes the resulting memory pressure to
+    /// the session, which adjusts its windows.
     fn update_pressure(&mut self, now: std::time::Instant) {
         let Some(SessionMemory { charge, is_reported }) = self.memory.as_deref_mut() else { return };
         charge.set(self.session.held_bytes());
@@ -302,13 +325,15 @@ impl Driver {
         self.calls.has_work(&self.session)
     }
 
-    /// Counts a read. Returns true if the next read comes before any call, because it may bring the cancellation of a new request.
+    /// Counts a read of `bytes`. Returns true if the driver should read again before it starts new calls, because the
+    /// next bytes may cancel a request that is waiting.
     fn reads_ahead(&mut self, bytes: usize) -> bool {
         self.read_ahead = self.read_ahead.saturating_add(bytes.max(READ_BYTES_MIN));
         self.session.has_new_requests() && self.read_ahead < READ_AHEAD_BYTES_MAX
     }
 
-    /// Passes the next bytes of the client to the session, and returns their number. Zero: the client has closed the connection.
+    /// Reads from the socket and passes the bytes to the session. Returns the number of bytes read, which is zero if
+    /// the client has closed the connection.
     fn poll_receive(
         &mut self,
         io: &mut dyn Transport,
@@ -317,7 +342,8 @@ impl Driver {
     ) -> Poll<Result<usize, ConnectionError>> {
         let unprocessed = take(&mut self.unprocessed);
         let input = if unprocessed.is_empty() {
-            // An agent's large requests are rare, and it would keep the shared buffers.
+            // Only an application's server reads into buffers that request bodies can share without a copy. A Consul
+            // agent rarely gets large requests, and would keep those buffers allocated for nothing.
             let may_share = self.memory.is_some() && self.session.has_ample_memory();
             ready!(self.reader.poll_read(io, input, may_share, cx))?
         } else {
@@ -346,14 +372,15 @@ impl Driver {
         let backlog = self.backlog();
         let polled = self.writer.poll_write(io, self.session.output(), cx);
         self.session.limit_data(self.writer.batch().output_limit());
-        // A socket with room takes bytes whether or not the client lives.
+        // A write shows that the client is alive only if the socket was full before. While the socket has room, the
+        // kernel accepts bytes even from a connection whose client is gone.
         if replace(&mut self.is_socket_full, polled.is_pending()) && self.backlog() < backlog {
             self.session.client_has_read(Instant::now().into_std());
         }
         polled
     }
 
-    /// Closes the connection step by step. It is ready when the connection may be dropped.
+    /// Drives the lingering close. Returns `Ready` when the socket may be dropped.
     fn poll_close(&mut self, io: &mut dyn Transport, input: &mut [u8], cx: &mut Context<'_>) -> Poll<()> {
         if self.poll_linger(io, input, cx).is_ready() || self.calls.connection().requested_stop() == Stop::Now {
             return Poll::Ready(());
@@ -387,7 +414,8 @@ impl Driver {
     }
 }
 
-/// Returns true if the task should yield. Without a budget with the runtime, calls that use its channels could only return `Pending`.
+/// Returns true if the task should yield to the runtime. Once tokio's cooperative budget is used up, its channels and
+/// timers return `Pending`, so polling more calls would be wasted.
 fn is_turn_over(steps: usize) -> bool {
     steps >= STEPS_MAX || connection_turn_is_over() || !coop::has_budget_remaining()
 }
@@ -400,8 +428,10 @@ struct Timer {
 }
 
 impl Timer {
-    /// Returns true when the timer has expired, which is at `next` at the latest. An earlier deadline stays armed: every read moves the
-    /// keepalive's deadline, and one needless wake-up costs less than arming the timer in every turn.
+    /// Returns true when the timer fires, which is no later than `next`.
+    ///
+    /// The timer may fire early, because it is not reset when the deadline moves later. Every read postpones the
+    /// keepalive deadline, and one needless wake-up costs less than resetting the timer in every turn.
     fn poll(&mut self, next: Instant, cx: &mut Context<'_>) -> bool {
         let sleep = self.sleep.get_or_insert_with(|| Box::pin(sleep_until(next)));
         if self.has_expired || next < sleep.deadline() {

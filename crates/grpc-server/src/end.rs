@@ -7,7 +7,7 @@ use crate::http2::Violation;
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum ConnectionError {
-    /// The server stops.
+    /// The server has stopped the connection.
     Stopped,
     /// The client sent too many pings.
     TooManyPings,

@@ -1,12 +1,16 @@
-//! Statuses that grpc-go answers with in place of a service, with its texts: Go peers match on some of these texts.
+//! The error statuses that grpc-go sends when a call does not reach its handler.
 //!
-//! `tonic` has different texts for the same errors. They are recognised by that text here, which a test
-//! of the server compares with `tonic`'s, and replaced.
+//! They have grpc-go's exact messages, because Go peers match on some of them.
+//!
+//! `tonic` has other messages for the same errors. This module recognises tonic's messages by their text and replaces
+//! them. A test of the server checks that tonic still produces those texts.
 use proconsul_types::GrpcRow;
 use tonic::{Code, Status};
 
-/// Text of Go's protobuf library for a message that it cannot decode. After `proto:` that library has a no-break space in some programs
-/// and a plain one in others; Consul's servers have the no-break space.
+/// The error text of Go's protobuf library for a message that it cannot decode.
+///
+/// After `proto:`, that library writes a no-break space in some binaries and a plain space in others. Consul's servers
+/// have the no-break space.
 pub const UNREADABLE: &str = "proto:\u{a0}cannot parse invalid wire-format data";
 
 /// Status for an unknown service.
@@ -24,7 +28,8 @@ pub(crate) fn malformed_method(path: &str) -> Status {
     Status::unimplemented(format!("malformed method name: {}", proconsul_types::internal::GoQuoted(path)))
 }
 
-/// Translates a status that `tonic` made before it called the service. `None`: the status is another, and stays.
+/// Translates a status that `tonic` produced before it called the handler into grpc-go's equivalent. Returns `None` for
+/// any other status, which should be sent unchanged.
 pub fn in_gos_words(status: &Status, row: &GrpcRow) -> Option<Status> {
     let text = status.message();
     match status.code() {

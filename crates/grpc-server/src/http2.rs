@@ -1,9 +1,9 @@
 //! The server's side of HTTP/2 as a pure core: bytes and an instant go in, events and bytes come out.
 //!
-//! Start at [`Session`]. Not here: sockets, clocks, tasks and gRPC.
-//! Source: RFC 9113 and RFC 7541.
+//! Start at [`Session`]. This module knows nothing of sockets, clocks, tasks or gRPC. It implements RFC 9113 (HTTP/2)
+//! and RFC 7541 (HPACK).
 mod field_cache; // parsed fields of earlier requests
-mod limits; // limits on what a client can order
+mod limits; // limits on the memory and work that a client can cause
 mod liveness; // keepalive pings, and acknowledgements of the client's pings
 mod pings; // limit on the pings of a client
 mod request; // validation of a request's header fields

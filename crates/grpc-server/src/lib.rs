@@ -1,20 +1,20 @@
 #![doc = include_str!("../README.md")]
-mod answer; // answers and refusals of calls
+mod answer; // responses and refusals, as the layers see them
 mod application; // the services of a program other than Consul
 mod builtin; // health and reflection in the method table
-mod call; // calls, and the services that answer them
+mod call; // calls, and the services that handle them
 mod connection; // the shared handle of a connection
-mod dispatch; // the service behind the layers
+mod dispatch; // the innermost service, which calls the handler
 mod driver; // the task of a connection
 mod end; // reasons for the end of a connection
 pub mod go_status; // statuses with grpc-go's texts
 mod http2; // HTTP/2 as a pure core
 mod long_status; // shortens a status that repeats a large request
-mod mark; // metadata that says who has made a status
+mod mark; // metadata that marks a status as made by the server, not by a handler
 mod measured; // metrics by method and status
-mod message_buffer; // large requests, until they are complete
+mod message_buffer; // buffers a large request message until it is complete
 mod method_filter; // methods that one connection may call
-mod own_task; // the user's part of a call, in a task
+mod own_task; // runs a handler and its response body in their own task
 mod plain_http; // HTTP's errors and metrics, for requests that are not gRPC
 #[cfg(feature = "reflection")]
 mod reflection; // the reflection service
@@ -24,7 +24,7 @@ mod settings; // settings of connections
 mod surface; // services behind one kind of connection
 mod timeout; // the header `grpc-timeout`
 mod traced; // the trace of a call
-mod unfinished; // bound on unfinished messages
+mod unfinished; // the limit on a connection's incomplete messages
 mod whole_service; // rows for services without a table
 
 #[doc(hidden)]

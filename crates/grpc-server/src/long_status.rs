@@ -1,6 +1,7 @@
-//! Shortens the text of a status that repeats a large request.
+//! Truncates an overlong status message, such as an error that quotes a large request.
 //!
-//! A status travels in headers, which flow control does not hold back: 50 MiB would stall the connection's other calls.
+//! A status travels in headers, which are exempt from flow control and cannot be interleaved with other frames. A
+//! status of 50 MiB would therefore stall the connection's other calls.
 use http::{HeaderMap, HeaderValue};
 use proconsul_http2::fields;
 use tonic::Status;

@@ -1,7 +1,8 @@
-//! Metadata that tells a client who has made a status.
+//! Metadata that tells a client that the server itself, and not a handler, has produced a status.
 //!
-//! A handler may return the status of a call that it has made itself, with that call's metadata. So within a server a mark is an
-//! extension of the response, which no status carries. The metadata is removed and written only as the response leaves.
+//! A handler may call another server and return that call's status together with its metadata. Such a relayed mark
+//! would be wrong for the outer call. So within the server, a mark is an extension of the response, which a `Status`
+//! cannot carry. Only when the response is sent are any relayed marks removed and the real one written as metadata.
 use http::{HeaderMap, HeaderName, HeaderValue, Response, header::USER_AGENT};
 
 const NOT_RUN: HeaderName = HeaderName::from_static("proconsul-not-run");
@@ -10,7 +11,7 @@ const ABORTED: HeaderName = HeaderName::from_static("proconsul-aborted");
 /// Says that a status is not the handler's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// The call was refused before any handler.
+    /// The call was refused before it reached a handler.
     NotRun,
     /// A panic, the deadline or a layer has ended the call, and its handler may have run.
     Aborted,
@@ -23,15 +24,18 @@ impl Mark {
         response
     }
 
-    /// Returns true if the client of a request is a channel of proconsul. No other gets [`NotRun`](Self::NotRun): it may be the handler
-    /// of a server that passes the metadata on to its own caller.
+    /// Returns true if the request's `user-agent` is a proconsul client.
+    ///
+    /// Only such a client gets the mark [`NotRun`](Self::NotRun). Any other client may be a server that relays the
+    /// metadata to its own caller, who would wrongly conclude that no handler has run.
     pub(crate) fn is_understood(request: &HeaderMap) -> bool {
-        // A hop that relays the metadata keeps its caller's products, and appends its own.
+        // Only the last product in `user-agent` counts, because a proxy that relays metadata keeps its caller's
+        // products and appends its own.
         let last = request.get(USER_AGENT).and_then(|products| products.as_bytes().rsplit(|byte| *byte == b' ').next());
         last.is_some_and(|last| last.starts_with(b"grpc-rust-proconsul/"))
     }
 
-    /// Leaves only `mark` in a head or in trailers.
+    /// Removes all marks from the metadata of a head or of trailers, and then writes `mark`, if there is one.
     pub(crate) fn write(mark: Option<Self>, metadata: &mut HeaderMap) {
         // Comparing the few keys costs less than hashing the two names.
         if metadata.keys().any(|key| key.as_str().starts_with("proconsul-")) {

@@ -1,10 +1,13 @@
 //! Records the method and the status of each call of an application's server, as gRFC A66 describes. The call's span gets
 //! the same status.
 //!
-//! A service that tonic has generated does not list its methods, and a caller can make up any path. An interceptor rejects a made-up path
-//! with the same status as a real one, so the status alone proves nothing. But a generated server reads the request only of a method that
-//! it has. So a path gets its own label once a call of it has succeeded, has begun to respond, or has had its request read and has not
-//! ended with `UNIMPLEMENTED`. Every other call of an unlabelled path counts as `other`.
+//! A caller can make up any path, so using every path as a label would allow an unlimited number of series. But a
+//! service that tonic has generated does not list its methods. The status does not show whether a method exists either,
+//! because an interceptor rejects real and made-up paths alike.
+//!
+//! What does show it is that a generated server reads the request only for a method that it has. So a path gets its own
+//! label once one of its calls has succeeded, has begun to respond, or has had its request read and has not ended with
+//! `UNIMPLEMENTED`. Until then, its calls are labelled `other`.
 use std::{
     pin::Pin,
     sync::{
@@ -27,7 +30,7 @@ use crate::{call::GrpcCall, mark::Mark};
 
 /// The measurement of one call. Dropping it records the call as `CANCELLED`, unless it has a status.
 ///
-/// The default measures nothing. It stands for a call on one of Consul's ports, or for a request that is no call.
+/// The default value measures nothing. It is used on Consul's ports, and for requests that are not gRPC calls.
 #[derive(Default)]
 pub(crate) struct Measured {
     stage: Stage,
@@ -72,7 +75,7 @@ impl Measured {
         }
     }
 
-    /// Takes the head of the response, which may have the status.
+    /// Observes the head of the response. If the head already has the status, this finishes the measurement.
     pub(crate) fn head(&mut self, response: &Response<Body>) {
         if matches!(self.stage, Stage::Off) {
             return;
@@ -84,7 +87,8 @@ impl Measured {
         }
     }
 
-    /// Takes the end of the response. gRPC-Web has its trailers inside the body, so such a response counts as `OK`.
+    /// Observes the end of the response, and finishes the measurement. gRPC-Web has its trailers inside the body, so a
+    /// response without trailers counts as `OK`.
     pub(crate) fn end(&mut self, trailers: Option<&HeaderMap>) {
         if !matches!(self.stage, Stage::Off) {
             self.finish(trailers.map_or(Code::Ok, |trailers| code_in(trailers).unwrap_or(Code::Unknown)));
@@ -126,7 +130,8 @@ fn code_in(metadata: &HeaderMap) -> Option<Code> {
     fields::find(metadata, "grpc-status").map(|code| Code::from_bytes(code.as_bytes()))
 }
 
-/// Returns the status that a client makes of an HTTP error, such as a layer's. Source: gRPC's `http-grpc-status-mapping.md`.
+/// Returns the gRPC code that a client derives from an HTTP error status, which a layer may have returned. Source:
+/// gRPC's `http-grpc-status-mapping.md`.
 fn code_of_page(status: StatusCode) -> Option<Code> {
     Some(match status.as_u16() {
         200 => return None,

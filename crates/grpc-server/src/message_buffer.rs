@@ -1,7 +1,7 @@
 //! Buffering of large requests until they are complete.
 //!
-//! The decoder allocates as many bytes as a message's prefix declares. So it sees a large message only when the message is complete: a
-//! client that declares megabytes and sends none occupies none.
+//! tonic's decoder allocates as many bytes as a message's length prefix declares. So a large message is passed to the
+//! decoder only when it is complete. A client that declares megabytes and sends nothing then uses no memory.
 use std::{
     collections::VecDeque,
     pin::Pin,
@@ -23,19 +23,23 @@ use crate::{
     unfinished::{UnfinishedMessage, UnfinishedMessages},
 };
 
-/// Longest message, in bytes, that the decoder gets in pieces as they come. A longer one is buffered until it is complete.
+/// The longest message, in bytes, that is passed to the decoder piece by piece as it arrives. A longer one is buffered
+/// until it is complete.
 pub const PASSED_ON_BYTES_MAX: usize = 16 * 1024;
 
-/// Buffers the bytes of one request, in front of a decoder of messages of at most `max` bytes.
+/// Buffers the bytes of one request for a decoder whose limit on a message is `max` bytes.
+///
+/// Bytes are called released once the decoder is allowed to take them.
 #[derive(Debug)]
 struct MessageBuffer {
     max: usize,
-    /// A longer message is rejected here, and not by the decoder.
+    /// If true, this buffer rejects a message longer than `max`. Otherwise it passes the message on, and the decoder
+    /// rejects it.
     enforces_max: bool,
     pieces: VecDeque<Bytes>,
     /// Length of all pieces.
     len: usize,
-    /// Bytes that the decoder may have already.
+    /// How many bytes at the front of `pieces` the decoder may take.
     released: usize,
     /// Bytes still to come of a message that the decoder gets in pieces.
     unbuffered: usize,
@@ -43,7 +47,8 @@ struct MessageBuffer {
     unbuffered_whole: usize,
     /// Number of messages that have been released completely.
     completed: usize,
-    /// The request is base64, so it has no prefixes to read. The decoder gets it in pieces, as one message of the largest size.
+    /// True for `grpc-web-text`. Such a request is in base64, so its length prefixes cannot be read here. It is passed
+    /// to the decoder piece by piece, and is treated as one message of the maximum size.
     is_text: bool,
     /// The decoder has taken bytes.
     has_begun: bool,
@@ -67,7 +72,7 @@ impl MessageBuffer {
         }
     }
 
-    /// Makes the buffer one for a request in base64.
+    /// Configures the buffer for a request in base64.
     fn for_text(self) -> Self {
         let whole = (GRPC_PREFIX_BYTES + self.max).div_ceil(3) * 4;
         Self { is_text: true, unbuffered: whole, unbuffered_whole: whole, ..self }
@@ -87,7 +92,7 @@ impl MessageBuffer {
         self.release();
     }
 
-    /// Releases everything, as the request has ended.
+    /// Releases all remaining bytes, because the request has ended.
     fn end(&mut self) {
         self.ended = true;
         self.released = self.len;
@@ -100,7 +105,8 @@ impl MessageBuffer {
         if count == 0 {
             return None;
         }
-        // The decoder sizes its buffer when it sees the prefix, and would copy again whatever has come with the prefix.
+        // Pass the prefix of a large first message alone. The decoder grows its buffer when it sees the prefix, and
+        // would have to copy any bytes that came with the prefix a second time.
         if !std::mem::replace(&mut self.has_begun, true) && self.released > PASSED_ON_BYTES_MAX {
             count = count.min(GRPC_PREFIX_BYTES);
         }
@@ -110,7 +116,8 @@ impl MessageBuffer {
         Some(taken)
     }
 
-    /// Releases complete messages, and the pieces of those that are short or too long for the decoder.
+    /// Releases every complete message. An incomplete message is released piece by piece if it is short, or if it
+    /// exceeds the decoder's limit, so that the decoder rejects it at once.
     fn release(&mut self) {
         if self.is_text {
             self.released = if self.enforces_max { self.released } else { self.len };
@@ -154,7 +161,8 @@ impl MessageBuffer {
         self.len - self.released
     }
 
-    /// Returns the bytes that have arrived of an unfinished large message, here or in the decoder, and the bytes that it lacks.
+    /// For an incomplete large message, returns how many bytes have arrived and how many are missing. The first number
+    /// includes bytes that the decoder has already taken.
     fn unfinished(&self) -> Option<(usize, usize)> {
         let (arrived, whole) = match self.unbuffered {
             0 if self.is_text => return None,
@@ -189,9 +197,11 @@ impl MessageBuffer {
 pub(crate) struct BufferedBody {
     inner: BodyReader,
     buffer: MessageBuffer,
-    /// The limit of a connection of Consul's ports. `None` on an application's server, whose connection buffers and paces the message.
+    /// This call's entry in the connection's limit on incomplete messages, on Consul's ports. It is `None` on an
+    /// application's server, whose connection buffers and paces the message itself.
     unfinished: Option<UnfinishedMessage>,
-    /// An error stays, so that a body that was cut off never looks complete.
+    /// The error that has ended the body. Every later poll returns it again, so that a truncated body never looks
+    /// complete.
     failure: Option<Status>,
 }
 
@@ -228,8 +238,9 @@ impl BufferedBody {
         } else if self.buffer.ended || self.buffer.completed != completed {
             self.inner.end_headers_charge();
             if large.is_some() {
-                // Reading a large message has woken the connection, which tokio queues behind this task, where no other worker
-                // can take it. So the connection gets its turn before the handler, which may compute or block.
+                // Yield once. Reading a large message has woken the connection's task, and tokio has put it into this
+                // worker's LIFO slot, from which no other worker can steal it. It must run before the handler, which
+                // may compute or block for a long time.
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
@@ -247,7 +258,8 @@ impl http_body::Body for BufferedBody {
             return Poll::Ready(Some(Err(status.clone())));
         }
         loop {
-            // Only a call that may use the pool moves there.
+            // Decoding a large message is costly, so it moves to the thread pool for costly calls. This does nothing
+            // for a call that may not use that pool.
             if self.buffer.released >= LARGE_REQUEST_BYTES {
                 ready!(poll_move_to_pool(cx));
             }
@@ -260,7 +272,7 @@ impl http_body::Body for BufferedBody {
             }
             self.buffer.check_size()?;
             if let Err(status) = ready!(self.poll_receive(cx)) {
-                // A handler may keep its request after this error, and must not keep the memory with it.
+                // Free the buffer now. The handler may hold on to the failed request, which must not pin this memory.
                 self.buffer = MessageBuffer::new(0);
                 self.failure = Some(status.clone());
                 return Poll::Ready(Some(Err(status)));

@@ -2,21 +2,21 @@ use http::Extensions;
 use proconsul_types::GrpcRow;
 use tonic::Status;
 
-/// Decides which methods one connection may call, by what is known about the connection before its first call.
+/// Decides which methods one connection may call, based on what is known about the connection before its first call.
 pub trait MethodFilter: Send + Sync {
-    /// Lets calls of a method through.
+    /// Checks whether the connection may call the method of `row`.
     ///
     /// # Errors
-    /// The connection may not call it. The client gets this status.
+    /// The method is not allowed. The client receives the returned status.
     fn check(&self, row: &GrpcRow) -> Result<(), Status>;
 
-    /// Adds what is known about the connection to the extensions of a request that was let through.
+    /// Adds facts about the connection to the extensions of a request that was allowed. By default it adds nothing.
     fn annotate(&self, extensions: &mut Extensions) {
         let _unchanged = extensions;
     }
 }
 
-/// Lets every call through.
+/// Allows every method.
 impl MethodFilter for () {
     fn check(&self, _: &GrpcRow) -> Result<(), Status> {
         Ok(())

@@ -1,7 +1,8 @@
-//! Runs the user's part of a call in a task: the layers, the decoder, the handler and the response's body.
+//! Runs the user's part of a call in its own task: the user's layers, the decoder, the handler and the response's body.
 //!
-//! The connection polls a stand-in future and a stand-in body, as it polls the real ones for a call without a task. So deadlines, stops and
-//! flow control have one implementation, and none of them waits for the user's code.
+//! The connection polls a stand-in future and a stand-in body, which forward what the task produces. It polls them
+//! exactly as it polls the real future and body of a call that has no task. So deadlines, shutdown and flow control are
+//! implemented once, and none of them has to wait for the user's code.
 //!
 //! ```text
 //!  connection's task                         call's task
@@ -10,8 +11,8 @@
 //!  drops the stand-in   ─── abort ────────►  drops the handler or the body
 //! ```
 //!
-//! The task of a connection's only call [takes the connection's turn](HeldTurn) at its end, so the head, the message and the trailers of
-//! a unary response leave in one write, and no other task is woken.
+//! If a connection has only one call, that call's task [polls the connection itself](HeldTurn) when it finishes. The
+//! head, the message and the trailers of a unary response then go out in one write, and no other task is woken.
 use std::{
     any::Any,
     collections::VecDeque,
@@ -38,14 +39,15 @@ use tonic::{Status, body::Body, codegen::BoxFuture};
 
 use crate::Handler;
 
-/// Bytes of a response that the connection has not sent, from which on the body is not polled.
+/// The task stops polling the response's body while this many of its bytes are unsent.
 const OUTBOX_BYTES: usize = 64 * 1024;
 /// Bytes that each frame counts at least, so that empty frames fill the outbox too.
 const FRAME_BYTES_MIN: usize = 64;
 
 /// What the task of a call gets from its server.
 pub(crate) struct TaskTicket {
-    /// A stop waits until this is dropped, which is after the handler and the body.
+    /// A graceful shutdown waits until this receiver is dropped, which happens after the handler and the body are
+    /// dropped.
     pub(crate) running: watch::Receiver<()>,
     pub(crate) standby: Standby,
 }
@@ -57,12 +59,12 @@ type Panic = Box<dyn Any + Send>;
 struct Outbox {
     /// The head, and whether it is the whole response.
     head: Option<(Parts, bool)>,
-    /// The oldest data. A unary response has no other, and so allocates no queue.
+    /// The oldest data frame. A unary response has only one, and so never allocates the queue `later`.
     first: Option<Bytes>,
     later: VecDeque<Bytes>,
     /// The trailers or the error, which follow all data.
     last: Option<Result<Frame<Bytes>, Status>>,
-    /// Size of these frames, and of the frame that the connection is sending.
+    /// The size of the queued frames, plus the size of the frame that the connection is currently sending.
     bytes: usize,
     /// Set when the task has ended.
     end: Option<Result<(), Panic>>,
@@ -100,8 +102,8 @@ pub(crate) fn in_own_task(
     TaskResponse(Some(Receiver { outbox, task: tokio::spawn(standby.around(task)).abort_handle(), sending_bytes: 0 }))
 }
 
-/// The stand-in for a handler's future. It resumes a panic of the task, and so does its body, so the panic is handled as if there were
-/// no task.
+/// The stand-in for a handler's future. If the task panics, this future or its body resumes the panic, so that it is
+/// handled as if the handler had run in the connection's task.
 pub(crate) struct TaskResponse(Option<Receiver>);
 
 impl Future for TaskResponse {
@@ -138,7 +140,8 @@ impl Future for CallTask {
             let _entered = span.enter();
             match catch_unwind(AssertUnwindSafe(|| stage.advance(sender, &mut turn, cx))) {
                 Ok(Poll::Pending) => return Poll::Pending,
-                // The user's destructors run before the connection's turn, and may panic too.
+                // Drop the handler and the body here, before this task polls the connection. Their destructors are the
+                // user's code, and may panic too.
                 polled => polled.and(catch_unwind(AssertUnwindSafe(|| drop(replace(stage, Stage::Done))))),
             }
         };
@@ -149,7 +152,8 @@ impl Future for CallTask {
 }
 
 impl Stage {
-    /// Is ready at the end of the response. Each part is published before the user's code is polled again, because that code may block.
+    /// Drives the handler and then its body, and returns `Ready` at the end of the response. Each part is published to
+    /// the connection before the user's code is polled again, because that code may block.
     fn advance(&mut self, sender: &Sender, turn: &mut HeldTurn, cx: &mut Context<'_>) -> Poll<()> {
         if matches!(self, Self::New(..))
             && let Self::New(handler, request) = replace(self, Self::Done)
@@ -168,7 +172,8 @@ impl Stage {
         }
         while let Self::Responding(body) = self {
             ready!(sender.poll_room(cx));
-            // A body that is always ready must let other tasks run, and the abort take effect.
+            // Use tokio's cooperative budget. A body that is always ready would otherwise never yield, so other tasks
+            // could not run and this task could not be aborted.
             ready!(coop::poll_proceed(cx)).made_progress();
             let Some(frame) = ready!(Pin::new(body).poll_frame(cx)) else { break };
             let is_last = !frame.as_ref().is_ok_and(Frame::is_data);

@@ -1,9 +1,9 @@
 //! The outermost handler of plain HTTP, for HTTP/1 and HTTP/2.
 //!
-//! gRPC reports a failure with the HTTP status 200 and a `grpc-status`, which a REST client takes for a success. So a
-//! failure before the response's head becomes an HTTP error status here, and a later failure becomes an error of the
-//! body. The connection then resets the HTTP/2 stream, or closes the HTTP/1 socket.
-mod body; // a response's body, which fails unless it is whole
+//! gRPC reports a failure with the HTTP status 200 and a `grpc-status`, which a REST client would mistake for a
+//! success. So this handler turns a failure before the response's head into an HTTP error status, and a later failure
+//! into an error of the body. On such an error, the connection resets the HTTP/2 stream or closes the HTTP/1 socket.
+mod body; // a response body that fails if it is truncated or too long
 mod isolated; // panics of the user's futures and bodies
 mod measured; // the metric and the span of a request
 mod route; // the route that a router has matched
@@ -26,7 +26,9 @@ use self::{
 pub use self::{measured::HttpOrigin, route::HttpRoute};
 use crate::{HEADER_LIST_BYTES_MAX, Handler};
 
-/// Gives the responses of `handler` HTTP's errors and a `Date`, and records them under the name of the `service`.
+/// Wraps a handler of plain HTTP, so that failures become HTTP errors and every response has a `Date` header.
+///
+/// Each request is recorded in a metric, whose label `server.address` is `service`.
 pub fn with_http_semantics(handler: Arc<dyn Handler>, service: Option<String>) -> Arc<dyn Handler> {
     Arc::new(PlainHttp { handler, metrics: Arc::new(RequestMetrics::new(service)) })
 }
@@ -60,7 +62,8 @@ impl Handler for PlainHttp {
     }
 }
 
-/// Adds the headers that a server owes its client, and removes a body that HTTP forbids (RFC 9110, 6.4.1 and 6.6.1).
+/// Adds the headers that a server is expected to send, and removes the body where HTTP forbids one (RFC 9110, 6.4.1 and
+/// 6.6.1).
 fn completed(response: Response<Body>, is_head: bool, mut timer: RequestTimer) -> Response<Body> {
     let (mut head, body) = response.into_parts();
     if let Ok(now) = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now())) {
@@ -89,7 +92,8 @@ pub(crate) fn with_http_status(mut response: Response<Body>) -> Response<Body> {
     response
 }
 
-/// Source: `google/rpc/code.proto`. Its 499 for `CANCELLED` is no standard status, so that code gives 500.
+/// Maps a gRPC code to an HTTP status, following `google/rpc/code.proto`. That file maps `CANCELLED` to 499, which is
+/// not a standard status, so 500 is used instead.
 fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
@@ -113,7 +117,8 @@ fn internal_error(text: &str) -> Response<Body> {
     response
 }
 
-/// Returns true for headers or trailers that an HTTP/2 connection might replace with a gRPC status.
+/// Returns true if headers or trailers are so large that the HTTP/2 connection might send a gRPC error status in their
+/// place.
 fn is_oversized(fields: &HeaderMap) -> bool {
     /// Room for the headers that [`completed`] adds.
     const ADDED_BYTES: usize = 256;

@@ -1,4 +1,5 @@
-//! Reflection: names and descriptors of the services. The feature `reflection`.
+//! The gRPC reflection service, which gives clients the names and descriptors of the services. It needs the feature
+//! `reflection`.
 use std::{
     convert::Infallible,
     future::ready,
@@ -19,13 +20,15 @@ use tonic_reflection::{
 
 use crate::Handler;
 
-/// Both versions of the reflection service, which lists itself as well, as in grpc-go.
+/// The names of both versions of the reflection service. As in grpc-go, the service includes them in its list of
+/// services.
 const OWN_NAMES: [&str; 2] = ["grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"];
 
 /// Returns both versions of the reflection service with their names, for [`Surface::with_named`](crate::Surface::with_named). Their rows are
 /// in [`BUILTIN_METHODS`](crate::BUILTIN_METHODS).
 ///
-/// They list `services`, and describe health, themselves, and what is in the encoded `FileDescriptorSet`s `descriptors`.
+/// Both versions list `services`. They serve the descriptors in `descriptors`, which are encoded `FileDescriptorSet`s,
+/// and the descriptors of the health and reflection services.
 pub fn reflection(services: &[&'static str], descriptors: &[&'static [u8]]) -> [(&'static str, Arc<dyn Handler>); 2] {
     let mut names = [services, &OWN_NAMES].concat();
     names.sort_unstable();

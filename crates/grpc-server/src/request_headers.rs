@@ -1,4 +1,4 @@
-//! Headers of a request, checked in grpc-go's order and refused with its texts.
+//! Validates the headers of a request, in the same order and with the same error messages as grpc-go.
 use std::time::Duration;
 
 use http::{HeaderMap, Method, StatusCode, Version, header, request::Parts};
@@ -8,7 +8,7 @@ use tonic::{Code, Status, body::Body};
 
 use crate::{rules::Rules, timeout};
 
-/// Response to a request whose headers make no gRPC call.
+/// The response to a request whose headers are not valid for gRPC.
 #[derive(Debug)]
 pub(crate) struct InvalidHeaders {
     http: StatusCode,
@@ -26,7 +26,7 @@ impl InvalidHeaders {
 /// Checks the headers and reads the client's timeout.
 ///
 /// # Errors
-/// They make no gRPC call.
+/// The content type, the timeout or the HTTP method is not valid for gRPC.
 pub(crate) fn read(parts: &Parts, rules: &Rules) -> Result<Option<Duration>, Box<InvalidHeaders>> {
     let refuse = |http, code, text: String| Err(Box::new(InvalidHeaders { http, status: Status::new(code, text) }));
     let content_type = content_type(&parts.headers);
@@ -85,7 +85,7 @@ fn is_grpc(content_type: &[u8]) -> bool {
 #[inline]
 pub fn split_path(path: &str) -> Option<(&str, &str)> {
     let path = path.strip_prefix('/').unwrap_or(path);
-    // A method's name is short, so this costs less than `rsplit_once`.
+    // Scan backwards byte by byte. A method name is short, so this is faster than `rsplit_once`.
     let slash = path.bytes().rposition(|byte| byte == b'/')?;
     Some((&path[..slash], &path[slash + 1..]))
 }

@@ -1,28 +1,31 @@
 //! What differs between Consul's own ports and the server of an application.
 
-/// The behaviours of a surface that no setting changes.
+/// The behaviours that depend on whether a surface serves Consul or an application. No setting changes them.
 #[derive(Debug)]
 pub(crate) struct Rules {
-    /// Statuses that no handler has made carry a [`Mark`](crate::mark::Mark), and the server announces that in its settings.
+    /// A status that the server itself has produced carries a [`Mark`](crate::mark::Mark), and the server announces
+    /// this in its `SETTINGS` frame.
     pub(crate) marks_statuses: bool,
-    /// The statuses that tonic makes get grpc-go's texts.
+    /// The messages of tonic's own error statuses are replaced with grpc-go's.
     pub(crate) has_go_texts: bool,
-    /// gRPC-Web and its preflights reach the services.
+    /// gRPC-Web requests and their CORS preflights are passed to the services.
     pub(crate) serves_grpc_web: bool,
-    /// Costly calls move to the process's pool. An application's handler may block, and would hold up the calls of others there.
+    /// Costly calls move to the process-wide thread pool. This is off for applications, whose handlers may block and
+    /// would then delay the other calls in that pool.
     pub(crate) uses_pool: bool,
     /// All streams end when a graceful stop begins. Otherwise only health and reflection streams do.
     pub(crate) stop_ends_streams: bool,
-    /// A stream makes its messages within the trace of its call.
+    /// The body of a streaming response is polled within its call's span.
     pub(crate) traces_streams: bool,
     /// A request can still be read after its response has ended.
     pub(crate) reads_after_response: bool,
-    /// Unread requests close the connection's window. Otherwise they narrow the windows of the streams.
+    /// Too many unread request bytes close the connection's window. Otherwise they narrow the windows of the streams.
     pub(crate) unread_closes_connection_window: bool,
-    /// [`PENDING_RESETS_MAX`](crate::PENDING_RESETS_MAX) closes a connection. An application's client may drop any number of calls at
-    /// once, and a call that never begins costs less than one that runs.
+    /// A connection that exceeds [`PENDING_RESETS_MAX`](crate::PENDING_RESETS_MAX) is closed. This is off for
+    /// applications: their clients may cancel any number of calls at once, and a call that never starts costs less than
+    /// one that runs.
     pub(crate) limits_pending_resets: bool,
-    /// A client that makes room in a full socket is alive, although it sends nothing.
+    /// A client that reads from a full socket counts as alive for the keepalive, even if it sends nothing.
     pub(crate) reading_shows_liveness: bool,
 }
 

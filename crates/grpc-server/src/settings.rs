@@ -15,12 +15,12 @@ use crate::{
 
 /// Shortest keepalive interval and connection age, so that no setting floods clients with pings or reconnections.
 const PERIOD_MIN: Duration = Duration::from_millis(100);
-/// A century. Longer times mean "never" too, and could overflow the clock.
+/// The longest period that is stored: a century. Longer times also mean "never", and could overflow an `Instant`.
 const PERIOD_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 /// Default keepalive interval of a server. Source: gRFC A8.
 const DEFAULT_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// Settings of a server's gRPC connections. A value outside its stated range is moved to the nearest end of that range.
+/// The settings of a server's gRPC connections. A value outside its documented range is clamped to that range.
 ///
 /// ```
 /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -39,18 +39,19 @@ pub struct GrpcServerSettings {
     client_ping_min: Duration,
     permits_idle_pings: bool,
     pub(crate) stream_window: u32,
-    /// The windows of streams grow with the link, beyond `stream_window`.
+    /// If true, the streams' windows grow beyond `stream_window` when the link needs it.
     pub(crate) adapts_windows: bool,
     pub(crate) connection_window: u32,
-    /// `None`: the listener's default.
+    /// The limit on concurrent streams. `None` selects the listener's default.
     streams_max: Option<u32>,
-    /// `None`: only the decoder of each service has a limit.
+    /// The limit on a request message. With `None`, only each service's own decoder has a limit.
     pub(crate) message_bytes_max: Option<usize>,
     pub(crate) header_bytes_max: u32,
     pub(crate) age_max: Option<Duration>,
     pub(crate) age_grace: Option<Duration>,
     pub(crate) idle_max: Option<Duration>,
-    /// Unread request bytes of a connection, beyond which calls that nobody has read get no window.
+    /// When a connection has more unread request bytes than this, a call gets no window until its handler begins to
+    /// read.
     pub(crate) unread_bytes_max: u32,
 }
 
@@ -77,9 +78,11 @@ impl Default for GrpcServerSettings {
 }
 
 impl GrpcServerSettings {
-    /// Pings a client that has been silent for `interval`, and closes its connection if it stays silent for `timeout`. A client that reads
-    /// a backlog of responses is not silent. The defaults are gRPC's, 2 hours and 20 s, and each is at least 100 ms. An interval of
-    /// `Duration::MAX` turns the pings off. TCP's own keepalive finds a host that has gone.
+    /// Pings a client that has been silent for `interval`, and closes its connection if it stays silent for `timeout`.
+    ///
+    /// A client that is still reading a backlog of responses does not count as silent. The defaults are gRPC's: 2 hours
+    /// and 20 s. Both values are at least 100 ms. An interval of `Duration::MAX` turns the pings off; TCP keepalive
+    /// still detects a host that has disappeared.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -92,8 +95,10 @@ impl GrpcServerSettings {
         Self { keepalive_interval, keepalive_timeout, ..self }
     }
 
-    /// Enforces a least time between a client's pings, as in gRFC A8: the third early ping without a response in between closes the
-    /// connection with `too_many_pings`. By default only a flood of 1,000 pings a second does.
+    /// Enforces a minimum time between a client's pings, as in gRFC A8.
+    ///
+    /// The third early ping without a response in between closes the connection with `too_many_pings`. By default there
+    /// is no minimum, and only a flood of 1,000 pings a second closes the connection.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -114,10 +119,13 @@ impl GrpcServerSettings {
         Self { permits_idle_pings: permit, ..self }
     }
 
-    /// Sets the request bytes that a client may send ahead of the handler that reads them: 64 KiB to 64 MiB. By default
-    /// the window begins at 1 MiB, and grows with the link up to 16 MiB; a window that is set never grows. Windows
-    /// shrink to as little as 65 KiB while a connection has 16 MiB unread, or the server is short of memory. At the server's limit,
-    /// a request may get no window until its handler reads it.
+    /// Sets each stream's flow-control window: the request bytes that a client may send before the handler reads them.
+    ///
+    /// The range is 64 KiB to 64 MiB. By default the window starts at 1 MiB, and grows up to 16 MiB if the link needs
+    /// it. A window that you set never grows.
+    ///
+    /// Windows shrink to as little as 65 KiB while a connection has 16 MiB unread, or the server is short of memory. At
+    /// the server's memory limit, a request may get no window until its handler begins to read it.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -127,8 +135,10 @@ impl GrpcServerSettings {
         Self { stream_window: bytes.clamp(INITIAL_WINDOW_BYTES, WINDOW_BYTES_MAX), adapts_windows: false, ..self }
     }
 
-    /// Sets the request bytes that may be in flight on one connection: 64 KiB to 64 MiB, and 16 MiB by default. Bytes that have arrived do
-    /// not count, so an unread request stops no other.
+    /// Sets the connection's flow-control window: the request bytes that may be in flight on one connection.
+    ///
+    /// The range is 64 KiB to 64 MiB, and the default is 16 MiB. Bytes stop counting as soon as they arrive, so a
+    /// request that is not read does not block other requests.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -148,9 +158,11 @@ impl GrpcServerSettings {
         Self { streams_max: Some(streams.clamp(1, INTERNAL_STREAMS_MAX)), ..self }
     }
 
-    /// Rejects a request message of more bytes on the wire with `RESOURCE_EXHAUSTED`, for all services: up to 256 MiB. Each generated
-    /// service also has its own limit of 4 MiB, which only its `max_decoding_message_size` raises. A request in `grpc-web-text` counts
-    /// as one message, at its decoded size.
+    /// Limits the size of a request message on the wire, for all services. A larger message fails with
+    /// `RESOURCE_EXHAUSTED`.
+    ///
+    /// The limit can be at most 256 MiB. Each generated service also has its own limit of 4 MiB, which only its
+    /// `max_decoding_message_size` raises. A request in `grpc-web-text` counts as one message, at its decoded size.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -160,7 +172,8 @@ impl GrpcServerSettings {
         Self { message_bytes_max: Some(bytes.min(UNFINISHED_BYTES_MAX)), ..self }
     }
 
-    /// Sets the size of a request's headers and metadata, in bytes: from 1 KiB to the default, 1 MiB.
+    /// Limits the size of a request's headers and metadata, in bytes. The range is 1 KiB to 1 MiB, which is the
+    /// default.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -170,8 +183,10 @@ impl GrpcServerSettings {
         Self { header_bytes_max: bytes.clamp(1024, HEADER_LIST_BYTES_MAX), ..self }
     }
 
-    /// Tells a client to connect again after this time, which is at least 100 ms. Calls in progress go on. Each connection's time varies
-    /// by 10 %, so that clients do not all return at once. By default a connection may be of any age.
+    /// Asks a client to reconnect, with a `GOAWAY`, when its connection reaches this age. Calls in progress continue.
+    ///
+    /// The age is at least 100 ms. It varies randomly by 10 % for each connection, so that clients do not all reconnect
+    /// at once. By default there is no limit.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -182,7 +197,8 @@ impl GrpcServerSettings {
         Self { age_max: Some(age.clamp(PERIOD_MIN, PERIOD_MAX)), ..self }
     }
 
-    /// Closes a connection this long after its [age](Self::max_connection_age), with the calls that remain. By default they may finish.
+    /// Closes a connection this long after it has reached its [maximum age](Self::max_connection_age), and cancels its
+    /// remaining calls. By default they may run to their end.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -193,7 +209,8 @@ impl GrpcServerSettings {
         Self { age_grace: Some(grace.min(PERIOD_MAX)), ..self }
     }
 
-    /// Tells a client to close a connection that has had no call for this time, which is at least 100 ms. By default it may stay.
+    /// Closes a connection gracefully when it has had no call for this time, which is at least 100 ms. By default an
+    /// idle connection stays open.
     ///
     /// ```
     /// # use proconsul_grpc_server::GrpcServerSettings;
@@ -204,8 +221,8 @@ impl GrpcServerSettings {
         Self { idle_max: Some(idle.clamp(PERIOD_MIN, PERIOD_MAX)), ..self }
     }
 
-    /// Fits the limits of a connection to the server's bound on request bytes. What is in flight cannot be slowed any more, so it has to
-    /// be a small part of that bound.
+    /// Scales a connection's limits to the server's memory limit of `bytes_max`. Data that is already in flight cannot
+    /// be held back, so the connection's window must be a small part of that limit.
     pub(crate) fn within_memory(self, bytes_max: usize) -> Self {
         let part = |divisor: usize| u32::try_from(bytes_max / divisor).unwrap_or(u32::MAX);
         Self {

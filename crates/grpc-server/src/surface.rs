@@ -1,4 +1,4 @@
-//! Services behind one kind of connection.
+//! The set of services on one kind of listener, and the routing of requests to them.
 use std::{collections::HashSet, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use foldhash::HashMap;
@@ -32,30 +32,32 @@ use crate::{
     whole_service,
 };
 
-/// Largest message of a client on the internal surface, in bytes: grpc-go's default.
+/// The largest request message on the internal surface, in bytes. This is grpc-go's default.
 pub const INTERNAL_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Largest message of a client on the external surface, in bytes: Consul's.
+/// The largest request message on the external surface, in bytes. This is Consul's limit.
 pub const EXTERNAL_MESSAGE_BYTES_MAX: usize = 50 * 1024 * 1024;
 
-/// Concurrent calls of one connection on the external surface: Consul's bound.
+/// The most concurrent calls of one connection on the external surface. This is Consul's limit.
 pub const EXTERNAL_STREAMS_MAX: u32 = 2048;
-/// Concurrent calls of one connection on the other surfaces. Consul has no bound there. An agent has one subscription for each service
-/// that it watches, all on one connection, so this one is high.
+/// The most concurrent calls of one connection on the surfaces other than the external one.
+///
+/// Consul has no limit there. This one is high because an agent has a subscription for each service that it watches,
+/// all on one connection.
 pub const INTERNAL_STREAMS_MAX: u32 = 65_536;
 
-/// Services behind one kind of connection, and the layers in front of them.
+/// The services that one kind of listener offers, and the layers in front of them.
 pub struct Surface {
     listener: GrpcListener,
-    /// Method table. A row's place in it is the method's number in the layers.
+    /// The method table. The layers identify a method by the index of its row here.
     rows: Vec<&'static GrpcRow>,
-    /// Methods by path. The path of a [`whole_service`](crate::whole_service) is its name.
+    /// The methods by their paths. A [`whole_service`](crate::whole_service) is stored under its service name.
     methods: HashMap<&'static str, Method>,
     services: HashSet<&'static str>,
     /// Serves the requests that are not gRPC.
     plain_http: Option<Method>,
     /// Serves the calls of unknown services.
     unknown: Option<Method>,
-    /// `None` on Consul's ports.
+    /// The state that only an application's server has. It is `None` on Consul's ports.
     server: Option<ApplicationServer>,
     pub(crate) settings: Arc<GrpcServerSettings>,
     stack: Layers,
@@ -71,7 +73,7 @@ struct ApplicationServer {
     metrics: Arc<MetricsByMethod>,
 }
 
-/// The layers, and behind them the handlers.
+/// The stack of tower layers through which a call passes, with the dispatch to its handler innermost.
 pub(crate) type Layers = ReturnHops<Trace<Stack<Dispatch>>>;
 
 /// Registered method.
@@ -104,14 +106,18 @@ impl Counts {
 }
 
 impl Surface {
-    /// Surface without services, for the methods of Consul, of health and of reflection. The slowest calls are kept in `slow`, and calls
-    /// are counted against `limits`.
+    /// Creates a surface without services, whose method table has Consul's methods, health and reflection.
+    ///
+    /// The slowest calls are recorded in `slow`, and calls count against the rate limits in `limits`.
     #[cfg(feature = "consul-methods")]
     pub fn new(listener: GrpcListener, slow: Arc<SlowCalls>, limits: Arc<RequestLimits>) -> Self {
         Self::with_methods(proconsul_proto::methods::all().chain(&BUILTIN_METHODS), listener, slow, limits)
     }
 
-    /// Surface without services, for methods of the table `rows`; else as `new`, which the feature `consul-methods` adds.
+    /// Creates a surface without services, whose method table is `rows`.
+    ///
+    /// The slowest calls are recorded in `slow`, and calls count against the rate limits in `limits`. For Consul's own
+    /// table, the feature `consul-methods` adds `Surface::new`.
     pub fn with_methods(
         rows: impl IntoIterator<Item = &'static GrpcRow>,
         listener: GrpcListener,
@@ -142,13 +148,15 @@ impl Surface {
         }
     }
 
-    /// Creates a surface without services, for the methods of the table `rows`. It limits no request rates, and shares its list of slow
-    /// calls with nobody; [`with_methods`](Self::with_methods) takes both.
+    /// Creates a surface without services, whose method table is `rows`.
+    ///
+    /// It has no rate limits, and keeps its list of slow calls to itself. Use [`with_methods`](Self::with_methods) to
+    /// supply either.
     pub fn without_rate_limits(rows: impl IntoIterator<Item = &'static GrpcRow>, listener: GrpcListener) -> Self {
         Self::with_methods(rows, listener, Arc::default(), no_rate_limits())
     }
 
-    /// Returns the bound on the request bytes of an application's server.
+    /// Returns the limit on request memory, which only an application's server has.
     pub(crate) fn memory(&self) -> Option<&Arc<RequestMemory>> {
         self.server.as_ref().map(|server| &server.memory)
     }
@@ -176,10 +184,10 @@ impl Surface {
         self.settings.keepalive_timeout
     }
 
-    /// Registers a service with its methods of the method table.
+    /// Registers a service for all of its methods that have a row in the method table.
     ///
     /// # Panics
-    /// The table has no method of the service, or offers one on other listeners only.
+    /// The table has no row for the service, or one of the service's rows does not list this surface's listener.
     #[must_use]
     pub fn with<S: Handler + NamedService + 'static>(self, service: S) -> Self {
         self.with_named(S::NAME, Arc::new(service))
@@ -220,7 +228,7 @@ impl Surface {
     /// Finds the method of a path.
     ///
     /// # Errors
-    /// There is none. The status is grpc-go's.
+    /// The path is malformed, or names an unknown service or method. The status has grpc-go's message.
     fn find(&self, path: &str) -> Result<&Method, Status> {
         if let Some(method) = self.methods.get(path) {
             return Ok(method);
@@ -232,7 +240,7 @@ impl Surface {
         if !self.services.contains(service) {
             return Err(unknown_service(service));
         }
-        // The first slash may be missing, as in grpc-go.
+        // grpc-go also accepts a path without its leading slash, so compare the service and the method separately.
         let whole = self.methods.iter().find(|(path, _)| request_headers::split_path(path) == Some((service, name)));
         whole.map(|(_, method)| method).ok_or_else(|| unknown_method(service, name))
     }
@@ -242,7 +250,8 @@ impl Surface {
         self.plain_http.is_some() && !self.is_call(head)
     }
 
-    /// Returns the response for a refusal by the [layers](Self::layers), in the protocol of the method's callers.
+    /// Returns the response for a call that the [layers](Self::layers) have refused. A plain HTTP request gets an HTTP
+    /// error status in addition to the gRPC status.
     pub(crate) fn response_for(&self, row: &GrpcRow, Refusal(response): Refusal) -> Response<Body> {
         let is_plain_http = self.plain_http.as_ref().is_some_and(|method| std::ptr::eq(method.row, row));
         if is_plain_http { with_http_status(*response) } else { *response }
@@ -260,7 +269,7 @@ impl Surface {
         self.settings.rules.stop_ends_streams || is_builtin(row.row.service())
     }
 
-    /// Finds the method of a request, and reads its timeout. The error is the response.
+    /// Finds the method of a request, and reads its timeout. On failure it returns the response to send.
     fn route(
         &self,
         head: &Parts,
@@ -277,7 +286,8 @@ impl Surface {
         Ok((method.map_err(|status| refused(status.into_http()))?, timeout))
     }
 
-    /// Begins to measure a call of an application's server. Plain HTTP and a browser's preflight are no calls.
+    /// Starts the metrics of a call on an application's server. Plain HTTP requests and CORS preflights are not
+    /// measured here.
     pub(crate) fn measure(&self, head: &Parts, body: &mut Body) -> Measured {
         match &self.server {
             Some(server) if head.method == http::Method::POST && !self.is_plain_http(head) => {
@@ -287,10 +297,10 @@ impl Surface {
         }
     }
 
-    /// Makes a call of a request.
+    /// Routes a request, and turns it into the call that the layers take.
     ///
     /// # Errors
-    /// The headers are invalid, there is no such method, or `filter` refuses it. The response says so.
+    /// The headers are invalid, there is no such method, or `filter` refuses it. The error is the response to send.
     pub(crate) fn begin(
         &self,
         parts: Parts,
@@ -323,7 +333,7 @@ impl Surface {
         })
     }
 
-    /// Returns the layers through which calls are answered. A connection keeps its clone, so that no call pays for cloning them.
+    /// Returns a clone of the layer stack. A connection keeps its clone, so that the stack is not cloned for each call.
     pub(crate) fn layers(&self) -> Layers {
         self.stack.clone()
     }
@@ -337,7 +347,8 @@ pub trait SurfaceExt {
     /// Returns true for a request that belongs to the gRPC services, and not to plain HTTP.
     fn is_call(&self, head: &Parts) -> bool;
 
-    /// Serves a unary call of this process without a connection. It passes the same checks and layers as a call on a port.
+    /// Serves a unary call from within this process, without a connection. It passes the same checks and layers as a
+    /// call from the network.
     fn call_locally(
         &self,
         request: Request<Body>,
@@ -373,7 +384,7 @@ impl SurfaceExt for Surface {
                 standby: Standby::default(),
                 metrics: Arc::new(MetricsByMethod::of_server()),
             }),
-            // A call's span belongs to its measurement, which knows the final status.
+            // The trace layer creates no spans here. `Measured` creates them, because it sees the call's final status.
             ..Self::traced_by(TraceLayer::without_spans(), rows, listener, Arc::default(), no_rate_limits())
         };
         services.into_iter().fold(surface, |surface, (name, handler)| surface.with_named(name, handler))

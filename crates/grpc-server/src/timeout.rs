@@ -26,7 +26,7 @@ pub(crate) fn decode(text: &str) -> Result<Duration, String> {
     };
     let digits = &text[..text.len() - 1];
     match digits.parse::<i64>() {
-        // Go accepts a sign. A negative timeout has passed already.
+        // Go's parser accepts a sign. A negative timeout has already expired, so it becomes zero.
         Ok(count) => Ok(unit.saturating_mul(u32::try_from(count.max(0)).unwrap_or(u32::MAX))),
         Err(_) => malformed(format!("strconv.ParseInt: parsing {}: invalid syntax", GoQuoted(digits))),
     }

@@ -1,4 +1,7 @@
-//! The trace of a call: `traceparent` in the request's metadata, and the hops in the response's.
+//! The tracing of a call.
+//!
+//! The request's `traceparent` names the trace that the call continues. If the caller asks for it, the response's
+//! metadata returns the spans that the call has produced, which are called its hops.
 use std::{
     future::Future,
     pin::Pin,
@@ -20,10 +23,11 @@ use crate::{
     call::GrpcCall,
 };
 
-/// Longest method name in a span. A service without a table takes any name.
+/// The longest method name that is put into a span. A service without a method table accepts any name from a client.
 const METHOD_BYTES_MAX: usize = 256;
 
-/// Returns the trace that a request continues. A call within this process continues the current one.
+/// Returns the trace context in a request's headers. A request without exactly one `traceparent`, such as a call from
+/// within this process, continues the current trace.
 pub(crate) fn caller(headers: &HeaderMap) -> Option<proconsul_trace::Context> {
     if fields::find(headers, TraceParent::KEY).is_none() {
         return proconsul_trace::Context::current();
@@ -80,7 +84,8 @@ pub fn code_name(code: Code) -> &'static str {
     }
 }
 
-/// Adds the spans of a call to the head of its response, if the caller has asked for them. It is outside the layer that ends the call's span.
+/// A layer that adds the spans of a call to the head of its response, if the caller has asked for them. It wraps the
+/// trace layer, so that the call's own span has ended and is included.
 #[derive(Clone)]
 pub(crate) struct ReturnHops<S>(pub(crate) S);
 

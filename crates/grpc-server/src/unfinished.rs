@@ -1,12 +1,14 @@
-//! Bound on the buffered bytes of a connection's unfinished messages.
+//! The limit on the bytes that a connection buffers for incomplete messages.
 use std::{sync::Arc, task::Waker, time::Instant};
 
 use parking_lot::Mutex;
 use slab::Slab;
 use tonic::Status;
 
-/// Bytes that one connection of Consul's ports may have buffered of unfinished messages. Beyond it calls are refused with `RESOURCE_EXHAUSTED`: first the
-/// one that has been silent for the longest, of those with at least half an average share.
+/// The most bytes of incomplete messages that one connection to Consul's ports may have buffered.
+///
+/// Beyond this limit, calls fail with `RESOURCE_EXHAUSTED`. The server considers the messages that have at least half
+/// of the average size, and first fails the one that has received no data for the longest time.
 pub const UNFINISHED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Unfinished messages of one connection.
@@ -22,13 +24,13 @@ struct Messages {
 #[derive(Debug)]
 struct Message {
     bytes: usize,
-    /// Arrival of its newest bytes.
+    /// The time at which the message last received bytes.
     received: Instant,
-    /// Task that reads the message. `None`: its call is refused.
+    /// The waker of the task that reads the message, or `None` once its call has been refused.
     reader: Option<Waker>,
 }
 
-/// Message that one call receives. Its bytes count until it is dropped.
+/// One call's entry in [`UnfinishedMessages`]. Its bytes count towards the limit until it is dropped.
 #[derive(Debug)]
 pub(crate) struct UnfinishedMessage {
     messages: Arc<UnfinishedMessages>,
@@ -61,7 +63,7 @@ impl UnfinishedMessage {
     /// Checks that the call may go on.
     ///
     /// # Errors
-    /// It is refused.
+    /// The call was refused because its connection had exceeded [`UNFINISHED_BYTES_MAX`].
     pub(crate) fn check(&self) -> Result<(), Status> {
         let refused = self.key.is_some_and(|key| self.messages.0.lock().all[key].reader.is_none());
         if refused { Err(Status::resource_exhausted(REFUSED)) } else { Ok(()) }
@@ -81,7 +83,8 @@ impl Drop for UnfinishedMessage {
 }
 
 impl Messages {
-    /// Refuses the large message that has been silent for the longest. Returns false when no message has bytes.
+    /// Refuses the message that has received no data for the longest time, among those with at least half of the
+    /// average size. Returns false if no message has any bytes.
     fn refuse_one(&mut self) -> bool {
         let with_bytes = || self.all.iter().filter(|(_, message)| message.bytes > 0);
         let share = self.bytes / with_bytes().count().max(1) / 2;

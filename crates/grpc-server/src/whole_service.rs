@@ -7,11 +7,14 @@ use proconsul_types::{
     GrpcRow,
 };
 
-/// Returns one row that stands for all methods of the service `package.Service`, on the internal and the external surface. With it, a
-/// service that tonic has generated needs no table.
+/// Returns a single row that stands for all methods of the service `package.Service`.
 ///
-/// `rpc.server.call` counts its calls as `package.Service.*`, so that no caller can create labels. As any method may stream, every call is treated as
-/// a stream. The row is allocated once for each name, and never freed.
+/// With this row, a service that tonic has generated needs no method table. It may be registered on the internal and
+/// the external surface.
+///
+/// The metric `rpc.server.call` counts all of its calls as `package.Service.*`, so that a caller cannot create new
+/// labels. Any of its methods may stream, so every call is treated as a stream. The row is allocated once for each
+/// name, and never freed.
 pub fn whole_service(name: &'static str) -> &'static GrpcRow {
     static ROWS: Mutex<BTreeMap<&str, &GrpcRow>> = Mutex::new(BTreeMap::new());
     ROWS.lock().entry(name).or_insert_with(|| {

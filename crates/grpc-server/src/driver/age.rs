@@ -11,7 +11,8 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::GrpcServerSettings;
 
-/// Stops a connection gracefully at its age, and at once after the grace period.
+/// Starts a graceful shutdown when a connection reaches its maximum age, and closes it when the grace period has
+/// passed.
 pub(super) struct AgeLimit {
     timer: Pin<Box<Sleep>>,
     grace: Option<Duration>,
@@ -21,6 +22,8 @@ pub(super) struct AgeLimit {
 impl AgeLimit {
     pub(super) fn new(settings: &GrpcServerSettings) -> Option<Box<Self>> {
         let age = settings.age_max?;
+        // Add a jitter of 10 % in both directions, so that connections that opened together do not all close together.
+        // A randomly keyed hash serves as the random number.
         let thousandths = 900 + (RandomState::new().hash_one(0) % 201) as u32;
         Some(Box::new(Self {
             timer: Box::pin(sleep(age * thousandths / 1000)),
@@ -29,7 +32,7 @@ impl AgeLimit {
         }))
     }
 
-    /// Returns the stop that is due, and wakes the task for the next one.
+    /// Returns the kind of stop that the connection's age requires now, and arranges a wake-up for the next deadline.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Stop {
         if !self.is_old {
             if self.timer.as_mut().poll(cx).is_pending() {
@@ -46,7 +49,8 @@ impl AgeLimit {
 pub(super) struct IdleLimit {
     timer: Pin<Box<Sleep>>,
     limit: Duration,
-    /// The connection's newest stream when the timer was set. `None`: it has calls.
+    /// The ID of the connection's newest stream when the timer was started, or `None` while streams are open. A new ID
+    /// shows that a call has come and gone between two polls, which restarts the timer.
     idle_after: Option<u32>,
 }
 
@@ -56,7 +60,8 @@ impl IdleLimit {
         Some(Box::new(Self { timer: Box::pin(sleep(limit)), limit, idle_after: None }))
     }
 
-    /// Returns true when the limit is reached. `idle_after` is the newest stream, unless a stream is open.
+    /// Returns true when the connection has been idle for too long. `idle_after` is the ID of the newest stream, or
+    /// `None` while any stream is open.
     pub(super) fn poll(&mut self, idle_after: Option<u32>, cx: &mut Context<'_>) -> bool {
         if std::mem::replace(&mut self.idle_after, idle_after) != idle_after && idle_after.is_some() {
             self.timer.as_mut().reset(Instant::now() + self.limit);

@@ -1,7 +1,8 @@
 //! Calls of one connection, which the connection's task drives.
 //!
-//! A call that need not wait is answered where its request was read, without waking another thread. Only a call that waits is stored. For
-//! a handler that has [its own task](crate::own_task), the connection drives a stand-in. All calls end with the connection.
+//! A call that completes without waiting is handled on the thread that read its request, and wakes no other thread. A
+//! call is stored only if it returns `Pending`. If the handler runs in [its own task](crate::own_task), the connection
+//! polls a proxy future for that task. All calls are cancelled when the connection closes.
 use std::{
     collections::VecDeque,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -33,10 +34,12 @@ use crate::{
     surface::Layers,
 };
 
-/// Longest complete request that goes to its handler without flow control. Longer requests count as unread until they are read.
+/// If a request has arrived completely and is no longer than this, its bytes are returned to the flow-control window at
+/// once. The bytes of a longer request are returned as the handler reads them.
 const WHOLE_BODY_BYTES_MAX: usize = 4 * 1024;
 
-/// Time within which a task must respond for its call to count as short.
+/// How soon after spawning several handler tasks the connection still expects more of their responses. See
+/// [`Calls::expects_more_responses`].
 const SHORT_CALL_TIME: Duration = Duration::from_micros(250);
 
 /// Calls of one connection.
@@ -44,19 +47,20 @@ pub(super) struct Calls {
     shared: Shared,
     /// The connection's clone of the surface's layers.
     layers: Layers,
-    /// Calls that have had a step and are not done, by their streams.
+    /// The calls that have been polled and are not finished, by stream ID.
     pending: HashMap<u32, Box<Call>>,
-    /// Streams of calls that can go on, in the order of their turns.
+    /// The stream IDs of the calls that are ready to be polled, in polling order.
     runnable: VecDeque<u32>,
-    /// Number of tasks that the last turn has started, and the time of the last one.
+    /// How many handler tasks the last turn spawned, and when it spawned the last one.
     started_tasks: Option<(usize, Instant)>,
-    /// Streams whose asked messages have changed since they were last paced.
+    /// The streams that [`Calls::pace_messages`] has to look at, because the message that their handler waits for has
+    /// changed.
     unpaced: Vec<u32>,
-    /// `None` on Consul's ports.
+    /// The accounting for the server's memory limit. It is `None` on Consul's ports, which have no such limit.
     memory: Option<Box<CallMemory>>,
 }
 
-/// The calls' part in the limit on an application's memory.
+/// What the calls of one connection have charged to the memory limit of an application's server.
 struct CallMemory {
     connection: ConnectionMemory,
     messages: PartialMessages<u32>,
@@ -77,17 +81,19 @@ struct Call {
     stage: Stage,
     /// `Some` while the client may send more of the request.
     request: Option<BodyWriter>,
-    /// The handler has asked for a message that was unfinished when it was last paced.
+    /// True if the handler is waiting for a large message that was still incomplete when `pace_messages` last looked at
+    /// it.
     has_partial_message: bool,
     wake: Arc<CallWaker>,
     /// `wake` as a waker.
     waker: Waker,
-    /// Key in the connection's list of calls. A call that is done in its first step is never listed.
+    /// The call's key in the connection's list of calls in progress. A call that finishes in its first poll is never
+    /// listed.
     listed: Option<usize>,
-    /// The call is a stream of messages, and its response has begun.
+    /// True once a streaming response has begun.
     streams: bool,
     understands_marks: bool,
-    /// Moves to the response's body when that begins.
+    /// The call's metrics and span. They move into the `ResponseBody` when the response begins.
     measured: Measured,
 }
 
@@ -134,13 +140,18 @@ impl Calls {
         self.pending.len() == 1
     }
 
-    /// Passes request bytes to a call, or drops a call that is cancelled. So a cancelled call ends before any later call begins; a
-    /// subscription may depend on there being no other. A body may share the `buffer` of the read.
+    /// Passes request bytes to their call, or drops a call whose stream was reset. The request's body may keep a
+    /// reference into `buffer`, the buffer of the read, instead of copying the bytes.
+    ///
+    /// A cancelled call is dropped here, before any later call starts. A handler may rely on that order, for example
+    /// if it allows only one subscription at a time and the client cancels one to start the next.
     pub(super) fn handle(&mut self, event: Event<'_>, buffer: Option<&Bytes>) {
         match event {
             Event::Data { stream, bytes, is_last } => {
                 let Some(call) = self.pending.get_mut(&stream) else { return };
                 let is_read = call.request.as_ref().is_some_and(|request| request.write(bytes, buffer, is_last));
+                // The handler has dropped its request, so the bytes were discarded. Return them to the flow-control
+                // window.
                 if !is_read && !bytes.is_empty() {
                     self.shared.wakeups.report_read(stream, bytes.len());
                 }
@@ -163,7 +174,8 @@ impl Calls {
         self.shared.wakeups.take(&mut self.runnable, &mut self.unpaced, |stream, bytes| session.release(stream, bytes));
     }
 
-    /// Grants window for the messages that handlers have asked for, as far as the server's memory allows, and gives up stalled ones.
+    /// Grants flow-control window for the large messages that handlers are waiting for, as far as the server's memory
+    /// allows. A message whose client has stalled fails with `RESOURCE_EXHAUSTED`.
     pub(super) fn pace_messages(&mut self, session: &mut Session, cx: &mut Context<'_>) {
         let Some(CallMemory { connection, messages }) = self.memory.as_deref_mut() else { return };
         loop {
@@ -187,8 +199,12 @@ impl Calls {
         }
     }
 
-    /// Returns true, once, if the last turn has started several tasks only a moment ago. The runtime runs a connection right after the
-    /// task that wakes it, so each of their responses would take a write, unless the connection first lets the others run.
+    /// Returns true, once, if the last turn has just spawned several handler tasks. The connection then yields before
+    /// it writes.
+    ///
+    /// tokio runs a woken task directly after the task that woke it (the LIFO slot). The connection would therefore run
+    /// after each handler, and make one write for each response. Yielding lets the other handlers finish first, so that
+    /// their responses share a write.
     pub(super) fn expects_more_responses(&mut self) -> bool {
         let is_recent = |at| tokio::time::Instant::from_std(at).elapsed() < SHORT_CALL_TIME;
         self.started_tasks.take().is_some_and(|(count, last)| count > 1 && is_recent(last))
@@ -199,9 +215,11 @@ impl Calls {
         !self.runnable.is_empty() || session.has_work()
     }
 
-    /// Advances one response that waited for its turn to send, one woken call and one new call, so that no kind starves another.
+    /// Polls at most one call of each kind: a response that waited for room to send, a call that was woken, and a new
+    /// call. Taking one of each prevents any kind from starving the others.
     pub(super) fn step(&mut self, session: &mut Session) {
-        // The sender's frame may fill the output again in every step.
+        // Check for room before anything is sent. A large response may fill the output again in every step, and new
+        // calls would then never start.
         let has_room = session.takes_requests();
         if let Some(stream) = session.next_sender() {
             self.resume(stream, false, session);
@@ -214,7 +232,8 @@ impl Calls {
         }
     }
 
-    /// Makes the streams that [end at a stop](Surface::ends_at_a_stop) end with `UNAVAILABLE`, including later ones.
+    /// Ends the streaming calls that [must not delay a graceful stop](Surface::ends_at_a_stop) with `UNAVAILABLE`. This
+    /// also applies to such calls that start later.
     pub(super) fn stop_streams(&mut self) {
         if !std::mem::replace(&mut self.shared.is_stopping, true) {
             self.pending.values().for_each(|call| call.waker.wake_by_ref());
@@ -227,7 +246,7 @@ impl Calls {
         self.memory = None;
     }
 
-    /// Frees the memory of calls that are gone.
+    /// Releases the spare capacity that finished calls have left in the collections.
     pub(super) fn shrink(&mut self) {
         self.pending.shrink_to_fit();
         self.runnable.shrink_to_fit();
@@ -249,7 +268,8 @@ impl Calls {
         self.pending.insert(stream, call);
     }
 
-    /// Passes a request to the layers. `None`: it was refused before them. Both values are large, so they move in boxes.
+    /// Passes a request to the layers and returns its call. Returns `None` if the request was rejected before it
+    /// reached the layers; the response has then been sent. The request and the call are boxed because they are large.
     fn begin(&mut self, request: Box<NewRequest>, session: &mut Session) -> Option<Box<Call>> {
         let NewRequest { stream, head, body, is_complete, header_bytes } = *{ request };
         let Shared { connection, surface, wakeups, .. } = &self.shared;
@@ -336,7 +356,8 @@ impl Drop for Calls {
 }
 
 impl Shared {
-    /// Takes a call out of the connection's list and the surface's metrics, and drops it. A panic of its destructors costs nothing more.
+    /// Removes a call from the connection's list and from the gauge of open streams, and drops it. A panic in one of
+    /// its destructors is caught, so that it does not affect the connection.
     fn retire(&self, call: Box<Call>) {
         if let Some(key) = call.listed {
             self.connection.unlist_call(key);
@@ -403,7 +424,8 @@ fn is_counted_as_stream(row: &GrpcRow) -> bool {
     row.client_streaming || row.server_streaming
 }
 
-/// Runs a step of a call. A panic that the layers do not catch, as in a response's body, resets only that call's stream.
+/// Runs one step of a call, and catches a panic that the layers cannot catch, such as one in a response's body. The
+/// panic resets only that call's stream.
 fn isolated<T>(stream: u32, session: &mut Session, step: impl FnOnce(&mut Session) -> T) -> Option<T> {
     let result = catch_unwind(AssertUnwindSafe(|| step(session)));
     result.inspect_err(|_| session.send_reset(stream, ErrorCode::Internal)).ok()

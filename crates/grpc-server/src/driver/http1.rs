@@ -1,7 +1,8 @@
-//! The body of a call over HTTP/1, under the server's limit on memory.
+//! Applies the server's memory limit to the body of a call that arrives over HTTP/1.
 //!
-//! HTTP/1 has no windows, and its body moves only while it is polled. So a task does for it what the task of an HTTP/2 connection does for a
-//! stream: it reads a narrow window ahead, and paces the messages that the handler has asked for.
+//! HTTP/1 has no flow control, and its body is read only while somebody polls it. So a separate task emulates the flow
+//! control of an HTTP/2 stream. It reads at most one narrow window ahead of the handler, and reads a large message only
+//! as fast as the server's memory allows.
 use std::{
     collections::VecDeque,
     future::poll_fn,
@@ -21,12 +22,13 @@ use super::{
 };
 use crate::http2::NARROW_WINDOW_BYTES;
 
-/// The identifier of the only stream.
+/// The stream ID that stands for the single request in the interfaces shared with HTTP/2.
 const STREAM: u32 = 1;
 /// Frames after which the task yields to others.
 const FRAMES_PER_POLL: usize = 16;
 
-/// Starts the task of a body. It ends with the body, or when the returned reader is dropped.
+/// Spawns a task that reads `body`, and returns the reader for the handler. The task ends at the end of the body, or
+/// when the reader is dropped.
 pub(crate) fn read_in_task(body: Body, memory: &Arc<RequestMemory>) -> BodyReader {
     let wakeups = Arc::<Wakeups>::default();
     let (writer, reader) = request_body::pipe(STREAM, Chunks::default(), false, &wakeups);
@@ -40,7 +42,7 @@ struct Pump {
     writer: BodyWriter,
     wakeups: Arc<Wakeups>,
     messages: PartialMessages<u32>,
-    /// The bytes that use up the window.
+    /// The bytes that were read from the client and count against the emulated window.
     unread: MemoryCharge,
 }
 
@@ -70,7 +72,7 @@ impl Pump {
                     writer.write(&[], None, true);
                     return Poll::Ready(());
                 }
-                // The writer's drop aborts the request.
+                // Returning drops the writer, which reports the request to the handler as aborted.
                 Poll::Ready(Some(Err(_))) => return Poll::Ready(()),
                 Poll::Pending if messages.poll_due(cx).is_empty() && wakeups.park(cx.waker()) => return Poll::Pending,
                 Poll::Pending => {}

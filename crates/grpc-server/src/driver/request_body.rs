@@ -1,7 +1,9 @@
 //! Bodies of requests, which handlers may read on any thread.
 //!
-//! On an application's server, a handler's body [asks](BodyReader::poll_whole) for the rest of a large message, and gets it when it is
-//! whole. Meanwhile the connection's task [paces](BodyWriter::pace) the message, whether or not the handler is polled.
+//! A body is a pipe from the connection's task to the handler. On an application's server, the handler's end
+//! [asks](BodyReader::poll_whole) for the rest of a large message, and is woken when all of it has arrived. Meanwhile
+//! the connection's task [grants window](BodyWriter::pace) for the message as the server's memory allows, whether or
+//! not the handler is being polled. This is called pacing the message.
 use std::{
     mem::{replace, take},
     pin::Pin,
@@ -21,7 +23,8 @@ use tonic::Status;
 use super::Wakeups;
 use crate::http2::SMALL_HEADERS_BYTES;
 
-/// Body that had arrived completely when its call began. The charge for it and its headers ends with the first read.
+/// A request body that had arrived completely when its call began. It and its headers are charged to the server's
+/// memory until the handler first reads it.
 pub(super) struct WholeBody(pub(super) Chunks, pub(super) Option<MemoryCharge>);
 
 impl http_body::Body for WholeBody {
@@ -38,28 +41,31 @@ impl http_body::Body for WholeBody {
     }
 }
 
-/// Bytes on their way from the connection to a handler. The stream's window limits them, but for one message that was asked for.
+/// The bytes on their way from the connection to a handler. The stream's window limits them, except for the one large
+/// message that the handler is waiting for.
 struct Pipe {
     bytes: Chunks,
-    /// Bytes at the front that have been returned to the window already.
+    /// How many of the first `bytes` have already been returned to the flow-control window, and must not be returned
+    /// again when they are read.
     credited: usize,
     state: State,
     asked: Option<AskedMessage>,
-    /// Number of messages that have been asked for.
+    /// How many messages the reader has asked for. It tells one message from the next when they are paced.
     asked_count: u32,
     reader: Option<Waker>,
     has_reader: bool,
-    /// Waits for the reader to be dropped.
+    /// The connection's waker, which is woken when the reader is dropped.
     writer: Option<Waker>,
 }
 
-/// An unfinished message that the reader waits for. Once it is whole, it is the handler's, and is not charged.
+/// An incomplete message that the reader is waiting for. Once the message is complete, it belongs to the handler and is
+/// no longer charged to the server's memory.
 struct AskedMessage {
-    /// Bytes of it that the reader has taken.
+    /// The bytes of the message that the reader has already taken.
     taken: usize,
-    /// Bytes in the pipe with which it is whole.
+    /// The message is complete when the pipe holds this many bytes.
     rest: usize,
-    /// For the bytes that the window no longer counts.
+    /// The memory charge for the message's bytes that were returned to the window, which the session no longer counts.
     charge: Option<MemoryCharge>,
 }
 
@@ -86,7 +92,7 @@ pub(super) fn pipe(stream: u32, bytes: Chunks, is_complete: bool, wakeups: &Arc<
 /// The connection's end of a body. Dropping it aborts an incomplete body.
 pub(super) struct BodyWriter(Arc<Mutex<Pipe>>);
 
-/// What a connection does for a message that was asked for.
+/// The flow-control credit that the connection gives to a message that a handler is waiting for.
 pub(super) struct Grant {
     /// Bytes to return to the stream's window.
     pub(super) credit: usize,
@@ -100,7 +106,7 @@ impl BodyWriter {
         self.update(bytes, buffer, if is_last { State::Complete } else { State::Open })
     }
 
-    /// Is ready once the reader is gone.
+    /// Returns `Ready` once the reader has been dropped.
     pub(super) fn poll_abandoned(&self, cx: &mut Context<'_>) -> Poll<()> {
         let mut pipe = self.0.lock();
         if !pipe.has_reader {
@@ -110,7 +116,8 @@ impl BodyWriter {
         Poll::Pending
     }
 
-    /// Decides on the message that the reader waits for, given the bytes that the client may still send. `None`: there is none.
+    /// Decides how much window to grant for the message that the reader is waiting for. `window` is the number of bytes
+    /// that the client may still send. Returns `None` if the reader is not waiting for a message.
     pub(super) fn pace(
         &self,
         stream: u32,
@@ -122,7 +129,8 @@ impl BodyWriter {
         let Pipe { bytes, credited, asked, asked_count, .. } = &mut *guard;
         let message = asked.as_mut()?;
         let missing = message.rest - bytes.len();
-        // A client may wait until it can fill a frame.
+        // A client may wait until it can fill a frame, so a smaller window does not count: the client is not blamed for
+        // stalling on it.
         let has_window = window >= missing.min(RequestMemory::PROGRESS_BYTES);
         let arrived = message.taken + bytes.len();
         let pace =
@@ -148,7 +156,8 @@ impl BodyWriter {
             match state {
                 State::Open => return true,
                 State::Complete => {}
-                // A handler may keep its request, and must not keep the memory with it.
+                // Free the partial message now. The handler may hold on to the failed request, which must not pin this
+                // memory.
                 State::Aborted | State::Stalled => pipe.drop_bytes(),
             }
         }
@@ -184,14 +193,15 @@ pub(crate) struct BodyReader {
     stream: u32,
     wakeups: Arc<Wakeups>,
     has_been_polled: bool,
-    /// The charge for the request's headers. It ends when the handler first reads, but unusually large headers count until
-    /// [a message has arrived](Self::end_headers_charge): a client could otherwise park them in calls that never begin.
+    /// The memory charge for the request's headers. Headers of ordinary size are released at the handler's first read.
+    /// Unusually large headers stay charged until [a message has arrived](Self::end_headers_charge), because a client
+    /// could otherwise fill the server's memory with the headers of calls that never send a message.
     pub(super) headers: Option<MemoryCharge>,
 }
 
 impl BodyReader {
-    /// Asks for the `rest` of a message of which the caller has `taken` some bytes. Is ready when the rest can be read without waiting,
-    /// or the request has ended.
+    /// Waits for the remaining `rest` bytes of a message, of which the caller has already read `taken` bytes. Returns
+    /// `Ready` when they can all be read without waiting, or when the request has ended.
     pub(crate) fn poll_whole(&mut self, taken: usize, rest: usize, cx: &mut Context<'_>) -> Poll<()> {
         let mut pipe = self.pipe.lock();
         if pipe.bytes.len() >= rest || pipe.state != State::Open {
@@ -207,7 +217,7 @@ impl BodyReader {
         Poll::Pending
     }
 
-    /// Notes that the handler has got a whole message.
+    /// Releases the memory charge for the headers, because the handler has received a whole message.
     pub(crate) fn end_headers_charge(&mut self) {
         self.headers = None;
     }
@@ -217,14 +227,15 @@ impl http_body::Body for BodyReader {
     type Data = Bytes;
     type Error = Status;
 
-    /// Bytes that arrived before an abort come before its error.
+    /// If the request was aborted, the bytes that arrived earlier are returned before the error.
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let Self { pipe, stream, wakeups, has_been_polled, headers } = self.get_mut();
         if !replace(has_been_polled, true)
             && let Some(headers) = headers
         {
             headers.set(headers.bytes().saturating_sub(SMALL_HEADERS_BYTES));
-            // A stream that nobody has read may have no window.
+            // Report the first read even without bytes. Under memory pressure a stream gets no window until its handler
+            // has begun to read.
             wakeups.report_read(*stream, 0);
         }
         let mut pipe = pipe.lock();
@@ -243,7 +254,8 @@ impl http_body::Body for BodyReader {
                 return Poll::Pending;
             }
             State::Complete => None,
-            // Not `CANCELLED`, which tonic's decoder takes for the regular end of a request.
+            // The code must not be `CANCELLED`, because tonic's decoder treats that code as the regular end of a
+            // request.
             State::Aborted => Some(Err(Status::unknown("the stream was closed before the request ended"))),
             State::Stalled => Some(Err(Status::resource_exhausted(RequestMemory::STALLED))),
         };

@@ -1,4 +1,4 @@
-//! Sending of one response, at the pace of the client's windows.
+//! Sends one response, as fast as the client's flow-control windows allow.
 use std::{
     pin::Pin,
     task::{Context, Poll},
@@ -16,9 +16,9 @@ use crate::{
     measured::Measured,
 };
 
-/// Bytes that a response takes from its body before the connection's other calls have their turn.
+/// A response yields to the connection's other calls after it has taken this many bytes from its body.
 const STEP_BYTES: usize = 16 * 1024;
-/// Bytes that each piece of a body counts at least, so that a body of empty pieces yields too.
+/// Each chunk of a body counts as at least this many bytes, so that an endless body of empty chunks yields too.
 const PIECE_BYTES_MIN: usize = 64;
 
 /// State of a call after a step.
@@ -26,7 +26,7 @@ const PIECE_BYTES_MIN: usize = 64;
 pub(super) enum Progress {
     /// The call waits for its waker, or for the client's windows.
     Waits,
-    /// The call can go on after the others.
+    /// The call can continue at once, but lets the connection's other calls run first.
     Yields,
     /// The response has ended.
     Done,
@@ -35,15 +35,16 @@ pub(super) enum Progress {
 /// Response whose head has been sent.
 pub(super) struct ResponseBody {
     body: Body,
-    /// Rest of the body's last piece. The body is not polled until it is sent, which is how back pressure reaches the handler.
+    /// The unsent rest of the body's last chunk. The body is not polled again until this is sent, which gives the
+    /// handler backpressure.
     unsent: Bytes,
-    /// `Some` for a stream of messages.
+    /// `Some` for a streaming response.
     end: Option<StreamEnd>,
     pub(super) measured: Measured,
 }
 
 impl ResponseBody {
-    /// Sends the head of a response. `None`: that was all of the response.
+    /// Sends the head of a response. Returns `None` if the response has no body, and is therefore complete.
     pub(super) fn begin(
         mut response: Response<Body>,
         mut end: Option<StreamEnd>,
@@ -66,7 +67,8 @@ impl ResponseBody {
         if ends_stream {
             end.into_iter().for_each(|end| end.finish(None));
             if mark.is_some() {
-                // The handler has not responded, so it gets no more of the request.
+                // The server has made this status in the handler's place, so no handler will read the rest of the
+                // request.
                 session.close_answered(stream);
             }
             return None;
@@ -74,7 +76,8 @@ impl ResponseBody {
         Some(Self { body: response.into_body(), unsent: Bytes::new(), end, measured })
     }
 
-    /// Sends what the body has ready. With `is_stopping`, a stream of messages ends when it has nothing ready.
+    /// Sends the data that the body has ready. If `is_stopping` is set, a streaming response ends with `UNAVAILABLE` as
+    /// soon as its body returns `Pending`.
     pub(super) fn step(
         &mut self,
         stream: u32,
@@ -121,7 +124,8 @@ impl ResponseBody {
         }
     }
 
-    /// Ends the stream before its last message. Trailers need no window, so this works for a client that does not read.
+    /// Ends the stream early with `status`. Trailers are not subject to flow control, so this works even if the client
+    /// has granted no window.
     fn abort(&mut self, status: &Status, stream: u32, session: &mut Session) -> Progress {
         let mut trailers = HeaderMap::new();
         match status.add_header(&mut trailers) {
@@ -143,7 +147,7 @@ impl ResponseBody {
         if let Some(end) = self.end.take() {
             end.finish(trailers.as_mut());
         }
-        // This comes last, because the end of a stream shortens a long status.
+        // Check the size only now, because `end.finish` may have truncated a long status message.
         if let Some(limit) = trailers.as_ref().and_then(|trailers| session.exceeded_header_limit(trailers)) {
             return self.abort(&metadata_too_large(limit), stream, session);
         }

@@ -1,7 +1,10 @@
 //! Wake-ups of a connection's calls, from any thread.
 //!
-//! A call's waker queues the call's stream, so that the connection polls only the calls that can go on. During the connection's turn it
-//! does nothing else: the runtime would put the task at the end of its queue, and wake another thread to help.
+//! Each call has its own waker, which queues the call's stream ID. The connection therefore polls only the calls that
+//! were woken, like `FuturesUnordered`.
+//!
+//! While the connection's task is running, a waker only queues the ID and does not wake the task. Waking a running task
+//! would make tokio put it at the back of the run queue, and wake another worker thread for it.
 use std::{
     collections::VecDeque,
     sync::{
@@ -13,11 +16,11 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// Request bytes that handlers may have read before the task is woken to reopen the windows. It is far less than any window, so no client
-/// waits for the bytes below it.
+/// Handlers may read this many request bytes before the connection's task is woken to send window updates. It is much
+/// smaller than a window, so the delay never blocks a client.
 const UNREPORTED_BYTES_MAX: usize = 16 * 1024;
 
-/// Work that others have for one connection's task.
+/// The work that calls and other tasks have queued for one connection's task.
 #[derive(Debug, Default)]
 pub(crate) struct Wakeups(Mutex<State>);
 
@@ -28,12 +31,13 @@ struct State {
     /// Streams whose handlers have read request bytes, with the number of bytes.
     read: Vec<(u32, usize)>,
     read_bytes: usize,
-    /// Streams whose handlers have asked for a whole message, or have given it up.
+    /// The streams whose handlers have started or stopped waiting for a whole message.
     asked: Vec<u32>,
-    /// A stream may have no window until it is read.
+    /// If true, even the smallest read wakes the task. This is set while the windows are closed, when a stream gets
+    /// window only after its handler has begun to read.
     wakes_at_each_read: bool,
     is_interrupted: bool,
-    /// `None` during a turn, and once the task has been woken.
+    /// The waker of the connection's task. It is `None` while the task is running, and once it has been woken.
     task: Option<Waker>,
 }
 
@@ -55,7 +59,7 @@ impl Wakeups {
         }
     }
 
-    /// Reports that a handler has asked for a whole message, or has given it up.
+    /// Reports that a handler has started or stopped waiting for a whole message.
     pub(super) fn report_asked(&self, stream: u32) {
         let mut state = self.0.lock();
         state.asked.push(stream);
@@ -72,7 +76,9 @@ impl Wakeups {
         self.0.lock().task = None;
     }
 
-    /// Moves the streams of woken calls to `runnable` and those of asked messages to `asked`, and passes the reports of read bytes to `release`.
+    /// Takes all queued work. The streams of woken calls go to `runnable`, and the streams whose handlers wait for a
+    /// message go to `asked`. `release` is called with each stream and the number of request bytes that its handler has
+    /// read.
     pub(super) fn take(&self, runnable: &mut VecDeque<u32>, asked: &mut Vec<u32>, mut release: impl FnMut(u32, usize)) {
         let mut state = self.0.lock();
         runnable.extend(state.woken.drain(..));
@@ -81,7 +87,8 @@ impl Wakeups {
         state.read_bytes = 0;
     }
 
-    /// Ends the turn, after which wake-ups go to `task`. Returns false, and ends nothing, if there is more work already.
+    /// Ends the turn and registers `task` for later wake-ups. If more work has arrived in the meantime, it returns
+    /// false instead, and the turn must continue.
     pub(super) fn park(&self, task: &Waker) -> bool {
         let mut state = self.0.lock();
         let is_interrupted = std::mem::take(&mut state.is_interrupted);
@@ -92,7 +99,7 @@ impl Wakeups {
         is_idle
     }
 
-    /// Frees the memory of past bursts.
+    /// Releases the spare capacity that earlier bursts have left in the queues.
     pub(super) fn shrink(&self) {
         let mut state = self.0.lock();
         state.woken.shrink_to_fit();
@@ -132,7 +139,8 @@ impl CallWaker {
         !self.is_queued.swap(true, AcqRel)
     }
 
-    /// Notes that the call has left the queue. This comes before its poll, so that no later wake-up is lost.
+    /// Marks the call as no longer queued. Call this before polling the call, so that a wake-up during the poll queues
+    /// it again.
     pub(super) fn mark_dequeued(&self) {
         self.is_queued.swap(false, AcqRel);
     }

@@ -1,8 +1,9 @@
-//! The parsed header fields of a connection's earlier requests.
+//! A cache of the parsed header fields of a connection's earlier requests.
 //!
-//! A client sends nearly the same fields in the same order with every call, and validating a token costs several instructions for each
-//! byte. So each field is compared with the last field in its position, and an equal field shares that field's memory. The bytes are
-//! compared, and not HPACK's indexes, because most clients keep tokens out of the dynamic table.
+//! A client sends nearly the same fields in the same order with every call, and validating a long value, such as an ACL
+//! token, costs several instructions for each byte. So each field is compared with the field that an earlier request
+//! had at the same position. If they are equal, the cached field is reused without validation or allocation. The cache
+//! compares bytes instead of HPACK indexes, because most clients keep tokens out of the dynamic table.
 use http::{
     HeaderName, HeaderValue,
     uri::{Authority, PathAndQuery},
@@ -30,7 +31,7 @@ pub(super) struct FieldCache {
 struct CachedField {
     name: HeaderName,
     value: Option<HeaderValue>,
-    /// Requests in a row that have had another value. The count wraps.
+    /// The number of consecutive requests that had a different value. The count wraps around.
     misses: u8,
 }
 
@@ -43,7 +44,8 @@ impl FieldCache {
         parse_cached(&mut self.path, text, PathAndQuery::as_str)
     }
 
-    /// As [`fields::parse`], for the regular field at this position of its request.
+    /// Parses a regular field like [`fields::parse`], using the cache. `position` is the field's index within its
+    /// request.
     #[inline]
     pub(super) fn regular(&mut self, position: usize, name: &[u8], value: &[u8]) -> Option<(HeaderName, HeaderValue)> {
         let Some(cached) = self.regular.get_mut(position).filter(|it| it.name.as_str().as_bytes() == name) else {
@@ -56,7 +58,8 @@ impl FieldCache {
         let field = (cached.name.clone(), fields::parse_value(name, value)?);
         let misses = cached.misses.wrapping_add(1);
         cached.misses = misses;
-        // Sharing a value costs an allocation. That is wasted on a request ID, which never repeats, so it is tried ever more rarely.
+        // Caching a value costs an allocation, which is wasted on a value that never repeats, such as a request ID. So
+        // back off exponentially: cache it only at the first, second, fourth, eighth miss, and so on.
         if value.len() >= VALUE_BYTES_MIN && misses.is_power_of_two() {
             self.store(position, &field, misses);
         }
@@ -101,7 +104,8 @@ fn parse_cached<'t, T: Clone + TryFrom<&'t [u8]>>(
     last.clone()
 }
 
-/// Does not stop at the first difference. Behind a proxy the cached token is another caller's, and the time must not reveal its prefix.
+/// Compares two values in constant time. Behind a proxy, the cached token may belong to another caller, and an early
+/// exit would let the timing reveal its prefix.
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len() && one.iter().zip(other).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
 }

@@ -1,57 +1,67 @@
-//! Limits on the memory and the work that a client can order.
+//! Limits on the memory and the work that a client can make the server spend.
 use std::time::{Duration, Instant};
 
 pub(crate) use proconsul_http2::flow::INITIAL_WINDOW_BYTES;
 
 use super::frame::{ErrorCode, Violation};
 
-/// Size of a request's headers at most, in bytes, metadata included.
+/// The maximum size of a request's headers in bytes, including its metadata.
 pub const HEADER_LIST_BYTES_MAX: u32 = 1024 * 1024;
-/// Calls that a client of Consul's ports may open and reset before the server sees them. One more ends the connection with
-/// `ENHANCE_YOUR_CALM`.
+/// The most streams that a client of Consul's ports may open and reset before their calls start.
+///
+/// One more closes the connection with `ENHANCE_YOUR_CALM`. This guards against the HTTP/2 rapid reset attack.
 pub const PENDING_RESETS_MAX: usize = 1024;
 
 /// Size of a header block, encoded or decoded, beyond which the connection is closed. A smaller block that exceeds
 /// [`HEADER_LIST_BYTES_MAX`] is decoded for its effect on the dynamic table, and only its request is rejected.
 pub(super) const HEADER_BLOCK_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Memory of a header field beside its name and value: its places in the request's map and in the call's context, which both have spare
-/// capacity, and up to four allocations.
+/// The estimated memory of a header field in addition to its name and value. It covers the field's entries in the
+/// request's header map and in the call's context, which both have spare capacity, and up to four allocations.
 pub(super) const FIELD_MEMORY_BYTES: usize = 256;
 /// Memory of each request's headers that does not count towards [`LARGE_HEADERS_BYTES_MAX`].
 pub(crate) const SMALL_HEADERS_BYTES: usize = 8 * 1024;
-/// Memory of the headers of all open streams. HPACK expands one byte to 4 KiB, so the bytes received do not limit it.
+/// The most memory that the headers of all open streams of a connection may use. HPACK can expand one byte to 4 KiB, so
+/// a limit on received bytes would not be enough.
 pub(super) const LARGE_HEADERS_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Decoded header bytes after which `Session::receive` returns, so that other connections get their turn.
+/// `Session::receive` returns after decoding this many header bytes, so that other connections can run.
 pub(super) const DECODED_BYTES_PER_RECEIVE: usize = 512 * 1024;
 
-/// Window of an application's stream while memory is short. It has room for the customary chunk of 64 KiB with the rest of its message,
-/// which HTTP/2's own initial window would delay by a round trip.
+/// The window of an application's stream while memory is short.
+///
+/// Streams commonly send chunks of 64 KiB. Such a chunk and its framing fit into this window, whereas HTTP/2's default
+/// of 65,535 bytes would cost each of them an extra round trip.
 pub(crate) const NARROW_WINDOW_BYTES: u32 = 65 * 1024;
-/// Unread bytes of an application's connection from which on its streams have narrow windows. The growth of
-/// its windows comes on top.
+/// When an application's connection has this many unread bytes, its streams get narrow windows. The bytes by which its
+/// windows have grown are added to this threshold.
 pub(super) const NARROW_FROM_UNREAD_BYTES: u32 = 16 * 1024 * 1024;
 /// Largest receive window that can be set.
 pub(crate) const WINDOW_BYTES_MAX: u32 = 64 * 1024 * 1024;
 /// Default receive window of an application's connection. It limits only the bytes in flight, because it reopens as they arrive.
 pub(crate) const APPLICATION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
-/// Default receive window of each stream, and of a connection by Consul's rules.
+/// The default receive window of each stream. On Consul's ports it is also the connection's window.
 pub(crate) const RECEIVE_WINDOW_BYTES: u32 = 1024 * 1024;
-/// Request bytes of a connection that no handler has read yet. It is several windows, so that a call that does not read stalls no other.
+/// The most request bytes that a connection to Consul's ports buffers for handlers that have not read them. It is
+/// several stream windows, so that one call that does not read cannot stall the others.
 pub(super) const UNREAD_BYTES_MAX: u32 = 8 * 1024 * 1024;
-/// The same for an application, whose layers may queue many calls. Beyond it, calls that nobody has read get no window. A high
-/// bound on the server's memory raises it.
+/// The limit on unread request bytes for an application's connection, whose layers may queue many calls.
+///
+/// Beyond it, a call gets no window until its handler begins to read. A large memory limit of the server raises it.
 pub(crate) const APPLICATION_UNREAD_BYTES_MAX: u32 = 256 * 1024 * 1024;
 
-/// Unwritten output from which on no call begins. Data waits from here at the latest, and much earlier on a narrow link.
-/// Calls that have begun still run up to their next data: a handler that is not polled would keep the locks that it shares with
-/// other connections, and miss its deadline.
+/// No new call starts while this many bytes of output are unwritten.
+///
+/// Response data is held back at this size too, and much earlier on a slow link. Calls that have started are still
+/// polled until they have data to send. A handler that is not polled would keep holding locks that other connections
+/// need, and would miss its deadline.
 pub(crate) const BACKLOG_BYTES_STOP_SERVING: usize = 128 * 1024;
 
-/// Frames a second that advance no call: settings, priorities, empty and unknown frames, and frames that cause a stream error.
+/// The most frames a second that may do nothing for any call: `SETTINGS`, `PRIORITY`, empty and unknown frames, and
+/// frames that cause a stream error.
 pub(super) const WASTED_FRAMES_MAX: usize = 10_000;
-/// Wasted frames that a ping counts as, unless it follows a frame of a response.
+/// A ping counts as this many wasted frames, unless the server has sent a response frame since the previous ping.
 pub(super) const WASTED_FRAMES_PER_PING: usize = 10;
-/// Streams that are remembered after the server has reset them, so that frames that were under way are ignored.
+/// How many streams the server remembers after resetting them. Frames that were already in flight for these streams are
+/// ignored (RFC 9113, 5.1).
 pub(super) const REMEMBERED_RESETS_MAX: usize = 256;
 
 /// Period after which the counts of a [`FloodMeter`] start again.
@@ -95,7 +105,7 @@ impl FloodMeter {
         Ok(())
     }
 
-    /// Forgives the resets so far, because a call begins.
+    /// Clears the count of reset streams, because a call has started and the client is therefore doing useful work.
     pub(super) fn call_begins(&mut self) {
         self.pending_resets = 0;
     }

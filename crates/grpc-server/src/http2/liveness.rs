@@ -1,10 +1,14 @@
 //! Keepalive pings of the server, and acknowledgements of the client's pings.
 //!
-//! grpc-go's client estimates the bandwidth-delay product (BDP): whenever it receives data and has no BDP ping outstanding, it sends
-//! one. Acknowledged at once, that ping makes each small message cost a read and a second write. But the estimate changes the client's
-//! window only if two thirds of that window, 43 KB or more, arrive before the acknowledgement, and the client has no timeout for the
-//! ping. So its acknowledgement is held while the server sends little, and the client stays silent meanwhile.
-//! Source: grpc-go, client transport and BDP estimator.
+//! grpc-go's client estimates the bandwidth-delay product (BDP) with pings: whenever it receives data and has no BDP
+//! ping outstanding, it sends one. If the server acknowledged each ping at once, every small message would cost it an
+//! extra read and an extra write.
+//!
+//! So the server delays the acknowledgement while it sends little data, and the client sends no further BDP ping in the
+//! meantime. This is safe for two reasons. The client has no timeout for the ping. And the estimate changes the
+//! client's window only if two thirds of that window, which is at least 43 KB, arrive before the acknowledgement.
+//!
+//! Source: the client transport and the BDP estimator of grpc-go.
 use std::time::{Duration, Instant};
 
 use super::{
@@ -12,12 +16,13 @@ use super::{
     pings::Pings,
 };
 
-/// Silence after which a client gets a keepalive ping: Consul's.
+/// The server pings a client that has been silent for this long. This is Consul's value.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Payload of grpc-go's BDP pings. Its keepalive pings have another payload, and are acknowledged at once like all others.
 pub(super) const BDP_PING: [u8; 8] = [2, 4, 16, 16, 9, 14, 7, 7];
-/// Data bytes since the last acknowledgement of a BDP ping from which on the next acknowledgement is not held.
+/// Once this many data bytes have been sent since the last BDP acknowledgement, the next acknowledgement is no longer
+/// delayed.
 pub(super) const BDP_SAMPLE_BYTES: usize = 16 * 1024;
 
 const KEEPALIVE_PING: [u8; 8] = [0; 8];
@@ -36,7 +41,7 @@ pub(super) struct Liveness {
     due: Instant,
     is_pinged: bool,
     strikes: Pings,
-    /// Latest time for the acknowledgement that is held.
+    /// The time by which the delayed BDP acknowledgement must be sent, if there is one.
     held_until: Option<Instant>,
     /// Data bytes sent since the last acknowledgement of a BDP ping.
     sample_bytes: usize,
@@ -48,12 +53,12 @@ impl Liveness {
         Self { interval, timeout, due, is_pinged: false, strikes: Pings::default(), held_until: None, sample_bytes: 0 }
     }
 
-    /// Notes bytes of the client. Any bytes show that it is alive, as in grpc-go.
+    /// Records that bytes have arrived from the client. As in grpc-go, any bytes show that the client is alive.
     pub(super) fn received(&mut self, now: Instant) {
         (self.due, self.is_pinged) = (now + self.interval, false);
     }
 
-    /// Notes a frame of a call, with `data_bytes` of data, that has been appended to `output`.
+    /// Records that a response frame with `data_bytes` of data has been appended to `output`.
     pub(super) fn sent(&mut self, data_bytes: usize, output: &mut Vec<u8>) {
         self.strikes.reset();
         self.sample_bytes = self.sample_bytes.saturating_add(data_bytes);
@@ -62,7 +67,7 @@ impl Liveness {
         }
     }
 
-    /// Returns true if a frame of a call was sent since the client's last ping.
+    /// Returns true if a response frame has been sent since the client's last ping.
     pub(super) fn has_sent_since_ping(&self) -> bool {
         self.strikes.is_reset()
     }
@@ -75,11 +80,12 @@ impl Liveness {
         now: Instant,
         output: &mut Vec<u8>,
     ) -> Result<(), Violation> {
-        // Acknowledgements keep the order of their pings.
+        // Send a delayed acknowledgement first, so that acknowledgements keep the order of their pings.
         self.release(output);
         if payload == BDP_PING {
             self.held_until = Some(now + KEEPALIVE_INTERVAL);
-            // A ping that follows no data is not the estimator's, whatever its payload.
+            // Do not delay the acknowledgement if much data was sent, or none. The estimator pings only after it has
+            // received data, so a ping that follows no data has another purpose, whatever its payload.
             if !(1..BDP_SAMPLE_BYTES).contains(&self.sample_bytes) {
                 self.release(output);
             }
@@ -108,7 +114,7 @@ impl Liveness {
         Ok(())
     }
 
-    /// Sends the acknowledgement that is held, if any.
+    /// Sends the delayed BDP acknowledgement, if there is one.
     fn release(&mut self, output: &mut Vec<u8>) {
         if self.held_until.take().is_some() {
             frame::put(output, kind::PING, flag::ACK, 0, &BDP_PING);

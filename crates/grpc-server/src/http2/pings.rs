@@ -1,15 +1,17 @@
 //! Limit on the pings of a client: grpc-go's keepalive enforcement.
 //!
-//! A ping that comes too soon is a strike, and too many strikes end the connection. Sent frames of a call reset the count, so that
-//! clients may estimate the bandwidth of a busy connection as often as they like.
-//! Source: grpc-go, server transport; the minimum is Consul's.
+//! A ping that follows the previous one too soon counts as a strike, and too many strikes close the connection. Every
+//! response frame clears the strikes, so a client may ping a busy connection as often as it likes to estimate the
+//! bandwidth. Source: gRFC A8 and grpc-go's server transport. The minimum interval is Consul's.
 use std::time::{Duration, Instant};
 
-/// Least time between two pings of a client that has calls: Consul's minimum, half of its clients' interval.
+/// The minimum time between two pings of a client that has calls.
+///
+/// This is Consul's value, and half of the interval at which its clients ping.
 pub const CLIENT_PING_MIN: Duration = Duration::from_secs(15);
-/// Least time between two pings of a client without calls: grpc-go's.
+/// The minimum time between two pings of a client without calls. This is grpc-go's value.
 pub const CLIENT_PING_MIN_AT_REST: Duration = Duration::from_secs(2 * 60 * 60);
-/// Pings that may come too soon before the connection ends: grpc-go's.
+/// How many early pings are tolerated. The next one closes the connection, as in grpc-go.
 pub const CLIENT_PING_STRIKES_MAX: u8 = 2;
 
 /// Ping strikes of one client.
@@ -17,22 +19,23 @@ pub const CLIENT_PING_STRIKES_MAX: u8 = 2;
 pub(crate) struct Pings {
     last: Option<Instant>,
     strikes: u8,
-    /// A frame of a call was sent since the last ping.
+    /// True if a response frame has been sent since the last ping.
     is_reset: bool,
 }
 
 impl Pings {
-    /// Resets the strikes, as a frame of a call is sent.
+    /// Clears the strikes, because a response frame is being sent.
     pub(crate) fn reset(&mut self) {
         self.is_reset = true;
     }
 
-    /// Returns true if a frame of a call was sent since the last ping.
+    /// Returns true if a response frame has been sent since the last ping.
     pub(crate) fn is_reset(&self) -> bool {
         self.is_reset
     }
 
-    /// Counts a ping that comes `now`, and should be `least` after the last one. Returns true when it is one too many.
+    /// Records a ping at `now`, which is a strike if it comes less than `least` after the previous ping. Returns true
+    /// if the client now has too many strikes.
     pub(crate) fn record(&mut self, now: Instant, least: Duration) -> bool {
         let last = self.last.replace(now);
         if std::mem::take(&mut self.is_reset) {

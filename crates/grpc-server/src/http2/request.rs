@@ -16,7 +16,7 @@ use super::{
     limits::{FIELD_MEMORY_BYTES, HEADER_BLOCK_BYTES_MAX, HEADER_LIST_BYTES_MAX},
 };
 
-/// Reason why a header list makes no request.
+/// The reason why a header list is not a valid request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rejection {
     Malformed,
@@ -28,7 +28,7 @@ pub(super) enum Rejection {
 pub(super) struct HeaderList {
     method: Option<Method>,
     scheme: Option<Scheme>,
-    /// `Some(None)`: the field is present, but no valid authority of a URI.
+    /// `Some(None)` means that the field is present, but is not a valid URI authority.
     authority: Option<Option<Authority>>,
     path: Option<PathAndQuery>,
     headers: HeaderMap,
@@ -105,7 +105,8 @@ impl HeaderList {
         Ok(head)
     }
 
-    /// `None`: the field is unknown, invalid, repeated, or follows a regular field.
+    /// Adds a pseudo-header field. Returns `None` if the field is unknown, invalid or repeated, or follows a regular
+    /// field.
     fn push_pseudo(&mut self, name: &[u8], value: &[u8], cache: &mut FieldCache) -> Option<()> {
         let is_repeated = match name {
             b"method" => self.method.replace(Method::from_bytes(value).ok()?).is_some(),

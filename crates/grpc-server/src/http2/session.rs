@@ -1,6 +1,6 @@
 //! State of one connection: its streams, its windows, and its shutdown.
 mod flow; // flow control of the client's data
-mod growth; // windows that follow the link
+mod growth; // growth of the receive windows on fast links
 mod receive; // frames of the client
 mod send; // responses
 
@@ -41,7 +41,7 @@ const SHUTDOWN_PING: [u8; 8] = *b"shutdown";
 pub struct Session {
     settings: Arc<GrpcServerSettings>,
     output: Output,
-    /// Length of the output from which on data waits.
+    /// No `DATA` frame is added while the unwritten output has at least this many bytes.
     data_limit: usize,
     /// Part of the preface that is still to come.
     preface: &'static [u8],
@@ -51,36 +51,37 @@ pub struct Session {
     reader: frame::Reader,
     partial_block: Option<Box<PartialBlock>>,
     decoder: hpack::Decoder,
-    /// `None` while requests are rare.
+    /// The cache of parsed header fields. It is dropped after the first request and whenever the timer fires, so a
+    /// connection with few requests does not pay for it.
     field_cache: Option<Box<FieldCache>>,
     /// See [`share_input`](Self::share_input).
     shared_input: Option<Bytes>,
     encoder_table: hpack::EncoderTable,
-    /// Streams that are open or half-closed by the client. The end of a response closes its stream in both directions, unless the
-    /// rules let the request go on.
+    /// The streams that are open, or half-closed by the client. The end of a response closes its stream in both
+    /// directions, unless `Rules::reads_after_response` is set.
     streams: HashMap<u32, Stream>,
     /// Highest stream identifier of the client.
     last_stream: u32,
     /// Value of `last_stream` when the current call of `receive` began.
     last_earlier_stream: u32,
-    /// Streams whose requests have not been taken, oldest first.
+    /// The streams whose requests `next_request` has not yet returned, oldest first.
     new_requests: VecDeque<u32>,
     /// Streams that the server has reset, oldest first.
     recent_resets: VecDeque<u32>,
     send_flow: SendFlow,
     receive_window: ReceiveWindow,
-    /// `None`: the windows of the streams do not grow.
+    /// The state for growing the streams' receive windows, or `None` if their size is fixed.
     growth: Option<Box<growth::Growth>>,
-    /// Bytes by which the window of every stream is narrowed.
+    /// The bytes by which the window of every stream is currently reduced, to save memory. See the module `flow`.
     withheld: u32,
     narrow_until: Instant,
     /// The server's `SETTINGS` frames that the client has not acknowledged.
     unacknowledged_settings: u32,
-    /// Bytes that the client has sent beyond closed windows after it has acknowledged them.
+    /// The bytes that the client has sent in excess of its windows since it acknowledged that they are closed.
     overrun_bytes: usize,
     pressure: Pressure,
     refusals: flow::MemoryRefusals,
-    /// Memory of the headers of the requests that have not been taken.
+    /// The memory of the headers of the requests that `next_request` has not yet returned.
     new_header_bytes: usize,
     /// Sum of [`Stream::large_header_bytes`].
     large_header_bytes: usize,
@@ -94,7 +95,7 @@ pub struct Session {
     client_goes_away: bool,
 }
 
-/// Request that no caller has seen yet.
+/// A newly received request, as [`Session::next_request`] returns it.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct NewRequest {
@@ -110,7 +111,7 @@ pub struct NewRequest {
     pub(crate) header_bytes: usize,
 }
 
-/// Change of a stream whose request has been taken.
+/// An event on a stream whose request [`Session::next_request`] has already returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event<'a> {
@@ -132,7 +133,7 @@ pub enum Event<'a> {
 
 #[derive(Debug)]
 struct Stream {
-    /// The request, until it is taken.
+    /// The request, until `next_request` returns it.
     request: Option<Box<NewRequest>>,
     send_window: SendWindow,
     receive_window: ReceiveWindow,
@@ -142,7 +143,7 @@ struct Stream {
     is_receiving: bool,
     /// The response has ended, and the stream is open only for the rest of the request.
     is_answered: bool,
-    /// Bytes still to come by the request's `content-length`.
+    /// The body bytes that are still to come according to the request's `content-length`.
     expected_bytes: Option<u64>,
     /// Memory of the request's headers beyond `SMALL_HEADERS_BYTES`.
     large_header_bytes: usize,
@@ -155,11 +156,11 @@ struct PartialBlock {
     bytes: Vec<u8>,
 }
 
-/// Progress of a graceful shutdown.
+/// The progress of a graceful shutdown, which takes two `GOAWAY` frames (RFC 9113, 6.8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shutdown {
     No,
-    /// The first `GOAWAY` and a ping are under way. Requests that the client sent before it saw them are still served.
+    /// The first `GOAWAY` and a ping have been sent. Requests that the client sent before it saw them are still served.
     Announced,
     /// The final `GOAWAY` has named the last stream that is served.
     Final {
@@ -168,14 +169,14 @@ enum Shutdown {
 }
 
 impl Session {
-    /// Begins a connection by Consul's rules, with at most `streams_max` concurrent streams.
+    /// Creates a session with Consul's settings, and at most `streams_max` concurrent streams.
     pub fn new(streams_max: u32, keepalive_timeout: Duration, now: Instant) -> Self {
         let mut settings = GrpcServerSettings::of_consul(GrpcListener::Internal).max_concurrent_streams(streams_max);
         settings.keepalive_timeout = keepalive_timeout;
         Self::with_settings(Arc::new(settings), now)
     }
 
-    /// Begins a connection. The server's settings are in the output at once.
+    /// Creates a session, and queues the server's `SETTINGS` frame in its output.
     pub fn with_settings(settings: Arc<GrpcServerSettings>, now: Instant) -> Self {
         let mut output = Output::default();
         let mut announced = vec![
@@ -193,6 +194,7 @@ impl Session {
             kind::WINDOW_UPDATE,
             0,
             0,
+            // No setting changes the connection's window; only a `WINDOW_UPDATE` does (RFC 9113, 6.9.2).
             &(settings.connection_window - INITIAL_WINDOW_BYTES).to_be_bytes(),
         );
         Self {
@@ -242,7 +244,7 @@ impl Session {
         &mut self.output
     }
 
-    /// Takes the oldest request that has not been taken.
+    /// Removes and returns the oldest new request.
     pub fn next_request(&mut self) -> Option<Box<NewRequest>> {
         while let Some(id) = self.new_requests.pop_front() {
             if let Some(request) = self.streams.get_mut(&id).and_then(|stream| stream.request.take()) {
@@ -254,8 +256,8 @@ impl Session {
         None
     }
 
-    /// Lets data wait while `bytes` of output are unwritten. A small response cannot overtake the output, so the driver
-    /// keeps it short on a narrow link.
+    /// Holds back `DATA` frames while at least `bytes` of output are unwritten. A small response cannot overtake what
+    /// is already in the output, so the driver sets a low limit on a slow link.
     pub(crate) fn limit_data(&mut self, bytes: usize) {
         self.data_limit = bytes.min(BACKLOG_BYTES_STOP_SERVING);
     }
@@ -265,7 +267,7 @@ impl Session {
         self.output.len() >= self.data_limit
     }
 
-    /// Returns false while so much output is unwritten that the caller should take no request.
+    /// Returns false while so much output is unwritten that the caller should start no new call.
     pub(crate) fn takes_requests(&self) -> bool {
         self.output.len() < BACKLOG_BYTES_STOP_SERVING
     }
@@ -283,12 +285,13 @@ impl Session {
         self.streams.contains_key(&id)
     }
 
-    /// Returns the client's newest stream, unless a stream is open.
+    /// Returns the ID of the client's newest stream if the connection is idle, and `None` while any stream is open.
     pub(crate) fn idle_after(&self) -> Option<u32> {
         self.streams.is_empty().then_some(self.last_stream)
     }
 
-    /// Notes that the client has made room in a full socket.
+    /// Records that the client has read from a socket that was full, which can count as a sign of life for the
+    /// keepalive.
     pub(crate) fn client_has_read(&mut self, now: Instant) {
         if self.rules().reading_shows_liveness {
             self.liveness.received(now);
@@ -300,19 +303,21 @@ impl Session {
         self.announce_shutdown("");
     }
 
-    /// As [`shut_down`](Self::shut_down), with a reason for the client, who has the keepalive's timeout to learn of it.
+    /// Like [`shut_down`](Self::shut_down), but sends `reason` as the debug data of the `GOAWAY`. If the client does
+    /// not acknowledge the ping within the keepalive timeout, the final `GOAWAY` is sent anyway.
     pub(crate) fn drain(&mut self, reason: &str, now: Instant) {
         if self.announce_shutdown(reason) {
             self.final_go_away_due = Some(now + self.settings.keepalive_timeout);
         }
     }
 
-    /// Sends a final `GOAWAY` without an announcement. It tells the client that no later stream has been processed.
+    /// Sends the final `GOAWAY` without the first one. It tells the client that no later stream has been processed.
     pub(crate) fn go_away_at_once(&mut self, reason: &str) {
         self.go_away(ErrorCode::NoError, reason);
     }
 
-    /// Returns false if a shutdown has begun already.
+    /// Sends the first `GOAWAY`, which names the highest possible stream ID, and a ping. Returns false if a shutdown
+    /// has already begun.
     fn announce_shutdown(&mut self, reason: &str) -> bool {
         let is_new = self.shutdown == Shutdown::No;
         if is_new {

@@ -32,7 +32,7 @@ impl CheckedBody {
         Body::new(Self { body: Isolated::new(body), remaining, timer })
     }
 
-    /// Checks the next frame, or with `None` the end of the body.
+    /// Checks the next frame against the declared length. A `frame` of `None` is the end of the body.
     fn check(&mut self, frame: Option<Frame<Bytes>>) -> Result<Option<Frame<Bytes>>, Status> {
         if let Some(data) = frame.as_ref().and_then(Frame::data_ref) {
             if let Some(remaining) = &mut self.remaining {
@@ -81,7 +81,8 @@ impl http_body::Body for CheckedBody {
 }
 
 impl Drop for CheckedBody {
-    /// A connection need not poll for the end of a body whose last byte it has taken.
+    /// Records a complete response. A connection may drop the body after its last byte without polling for the end,
+    /// which must not count as a cancellation.
     fn drop(&mut self) {
         if self.remaining == Some(0) || self.is_end_stream() {
             self.timer.finish(None);

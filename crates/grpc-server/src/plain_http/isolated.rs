@@ -1,4 +1,4 @@
-//! Keeps the panics of the user's futures and bodies from their connection.
+//! Catches panics in the user's futures and bodies, so that they do not bring down the connection.
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// A value whose panics are caught and logged, including a panic of its destructor. It is dropped at its first panic.

@@ -17,7 +17,8 @@ use tokio::time::Instant;
 use super::HttpRoute;
 use crate::traced;
 
-/// Number of series from which on new ones have no route. A program could report paths as routes.
+/// Once there are this many series, new ones get no route label. This limits the number of series if a program reports
+/// raw paths as routes.
 const ROUTED_SERIES_MAX: usize = 4096;
 
 /// An extension with the facts of a request's connection, for its span.
@@ -29,7 +30,8 @@ pub struct HttpOrigin {
     pub is_tls: bool,
 }
 
-/// The series of one server. Their number is limited, because all unknown methods share one label.
+/// The metric series of one server. A client cannot create unlimited series, because all unknown HTTP methods share one
+/// label.
 pub(super) struct RequestMetrics {
     service: Option<String>,
     series: RwLock<HashMap<SeriesKey, Histogram>>,

@@ -14,7 +14,7 @@ struct Script {
     window: u32,
     header_table_bytes: u32,
     frame_bytes_max: u32,
-    /// Unread bytes that the connection holds in each direction. It cuts frames.
+    /// The capacity of the pipe in each direction. A small pipe splits frames across reads.
     pipe_bytes: usize,
     calls: Vec<Call>,
 }

@@ -128,7 +128,7 @@ async fn a_connection_lets_short_tasks_finish_before_it_writes_and_waits_for_no_
     assert_eq!(script.exchange(&[]), responses);
 }
 
-/// A server that has paused finds all of this in its socket.
+/// A server that was stalled finds all of these requests and cancellations in its socket at once.
 #[tokio::test(start_paused = true)]
 async fn requests_whose_cancellations_are_in_a_later_read_neither_begin_nor_count_as_a_flood() {
     let mut script = Script::new(1 << 20);

@@ -1,19 +1,26 @@
 //! Flow control of the client's data.
 //!
-//! Consul's handlers read their requests at once, so there a few unread windows may close the connection's window. An application's layers
-//! may queue any number of calls, whose bytes would then keep out the request that they all wait for. So its connection's window reopens
-//! as bytes arrive, and memory is limited by the streams' windows:
+//! Consul's handlers read their requests at once. So on Consul's ports, the connection's window simply stays closed
+//! while several stream windows of data are unread.
 //!
-//! | windows | when | a stream that nobody has read | a stream that is being read |
+//! That could deadlock an application. Its layers may queue any number of calls behind a running call, and their unread
+//! bytes would use up the window that the running call needs. So an application's connection window reopens as soon as
+//! bytes arrive, and memory is limited by the windows of the streams instead:
+//!
+//! | windows | when | a stream whose handler has not begun to read | a stream that is being read |
 //! |---|---|---|---|
-//! | wide | | the initial window | a window that [grows](super::growth) |
+//! | wide | memory is ample | the initial window | a window that [grows](super::growth) |
 //! | narrow | the connection has many unread bytes | 65 KiB | a share of the connection's budget |
 //! | narrow | the server's memory is tight | 65 KiB | 65 KiB, or the rest of a message that has a reservation |
-//! | closed | the connection's calls are refused, or its budget is used up | none | as when narrow |
+//! | closed | the connection's calls are refused, or its budget is used up | no window | as when narrow |
 //!
-//! A new `SETTINGS_INITIAL_WINDOW_SIZE` narrows all streams at once, by the same number of bytes (RFC 9113, 6.9.2). Data may be under way
-//! then, so the server goes on accepting a whole wide window, and subtracts the `withheld` bytes only to see what the client may still
-//! send. The connection's window limits that data: it is not reopened until the client has acknowledged the closing of the windows.
+//! To narrow the windows, the server sends a smaller `SETTINGS_INITIAL_WINDOW_SIZE`, which reduces all stream windows
+//! at once by the same number of bytes (RFC 9113, 6.9.2). That number is called `withheld`. Data may already be in
+//! flight, so the server still accepts a whole wide window. It subtracts `withheld` only to calculate what the client
+//! may still send.
+//!
+//! The connection's window limits the data in flight: after the stream windows have been closed, it is not reopened
+//! until the client has acknowledged that setting.
 use std::time::{Duration, Instant};
 
 use super::{Session, Stream};
@@ -25,27 +32,27 @@ use crate::http2::{
 /// Least time for which windows stay narrow or closed, so that the client gets few `SETTINGS` frames.
 const NARROW_TIME_MIN: Duration = Duration::from_secs(1);
 
-/// The state of the server's memory, as it concerns one connection.
+/// How short the server is of request memory, from the point of view of one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pressure {
     None,
-    /// Senders are slowed.
+    /// Half of the server's limit is in use, so the streams get narrow windows.
     Tight,
-    /// The server is at its bound, and this connection holds more than its allowance.
+    /// The server is at its limit, and this connection holds more than its allowance, so its new calls are refused.
     Full,
 }
 
-/// Numbers of calls that were refused for memory.
+/// The numbers of calls that were refused for lack of memory.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryRefusals {
-    /// Under [`Pressure::Full`].
+    /// Calls refused under [`Pressure::Full`].
     pub(crate) full: u32,
-    /// At the connection's limit on large headers.
+    /// Calls refused because the connection had reached its limit on large headers.
     pub(crate) headers: u32,
 }
 
 impl Session {
-    /// Returns the refusals since the last call.
+    /// Returns the counts of refused calls, and resets them.
     pub(crate) fn take_refusals(&mut self) -> MemoryRefusals {
         std::mem::take(&mut self.refusals)
     }
@@ -64,7 +71,8 @@ impl Session {
         self.release_connection(bytes);
     }
 
-    /// Returns the memory of the requests that have not been taken, and of all unread bytes.
+    /// Returns the memory that the session holds for requests: the headers of calls that have not started, an
+    /// incomplete header block, and all unread body bytes.
     pub(crate) fn held_bytes(&self) -> usize {
         let partial_block = self.partial_block.as_ref().map_or(0, |block| block.bytes.capacity());
         self.new_header_bytes + partial_block + self.receive_window.unread as usize
@@ -85,7 +93,7 @@ impl Session {
         self.pressure == Pressure::None && self.withheld == 0
     }
 
-    /// Takes the state of the server's memory, and narrows or widens the windows of the streams.
+    /// Sets the server's memory pressure, and narrows, closes or widens the windows of the streams accordingly.
     pub(crate) fn set_pressure(&mut self, pressure: Pressure, now: Instant) {
         self.pressure = pressure;
         let (unread, wide) = (self.receive_window.unread, self.settings.stream_window);
@@ -95,6 +103,8 @@ impl Session {
             Pressure::None if (unread as usize) < NARROW_FROM_UNREAD_BYTES as usize + self.promised_bytes() => 0,
             _ => narrowing,
         };
+        // Narrow at once, but widen with hysteresis: only after `NARROW_TIME_MIN`, and to the full size only when
+        // little is unread.
         let withheld = if needed >= self.withheld {
             self.narrow_until = now + NARROW_TIME_MIN;
             needed
@@ -115,7 +125,9 @@ impl Session {
         }
     }
 
-    /// Reopens a stream's window, if that at least doubles it. Memory is `reserved` for so many bytes that are still to come.
+    /// Sends a `WINDOW_UPDATE` for a stream, if that at least doubles what the client may send. `reserved` is the
+    /// number of bytes still to come for which memory has been reserved; the window may open that far even under
+    /// pressure.
     pub(crate) fn reopen_stream(&mut self, id: u32, reserved: usize) {
         let (wide, open_streams) = (self.settings.stream_window, self.streams.len() as u32);
         let full = self.full_window(id);
@@ -135,13 +147,18 @@ impl Session {
     pub(super) fn release_connection(&mut self, bytes: u32) {
         let unread_max = if self.rules().unread_closes_connection_window { UNREAD_BYTES_MAX } else { u32::MAX };
         self.receive_window.unread -= bytes;
+        // Until the client has acknowledged that the stream windows are closed, only the connection's window holds it
+        // back.
         if !self.has_closed_windows() || self.unacknowledged_settings == 0 {
             self.receive_window.reopen(0, self.settings.connection_window, unread_max, &mut self.output.frames);
         }
     }
 
-    /// Counts a frame, and returns true if the client ignores the closed windows that it has acknowledged. A client may have taken window
-    /// for some frames before it wrote its acknowledgement, so one more window of the connection is accepted.
+    /// Counts the bytes of a `DATA` frame that exceed a closed window, and returns true if the client is ignoring a
+    /// setting that it has acknowledged.
+    ///
+    /// A client may have reserved window for some frames before it wrote its acknowledgement, and send them afterwards.
+    /// So an excess of one connection window is tolerated.
     pub(super) fn overruns_closed_window(&mut self, id: u32, flow_bytes: u32) -> bool {
         if !self.has_closed_windows() || self.unacknowledged_settings > 0 || !self.is_open(id) {
             return false;

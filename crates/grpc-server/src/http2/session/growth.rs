@@ -1,4 +1,5 @@
-//! Lets the windows of an application's streams grow with the link, by the rule of `proconsul-flow`.
+//! Grows the receive windows of an application's streams to suit the link's bandwidth and delay. `proconsul-flow`
+//! calculates the sizes.
 //!
 //! A stream gets more than the initial window only once its handler reads it, so queued calls and idle streams take
 //! nothing of the connection's budget or of the server's memory.
@@ -26,14 +27,16 @@ impl Session {
         }
     }
 
-    /// Takes the time until the first `SETTINGS` are acknowledged as the round trip. Later times are longer, and ignored.
+    /// Measures the round-trip time as the time until the client acknowledges the first `SETTINGS`. Later
+    /// acknowledgements give longer times, which are ignored.
     pub(super) fn end_handshake(&mut self, now: Instant) {
         if let Some(growth) = &mut self.growth {
             growth.sizes.observe_round_trip(now.saturating_duration_since(growth.began));
         }
     }
 
-    /// Notes that a handler has `read` bytes of a stream, which leaves so many `outstanding`.
+    /// Records that a handler has `read` bytes of a stream, which may grow the stream's window. `outstanding` is the
+    /// part of the window that is still granted to the client or unread.
     #[inline]
     pub(super) fn measure(&mut self, stream: u32, read: u32, outstanding: u32) {
         let Some(Growth { sizes, memory, clock, .. }) = self.growth.as_deref_mut() else { return };
@@ -68,7 +71,7 @@ impl Session {
         self.growth.as_ref().map_or(0, |growth| growth.sizes.promised())
     }
 
-    /// Returns the growth of a stream that receives nothing more.
+    /// Gives back the window growth of a stream that will receive no more data.
     #[inline]
     pub(super) fn finish_growth(&mut self, stream: u32) {
         if let Some(growth) = &mut self.growth {

@@ -20,12 +20,16 @@ use crate::http2::{
 
 type Events<'a> = dyn FnMut(Event<'_>) + 'a;
 
-/// Streams whose windows are adjusted for the cost of one wasted frame.
+/// A new initial window size makes the server adjust every open stream. Each group of this many streams counts as one
+/// wasted frame.
 const STREAMS_PER_WASTED_FRAME: usize = 64;
 
 impl Session {
-    /// Handles bytes of the client, which may end anywhere, and returns how many it has taken. That is fewer than all only after much
-    /// work; the caller lets others run, and passes the rest again.
+    /// Processes bytes from the client, and returns how many of them it has consumed. The bytes need not end at a frame
+    /// boundary.
+    ///
+    /// It consumes fewer than all only after it has decoded many headers. The caller should then yield, and pass the
+    /// rest again.
     ///
     /// # Errors
     /// The client has caused a connection error. The output has a `GOAWAY`, and the session must not be used further.
@@ -33,7 +37,8 @@ impl Session {
         self.liveness.received(now);
         self.flood.advance(now);
         self.decoded_bytes = 0;
-        // A request of an earlier read waits only because the server reads ahead. For the limit on resets it has begun.
+        // A request from an earlier read that is still waiting has not started only because the server reads ahead.
+        // That is not the client's fault, so the limit on reset streams treats its call as started.
         self.last_earlier_stream = self.last_stream;
         if self.new_requests.iter().rev().any(|id| self.streams.contains_key(id)) {
             self.flood.call_begins();
@@ -42,7 +47,8 @@ impl Session {
         Ok(bytes.len() - rest.len())
     }
 
-    /// Sets the buffer in which the bytes for [`receive`](Self::receive) lie, so that bodies can share it. The caller unsets it afterwards.
+    /// Sets the buffer that holds the bytes for [`receive`](Self::receive), so that request bodies can refer to it
+    /// instead of copying. The caller unsets it afterwards.
     pub(crate) fn share_input(&mut self, buffer: Option<Bytes>) {
         self.shared_input = buffer;
     }
@@ -78,7 +84,8 @@ impl Session {
             Frame::WindowUpdate { stream: 0, increment } => self.send_flow.update_connection(increment),
             Frame::WindowUpdate { stream, increment } => self.stream_window_update(stream, increment, events),
             Frame::Ping(payload) => self.ping(payload, now),
-            // The client acknowledges the ping after every request that it sent before it saw the first `GOAWAY`.
+            // The client acknowledges our ping only after all requests that it sent before it saw the first `GOAWAY`.
+            // So its last stream is now known, and the final `GOAWAY` can name it.
             Frame::PingAck(SHUTDOWN_PING) if self.shutdown == Shutdown::Announced => {
                 self.go_away(ErrorCode::NoError, "");
                 Ok(())
@@ -88,7 +95,7 @@ impl Session {
                 self.client_goes_away = true;
                 self.flood.waste(1)
             }
-            // An idle stream must not be reset, so its error closes the connection.
+            // `RST_STREAM` must not be sent for an idle stream (RFC 9113, 6.4), so this becomes a connection error.
             Frame::Priority { stream, error: Some(code) } if self.is_idle(stream) => {
                 Err(Violation::new(code, "a PRIORITY frame is invalid"))
             }
@@ -122,7 +129,8 @@ impl Session {
         events: &mut Events<'_>,
     ) -> Result<(), Violation> {
         let (fragment, ends_block) = frame.continuing(block.start)?;
-        // Only closing the connection can refuse an unfinished block, and that must not fail an admitted call.
+        // An incomplete header block can be refused only by closing the connection. So the lower limit for a full
+        // server applies only if no stream is open, and no call that was admitted can fail by it.
         let may_refuse = self.pressure == Pressure::Full && self.streams.is_empty();
         let bytes_max = if may_refuse { RequestMemory::CONNECTION_ALLOWANCE_BYTES } else { HEADER_BLOCK_BYTES_MAX };
         if block.bytes.len() + fragment.len() > bytes_max {
@@ -136,7 +144,8 @@ impl Session {
         self.flood.waste(usize::from(fragment.is_empty()))
     }
 
-    /// Handles a whole header block. It is decoded whatever becomes of its stream, because it changes the dynamic table.
+    /// Handles a complete header block. The block is decoded even if its stream is refused or closed, because it
+    /// changes HPACK's dynamic table (RFC 9113, 4.3).
     fn block(&mut self, start: BlockStart, block: &[u8], events: &mut Events<'_>) -> Result<(), Violation> {
         let id = start.stream;
         if id.is_multiple_of(2) {
@@ -146,7 +155,7 @@ impl Session {
         let cache = self.field_cache.get_or_insert_default();
         self.decoder.decode(block, &mut |name, value| list.push(name, value, cache))?;
         if self.last_stream == 0 {
-            // Many connections have only one call, such as a subscription.
+            // Many connections only ever have one call, such as a subscription, so the first request is not cached.
             self.field_cache = None;
         }
         self.decoded_bytes += list.bytes();
@@ -180,8 +189,9 @@ impl Session {
         }
         let is_full = self.pressure == Pressure::Full;
         if is_full || self.large_header_bytes + large_header_bytes > LARGE_HEADERS_BYTES_MAX {
-            // This is no flood: the client cannot know the server's memory, and may send a refused call again (RFC
-            // 9113, 8.7). A client that does not read its refusals is stopped by the limit on unwritten output.
+            // This refusal does not count as a wasted frame. The client cannot know the state of the server's memory,
+            // and may retry a refused call (RFC 9113, 8.7). If it does not read the refusals, the limit on unwritten
+            // output stops it.
             let count = if is_full { &mut self.refusals.full } else { &mut self.refusals.headers };
             *count = count.saturating_add(1);
             self.put_reset(id, ErrorCode::RefusedStream);
@@ -257,14 +267,16 @@ impl Session {
                     } else if is_last {
                         self.finish_growth(id);
                     } else {
-                        // Padding uses up the window, and no reader releases it.
+                        // Padding uses up the window, but no handler will read it, so the window may have to be
+                        // reopened here.
                         self.reopen_stream(id, 0);
                     }
                 }
                 Err(code) => self.stream_error(id, code, events)?,
             },
             None if self.recent_resets.contains(&id) => {}
-            // This is no flood: the server may have refused more calls with data under way than it remembers.
+            // This does not count as a wasted frame. The server may have refused more calls than `recent_resets` holds,
+            // and their data may still be in flight.
             None => self.put_reset(id, ErrorCode::StreamClosed),
         }
         self.release_connection(0);

@@ -10,8 +10,11 @@ use crate::http2::{
 };
 
 impl Session {
-    /// Returns the client's limit, if a head or trailers exceed both it and [`HEADER_LIST_BYTES_MAX`]. A client may close the connection
-    /// for such a list. Whether it takes a smaller one is up to the client, because its limit is advisory.
+    /// Returns the client's `SETTINGS_MAX_HEADER_LIST_SIZE` if `fields` exceed both that limit and
+    /// [`HEADER_LIST_BYTES_MAX`].
+    ///
+    /// A client may close the whole connection when it receives so large a list, so it must not be sent. A smaller list
+    /// is sent even if it exceeds the client's limit, because that limit is only advisory (RFC 9113, 6.5.2).
     pub(crate) fn exceeded_header_limit(&self, fields: &HeaderMap) -> Option<u32> {
         let bytes: usize =
             fields.iter().map(|(name, value)| name.as_str().len() + value.len() + FIELD_OVERHEAD_BYTES).sum();
@@ -29,8 +32,10 @@ impl Session {
         }
     }
 
-    /// Takes as many of `bytes` as fit into one frame and into the client's windows, and returns their number, which is zero while the
-    /// session is congested. If that is not all, [`next_sender`](Self::next_sender) returns the stream when it is its turn again.
+    /// Sends as many of `bytes` as fit into one frame and into the client's windows, and returns their number.
+    ///
+    /// Nothing is sent while the session is congested. If bytes remain, [`next_sender`](Self::next_sender) returns the
+    /// stream when it may send again.
     pub fn send_data(&mut self, id: u32, bytes: &mut Bytes) -> usize {
         let turn_bytes = if self.is_congested() { 0 } else { PAYLOAD_BYTES_MAX };
         let Some(stream) = self.streams.get_mut(&id) else { return std::mem::take(bytes).len() };
@@ -42,7 +47,7 @@ impl Session {
         count
     }
 
-    /// Returns the next stream that had more to send and may go on. Streams take turns, one frame each.
+    /// Returns the next stream that has more data and may send it. Streams are served round-robin, one frame at a time.
     pub fn next_sender(&mut self) -> Option<u32> {
         while self.send_flow.has_sender() && !self.is_congested() {
             let id = self.send_flow.senders.pop_front()?;
@@ -76,8 +81,8 @@ impl Session {
         }
     }
 
-    /// Notes the end of a response. If the rules let the request go on, the stream stays until the request's end, or until
-    /// [`close_answered`](Self::close_answered).
+    /// Records the end of a response. With `Rules::reads_after_response`, the stream stays open until the request ends
+    /// or [`close_answered`](Self::close_answered) is called. Otherwise it closes now.
     fn finish(&mut self, id: u32) {
         match self.streams.get_mut(&id) {
             Some(stream) if stream.is_receiving && self.settings.rules.reads_after_response => {

@@ -1,6 +1,6 @@
 mod application; // windows and pings under the rules for applications
 mod errors; // connection errors, stream errors and floods
-mod properties; // any frames, cut anywhere
+mod properties; // property tests with arbitrary frames and read sizes
 
 use http::{HeaderMap, StatusCode};
 

@@ -147,7 +147,7 @@ fn rapid_resets_start_no_call_hold_no_memory_and_end_the_connection() {
     let mut streams = (1..).step_by(2);
     streams.by_ref().take(PENDING_RESETS_MAX).for_each(|stream| peer.send(&opened_and_reset(stream)));
     assert!(peer.session.new_requests.len() <= 64 && peer.events.is_empty());
-    // A call that begins forgives them.
+    // A call that starts clears the count of reset streams.
     streams.by_ref().take(1).for_each(|stream| peer.open(stream));
     streams.by_ref().take(PENDING_RESETS_MAX).for_each(|stream| peer.send(&opened_and_reset(stream)));
     assert_eq!(peer.try_send(&opened_and_reset(99_999)).map_err(|error| error.code), Err(EnhanceYourCalm));

@@ -1,4 +1,4 @@
-//! Any frames, cut anywhere.
+//! Property tests: arbitrary frames, split into reads of arbitrary size.
 use proptest::{collection::vec, prelude::*};
 
 use super::*;
