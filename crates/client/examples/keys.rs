@@ -1,4 +1,4 @@
-//! Writes, reads and lists keys, and changes one only if nobody else has.
+//! Writes, reads and lists keys, and updates a key with check-and-set.
 //!
 //! `cargo run -p proconsul-client --example keys -- 127.0.0.1:8300`
 use anyhow::{Context, Result, ensure};
@@ -10,13 +10,13 @@ async fn main() -> Result<()> {
     run(&Client::connect([server], Transport::Plain).await?).await
 }
 
-/// Leaves nothing behind.
+/// Runs the example, and deletes the keys that it has written.
 pub(crate) async fn run(client: &Client) -> Result<()> {
     let kv = client.kv();
     kv.put("example/color", "green").await?;
     kv.put("example/size", "7").await?;
 
-    // Change a key only if it is as it was read.
+    // Check-and-set writes the key only if it has not changed since it was read.
     let index = kv.entry("example/color").await?.context("the key is gone")?.modify_index;
     ensure!(kv.cas("example/color", "blue", index).await?, "somebody else was faster");
     ensure!(!kv.cas("example/color", "red", index).await?, "a second change with the old index took place");

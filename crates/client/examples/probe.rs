@@ -1,4 +1,5 @@
-//! Shows how available a cluster is: watches a key, and every second reads it and writes `KEY-written`.
+//! Measures the availability of a cluster. It watches a key, and once a second it reads that key and writes
+//! `KEY-written`.
 //!
 //! `cargo run -p proconsul-client --example probe -- 10.0.0.1:8300,10.0.0.2:8300 KEY dc1`
 //!

@@ -1,4 +1,4 @@
-//! Registers an external service in the catalog, on a node of its own, finds it, and deregisters it.
+//! Registers an external service in the catalog under a new node, looks it up, and deregisters it.
 //!
 //! The catalog only stores the entry. Nobody checks the service's health, and the entry stays if the program dies. A
 //! service that needs a health check registers with its agent, through the HTTP API or `proconsul-mesh`.
@@ -22,7 +22,7 @@ async fn main() -> Result<()> {
     run(&Client::connect([server], Transport::Plain).await?).await
 }
 
-/// Leaves nothing behind.
+/// Runs the example, and deregisters everything that it has registered.
 pub(crate) async fn run(client: &Client) -> Result<()> {
     let service = NodeService {
         service: "example-web".into(),
@@ -46,7 +46,7 @@ pub(crate) async fn run(client: &Client) -> Result<()> {
     }
     ensure!(answer.service_nodes.is_some_and(|instances| instances.len() == 1), "one instance was registered");
 
-    // The node, with all that is on it.
+    // Deregistering a node also removes its services and checks.
     client
         .call::<catalog::Deregister>(&DeregisterRequest { node: NODE.into(), ..DeregisterRequest::default() })
         .await?;

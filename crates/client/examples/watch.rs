@@ -1,6 +1,7 @@
 //! Prints the keys below a prefix whenever one changes.
 //!
-//! `cargo run -p proconsul-client --example watch -- 127.0.0.1:8300 config/ 3` ends after three answers; without a number, never.
+//! `cargo run -p proconsul-client --example watch -- 127.0.0.1:8300 config/ 3` exits after three replies. Without the
+//! number, it runs forever.
 use std::ops::ControlFlow;
 
 use anyhow::Result;
@@ -31,9 +32,9 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Passes every answer to `seen` until it returns `Break`.
+/// Passes every reply to `seen` until that returns `Break`.
 pub(crate) async fn run(client: &Client, prefix: &str, mut seen: impl FnMut(IndexedDirEntries) -> ControlFlow<()>) {
-    // A server that has lost its leader still answers.
+    // With a stale read, a server replies even while it has no leader.
     let request = KeyRequest { key: prefix.into(), ..KeyRequest::default() }.stale();
     let mut watch = client.watch::<kvs::List>(request);
     loop {
@@ -43,7 +44,7 @@ pub(crate) async fn run(client: &Client, prefix: &str, mut seen: impl FnMut(Inde
                     return;
                 }
             }
-            // The watch goes on after an error.
+            // The watch continues after an error.
             Err(error) => eprintln!("{}", error.in_full()),
         }
     }

@@ -27,7 +27,8 @@ impl<T: HasCaller> Ask for T {}
 
 /// Sets the consistency, filter and wait of a query.
 pub trait AskQuery: HasQueryOptions + Sized {
-    /// Allows any server to respond from its local state, however old: faster, and possible without a leader.
+    /// Allows any server to reply from its local state, however old that is. This is faster, and works without a
+    /// leader.
     #[must_use]
     fn stale(mut self) -> Self {
         let options = self.options_mut();
@@ -35,7 +36,8 @@ pub trait AskQuery: HasQueryOptions + Sized {
         self
     }
 
-    /// Has the leader make sure that it still leads before it answers: slower, and never old.
+    /// Makes the leader confirm its leadership with a quorum before it replies. This is slower, and never returns stale
+    /// data.
     #[must_use]
     fn consistent(mut self) -> Self {
         let options = self.options_mut();
@@ -50,14 +52,17 @@ pub trait AskQuery: HasQueryOptions + Sized {
         self
     }
 
-    /// Delays the answer until the index is above this one. A [`Watch`](crate::Watch) does this itself.
+    /// Makes this a blocking query, which the server holds until the result's index is greater than `index`. A
+    /// [`Watch`](crate::Watch) sets this for you.
     #[must_use]
     fn newer_than(mut self, index: u64) -> Self {
         self.options_mut().min_query_index = index;
         self
     }
 
-    /// Limits that delay; the answer then comes without a change. Servers cap the limit, and add up to a sixteenth.
+    /// Limits how long a blocking query waits. After that time, the server replies with the unchanged result.
+    ///
+    /// Servers cap this time, and add a random jitter of up to a sixteenth of it.
     #[must_use]
     fn wait(mut self, at_most: Duration) -> Self {
         self.options_mut().max_query_time = at_most.into();

@@ -1,4 +1,4 @@
-//! The client.
+//! [`Client`], which encodes calls, applies its token and limits to them, and sends them through the router.
 use std::{
     borrow::Cow,
     fmt,
@@ -22,11 +22,13 @@ use crate::{
     servers::Servers,
 };
 
-/// A client of one datacenter's servers. Clones are the same client: one connection, which is made again when it is lost.
+/// A client of the servers of one datacenter.
 ///
-/// A call that cannot have changed anything is made again where that may help, on another server if there is one, for up to
-/// [`Options::hold`] after its first failure. A call that may have been applied is not. Dropping the future of a call cancels
-/// it: its stream is reset, and the server forgets it at once.
+/// Clones share one connection, which is re-established when it is lost.
+///
+/// The client retries a failed call if that is safe and may help, on another server if there is one. It does so for up
+/// to [`Options::hold`] after the first failure. It does not retry a write that may have been applied. Dropping the
+/// future of a call cancels it: its stream is reset, and the server abandons the call at once.
 #[derive(Clone)]
 pub struct Client(Arc<Inner>);
 
@@ -34,23 +36,24 @@ struct Inner {
     way: Way,
     gates: Gates,
     options: Arc<Options>,
-    /// The warning about keys with a leading slash.
+    /// Ensures that the warning about a key with a leading slash is logged only once.
     slash_warning: Once,
 }
 
-/// Way to the servers.
+/// How the client chooses a server.
 enum Way {
-    /// One of the servers that the client was given.
+    /// It uses the servers that it was given, one at a time.
     Given(Servers),
-    /// Any server of a cluster.
+    /// It uses all servers that a [`Cluster`](crate::Cluster) has discovered.
     Found(Found),
 }
 
 impl Client {
-    /// Connects to the first of these servers (`host:port`, Consul's server port, 8300) that can be reached.
+    /// Connects to the first reachable server in `servers`. Each is `host:port`, with Consul's server port (8300 by
+    /// default).
     ///
     /// # Errors
-    /// [`ConnectError`], with every server that was tried.
+    /// No server could be reached. The [`ConnectError`] has the error of every server that was tried.
     pub async fn connect<S: Into<String>>(
         servers: impl IntoIterator<Item = S>,
         transport: Transport,
@@ -62,7 +65,7 @@ impl Client {
         Ok(client)
     }
 
-    /// A client that connects at its first call. Must be used within a tokio runtime.
+    /// Creates a client that connects at its first call. Its calls must be made within a tokio runtime.
     pub fn lazy<S: Into<String>>(
         servers: impl IntoIterator<Item = S>,
         dialler: impl Dialler,
@@ -79,7 +82,7 @@ impl Client {
         }))
     }
 
-    /// The client of a cluster.
+    /// Creates the client of a discovered cluster.
     pub(crate) fn of(cluster: Found, options: Options) -> Self {
         Self(Arc::new(Inner {
             way: Way::Found(cluster),
@@ -92,7 +95,8 @@ impl Client {
     /// Calls a method.
     ///
     /// # Errors
-    /// [`CallError`]. Its [`advice`](CallError::advice) says what to do; the client has followed it already as far as it can.
+    /// The call has failed, after any retries that were safe. [`CallError::advice`] tells whether another attempt may
+    /// help.
     pub async fn call<M: Method>(&self, request: &M::Request) -> Result<M::Reply, CallError>
     where
         M::Request: Serialize,
@@ -118,8 +122,9 @@ impl Client {
         proconsul_msgpack::from_bytes(&reply).map_err(|error| here(Cause::Decode(Arc::new(error))))
     }
 
-    /// Makes a call whose answer is of use within `limit` only. A server that has not answered by then counts as unreachable,
-    /// whatever the state of its connection: the next call goes to another one, or to the same one on a new connection.
+    /// Makes a call whose reply is useful only within `limit`. A server that has not replied by then is treated as
+    /// unreachable, even if its connection looks healthy. The next call then goes to another server, or to the same
+    /// server on a new connection.
     pub(crate) async fn call_within<M: Method>(
         &self,
         request: &M::Request,
@@ -136,7 +141,8 @@ impl Client {
         answer
     }
 
-    /// Calls a method with a body that is encoded already, and returns the reply as it came: one msgpack value each.
+    /// Calls a method with an already encoded body, and returns the reply without decoding it. Each is one msgpack
+    /// value.
     ///
     /// If the body's `Token` is empty, it gets the client's token. To relay a caller's request, decode it, and use [`call`](Self::call).
     ///
@@ -179,7 +185,8 @@ impl Client {
             Way::Found(cluster) => (&cluster.router, Persistence::EachServerOnce),
         };
         let persistence = if options.once { once } else { persistence_of(row) };
-        // The router gives each attempt of a blocking query its full time, but a limit that the caller has set is for all of them.
+        // For a blocking query, the router applies the timeout to each attempt separately. A timeout that the caller
+        // has set covers all attempts together, so it is enforced here.
         let overall = if call.waits && options.timeout.is_some() { call.timeout } else { None };
         let send = || router.send(Destination::Datacenter(HERE), call, persistence.into());
         let timed_out = |_| self.failed(row, Cause::TimedOut(longest));
@@ -208,17 +215,18 @@ impl Client {
         Watch::new::<M>(self.clone(), request, options)
     }
 
-    /// The server that the next call goes to, if it can be reached.
+    /// Returns the server that the next call will try first. For a [`Cluster`](crate::Cluster), it returns the
+    /// cluster's name.
     pub fn server(&self) -> Arc<str> {
         self.0.peer()
     }
 
-    /// Options that the client was made with.
+    /// Returns the options that the client was created with.
     pub fn options(&self) -> &Options {
         &self.0.options
     }
 
-    /// Ends this client and all its clones: the connection is closed, calls in flight fail, later ones are refused.
+    /// Closes the connection of this client and all of its clones. Calls in flight fail, and later calls are rejected.
     pub async fn close(&self) {
         self.0.gates.close();
         match &self.0.way {
@@ -239,7 +247,7 @@ impl Client {
         }
     }
 
-    /// Error of a call whose request cannot be encoded, or whose reply cannot be decoded.
+    /// Returns the error for a failure that the router has not reported, such as a reply that cannot be decoded.
     pub(crate) fn failed(&self, row: &'static MethodRow, cause: Cause) -> CallError {
         let has_reached_handler = !cause.is_unsent();
         CallError { method: row.name, peer: self.0.peer(), attempts: 1, cause, has_reached_handler }
@@ -263,7 +271,7 @@ impl Inner {
         CallError { method: row.name, peer, attempts: error.attempts, cause, has_reached_handler }
     }
 
-    /// The server that the next call goes to, or the name of the cluster, as errors have it.
+    /// Returns the peer to name in an error: the preferred server, or the name of the cluster.
     fn peer(&self) -> Arc<str> {
         match &self.way {
             Way::Given(servers) => servers.preferred(),

@@ -1,4 +1,4 @@
-//! Servers of a cluster, found and followed.
+//! [`Cluster`], a client that discovers all servers of a cluster and tracks them as they join and leave.
 mod follow; // the list of servers, kept up to date
 
 use std::{fmt, ops::Deref, sync::Arc, time::Duration};
@@ -10,12 +10,13 @@ use proconsul_router::{
 use self::follow::{Follower, Source};
 use crate::{Client, ConnectError, Dialler, Options, task::Task};
 
-/// Time between two looks for new servers.
+/// The default interval at which a [`Cluster`] refreshes its list of servers.
 pub const CLUSTER_REFRESH: Duration = Duration::from_secs(30);
-/// Number of servers that are kept of a list; the others are ignored.
+/// The most servers that a cluster tracks. Any further servers in a list are ignored.
 const CLUSTER_SERVERS_MAX: usize = 256;
 
-/// Name under which the router has the servers: a client knows one datacenter, and servers forward requests for other datacenters.
+/// The placeholder datacenter name under which the router lists the servers. A client talks to only one datacenter,
+/// whose servers forward the requests for other datacenters.
 pub(crate) const HERE: &str = "cluster";
 
 /// Settings of a cluster.
@@ -23,8 +24,8 @@ pub(crate) const HERE: &str = "cluster";
 pub struct ClusterOptions {
     /// Settings of its client.
     pub client: Options,
-    /// [`Order::Balanced`], the default, spreads reads over the servers. [`Order::Consul`] uses one server until it fails, and another one
-    /// every few minutes.
+    /// How calls are distributed. [`Order::Balanced`], the default, spreads reads over the servers. [`Order::Consul`]
+    /// stays with one server, and switches when it fails and every few minutes.
     pub order: Order,
     /// See [`CLUSTER_REFRESH`].
     pub refresh: Duration,
@@ -36,28 +37,33 @@ impl Default for ClusterOptions {
     }
 }
 
-/// A client of a cluster whose servers come and go. It has all methods of [`Client`]. Clones are the same cluster.
+/// A client that discovers the servers of a cluster, and tracks them as they join and leave.
 ///
-/// It starts with a few addresses, and learns of all other servers from these. Reads are spread by latency and load, and go
-/// to another one at once when a server fails. Stale reads stay with one server. A write is made again only if no server can have applied it.
+/// It dereferences to [`Client`], so it has all of that type's methods. Clones share their state.
+///
+/// It starts with a few addresses, and asks those servers for all others. Reads are balanced by latency and load, and
+/// fail over at once when a server fails. Stale reads stay with one server. A write is retried only if no server can
+/// have applied it.
 #[derive(Clone)]
 pub struct Cluster {
     client: Client,
     found: Found,
 }
 
-/// Servers that were found, and the task that follows them.
+/// The router of the discovered servers, and the task that keeps its list up to date.
 #[derive(Clone)]
 pub(crate) struct Found {
     pub(crate) router: Router,
-    /// Name for errors, before a server was chosen.
+    /// The name that errors give for the cluster if no server had been chosen yet.
     pub(crate) name: Arc<str>,
     _task: Arc<Task>,
 }
 
 impl Cluster {
-    /// Finds the servers of a cluster by some of their addresses: `HOST:PORT`, where the port is the server port (8300). A name stands for
-    /// all its addresses, and is looked up again and again. Must be used within a tokio runtime.
+    /// Discovers the servers of a cluster, starting from some of their addresses.
+    ///
+    /// Each address is `HOST:PORT`, with the server port (8300). A host name stands for all of its IP addresses, and is
+    /// resolved again at each refresh. This must be called within a tokio runtime.
     ///
     /// # Errors
     /// [`ConnectError`]: no server answered.
@@ -70,8 +76,9 @@ impl Cluster {
         Self::start(seeds.join(", ").into(), Source::Seeds(seeds), dialler, options).await
     }
 
-    /// Follows the list of servers that a cluster sends to its data planes (`WatchServers`). `server_port`: the port of net/rpc, 8300, which
-    /// that list does not tell.
+    /// Takes the servers from the list that a cluster streams to its data planes (`WatchServers`).
+    ///
+    /// That list has no ports, so `server_port` gives the port for net/rpc, which is normally 8300.
     ///
     /// # Errors
     /// [`ConnectError`]: no list came within [`Options::dial_timeout`], or no server in it answers.
@@ -83,7 +90,7 @@ impl Cluster {
         options: ClusterOptions,
     ) -> Result<Self, Arc<ConnectError>> {
         let mut lists = watch.lists();
-        // Without a list there is no server, which the start says.
+        // Ignore a timeout here. Without a list there are no servers, and `start` reports that as its error.
         drop(tokio::time::timeout(options.client.dial_timeout, lists.wait_for(|list| !list.is_empty())).await);
         let source = Source::Lists { lists, server_port, _watch: watch.clone() };
         Self::start("the servers of WatchServers".into(), source, dialler, options).await
@@ -104,8 +111,10 @@ impl Cluster {
         Ok(Self { client: Client::of(found.clone(), options.client), found })
     }
 
-    /// A channel for generated clients of gRPC on the server port. Each call goes to the server that suits best. A stream that only reads
-    /// fails with `UNAVAILABLE` when its server is removed or cut off from its leader, so that it can start again elsewhere.
+    /// Returns a channel for generated gRPC clients, which calls the servers on their server port.
+    ///
+    /// The router chooses a server for each call. A read-only stream fails with `UNAVAILABLE` when its server is
+    /// removed or is cut off from its leader, so that you can restart it on another server.
     ///
     /// Calls and views without a token of their own get [`Options::token`].
     #[cfg(feature = "grpc")]
@@ -117,7 +126,7 @@ impl Cluster {
             .with_token(move || crate::Secret::new(token.get().reveal().to_str_lossy()))
     }
 
-    /// The client, for what takes one: watches, sessions, locks.
+    /// Returns the client, for functions that take one, such as `Session::create`.
     pub fn client(&self) -> &Client {
         &self.client
     }
@@ -144,7 +153,7 @@ impl fmt::Debug for Cluster {
 
 /// Returns the router's part of a client's settings.
 pub(crate) fn router_options(options: &Options) -> RouterOptions {
-    // The client's gates limit the calls.
+    // The router needs no limit on calls, because the client's own `Gates` limit them.
     let pool = PoolOptions {
         calls_max: usize::MAX,
         connect_timeout: CONNECT_TIMEOUT.max(options.dial_timeout),

@@ -15,7 +15,7 @@ use crate::Cause;
 pub struct CallError {
     /// The method.
     pub method: &'static str,
-    /// The server that was asked last, as the client was given it.
+    /// The server of the last attempt, by the name or address under which the client knows it.
     pub peer: Arc<str>,
     /// Number of attempts.
     pub attempts: u32,
@@ -31,12 +31,13 @@ impl CallError {
         self.has_reached_handler && !is_final_rejection(&self.cause)
     }
 
-    /// Advice on a retry. A write is not repeated once a server may have applied it.
+    /// Tells whether and how the call may be retried. It never advises repeating a write that a server may have
+    /// applied.
     pub fn advice(&self, operation: Operation) -> Advice {
         self.cause.advice(operation)
     }
 
-    /// The error that the server answered, if it did.
+    /// Returns the error text that the server replied with, or `None` if the call failed in another way.
     pub fn answered(&self) -> Option<&WireText> {
         match &self.cause {
             Cause::Answered(text) => Some(text),

@@ -13,10 +13,12 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{Cause, Options};
 
-/// Datacenters that have limits of their own at one time. Calls for further ones share the limits of the calls that name none.
+/// The most datacenters that have their own limit on calls at one time. Calls to further datacenters share the limit of
+/// the calls that name no datacenter.
 pub(crate) const DATACENTER_GATES_MAX: usize = 64;
 
-/// A gate for each datacenter that requests name, so that the calls for a slow datacenter do not keep out the calls for the others.
+/// One [`Gate`] for each datacenter that requests name, so that calls to a slow datacenter cannot use up the permits of
+/// the others.
 #[derive(Debug)]
 pub(crate) struct Gates {
     unnamed: Arc<Gate>,
@@ -24,7 +26,7 @@ pub(crate) struct Gates {
     options: Options,
 }
 
-/// The destination of any request; all other fields are skipped.
+/// Decodes only the datacenter of a request, and skips all other fields.
 #[derive(Wire, Clone, Debug, Default)]
 struct Addressed {
     datacenter: GoStr,
@@ -46,6 +48,7 @@ impl Gates {
             return Arc::clone(gate);
         }
         if named.len() >= DATACENTER_GATES_MAX {
+            // Make room by dropping the gates that no call is using.
             named.retain(|_, gate| Arc::strong_count(gate) > 1);
         }
         if named.len() >= DATACENTER_GATES_MAX || self.unnamed.is_closed() {
@@ -69,7 +72,7 @@ pub(crate) struct Gate {
     waiting_max: usize,
 }
 
-/// A call that waits; it is counted until this is dropped.
+/// A guard that counts a call as waiting until it is dropped.
 struct WaitingCall<'g>(&'g AtomicUsize);
 
 impl Drop for WaitingCall<'_> {

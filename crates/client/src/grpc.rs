@@ -10,8 +10,9 @@ pub use watch::{
     CHECK_EVERY, Current, NOBODY_WAIT_MAX, ServerWatch, ServerWatchOptions, WATCH_BACKOFF, WATCH_RESET, WatchedChannel,
 };
 
-/// Largest message that Consul's agents send and take on the server port: for `max_encoding_message_size` and
-/// `max_decoding_message_size` of a generated client.
+/// The largest gRPC message that Consul's agents send or accept on the server port.
+///
+/// Pass it to `max_encoding_message_size` and `max_decoding_message_size` of a generated client.
 pub const MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Metadata key of a call's token.

@@ -1,38 +1,42 @@
-//! A fact that counts for a limited time after a server has confirmed it.
+//! A lease: a fact, such as holding a lock, that may be relied on only for a limited time after a server has confirmed
+//! it.
 use std::{future::Future, time::Duration};
 
 use tokio::time::{Instant, sleep_until};
 
 use crate::CallError;
 
-/// Shortest time from a failed question to the next.
+/// The minimum time between the start of a failed request and the next request.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// Longest wait for an answer.
+/// The longest timeout of one request.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// Part of a lease that one answer may take, so that a server which is silent leaves time to ask another.
+/// One request may take at most the lease's length divided by this, so that an unresponsive server leaves time to try
+/// another.
 const ANSWER_PART: u32 = 4;
 
-/// Times of such a fact. It counts until `span` after the question that a server confirmed.
+/// The timing of a lease. It is valid for `span` from the moment at which the last confirmed request was sent.
+///
+/// Counting from the request, and not from the reply, errs on the safe side when a reply is delayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lease {
     span: Duration,
     every: Duration,
     until: Instant,
-    /// Time of the next question.
+    /// The time at which the next request is due.
     next: Instant,
 }
 
 /// Reason for the end of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// A server denied the fact.
+    /// A server replied that the fact no longer holds.
     Denied,
     /// No server confirmed it in time.
     Unconfirmed,
 }
 
 impl Lease {
-    /// A lease that is confirmed as of `asked`, and asked for again after `every`.
+    /// Creates a lease that was confirmed by a request sent at `asked`, and is to be confirmed again after `every`.
     pub(crate) fn new(span: Duration, every: Duration, asked: Instant) -> Self {
         Self { span, every, until: asked + span, next: asked + every }
     }
@@ -45,13 +49,14 @@ impl Lease {
         self.next = (asked + ASK_AGAIN).min(self.until);
     }
 
-    /// Time limit of a question that is asked now. `None`: the lease has ended.
+    /// Returns the timeout for a request that is sent now, or `None` if the lease has expired.
     fn answer_within(&self, now: Instant) -> Option<Duration> {
         let left = self.until.saturating_duration_since(now);
         Some(left.min(self.span / ANSWER_PART).min(ANSWER_MAX)).filter(|limit| !limit.is_zero())
     }
 
-    /// Asks again and again until the lease ends. `ask` gets the time limit of its answer, and returns whether the fact holds.
+    /// Keeps confirming the lease until it ends. `ask` sends one request with the given timeout, and returns whether
+    /// the fact still holds.
     pub(crate) async fn keep<F>(mut self, ask: impl Fn(Duration) -> F) -> End
     where
         F: Future<Output = Result<bool, CallError>>,
@@ -83,7 +88,7 @@ mod tests {
         let limit = |seconds: f64| Some(Duration::from_secs_f64(seconds));
         let mut lease = Lease::new(Duration::from_secs(10), Duration::from_secs(5), asked);
         assert_eq!((lease.next, lease.answer_within(at(5.0))), (at(5.0), limit(2.5)));
-        // The answer to the question of second 5 came late.
+        // The reply to the request of second 5 came late.
         lease.confirmed(at(5.0));
         assert_eq!((lease.next, lease.until), (at(10.0), at(15.0)));
         lease.failed(at(13.5));

@@ -1,7 +1,7 @@
 #![doc = include_str!("../README.md")]
 mod ask; // traits that set a request's token, datacenter and query options
 mod client; // the client
-mod cluster; // servers of a cluster, found and followed
+mod cluster; // discovery and tracking of a cluster's servers
 mod error; // errors of calls, with advice on a retry
 mod gate; // limit on concurrent calls
 #[cfg(feature = "grpc")]
@@ -10,17 +10,17 @@ mod kv; // the key/value store
 mod lease; // facts that expire unless a server confirms them
 mod lifetime; // default time limit of a call
 mod lock; // locks: keys that one session holds
-mod locked_keys; // number of locks on each key of a session
-mod operations; // the attempts that each method has
+mod locked_keys; // the order of a session's writes to the keys of its locks
+mod operations; // the retry policy of each method
 mod options; // settings of a client and of one call
 mod servers; // servers that were given by name
 mod session; // sessions, renewed by a task
 mod shared_token; // token that may change while a program runs
-mod task; // tasks that end with their handle
+mod task; // tasks that are aborted when their handle is dropped
 #[cfg(feature = "views")]
 pub mod views;
 mod watch; // repeated blocking queries
-mod watching; // state of a watch between its questions
+mod watching; // the state of a watch between its queries
 
 pub use ask::{Ask, AskQuery};
 pub use bytes::Bytes;
@@ -42,7 +42,7 @@ pub use session::{LOCK_DELAY, SESSION_TTL, Session, SessionOptions};
 pub use shared_token::SharedToken;
 pub use watch::{Watch, WatchOptions};
 
-/// Markers of the methods and all that they carry.
+/// The markers of Consul's methods, and the types of their requests and replies.
 pub use proconsul_structs as structs;
 /// Certificates and TLS settings, for [`Transport`].
 pub use proconsul_tls as tls;
@@ -57,7 +57,7 @@ pub mod internal {
     };
 }
 
-// Its examples use every feature.
+// The guide's examples use every feature, so they are tested only with `views`.
 #[cfg(any(all(doc, not(doctest)), all(doctest, feature = "views")))]
 #[doc = include_str!("../guide.md")]
 pub mod guide {}

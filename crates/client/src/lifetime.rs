@@ -6,8 +6,10 @@ use proconsul_types::MethodRow;
 
 use crate::Options;
 
-/// Default time limit of a call of `row` with this body; `None`: no limit. A blocking query gets its wait, the server's
-/// jitter, and [`Options::hold`] for a change of leader. Any other call gets [`Options::call_timeout`].
+/// Returns the default timeout for a call of `row` with this body, or `None` if it has no limit.
+///
+/// A blocking query gets its wait time, plus the server's jitter, plus [`Options::hold`] for a change of leader. Any
+/// other call gets [`Options::call_timeout`].
 pub fn lifetime(row: &MethodRow, body: &[u8], options: &Options) -> Option<Duration> {
     let Options { call_timeout, hold, default_query_time, max_query_time, .. } = *options;
     TimeLimits { call_timeout, hold, default_query_time, max_query_time }.of(row, body)

@@ -26,17 +26,21 @@ use crate::{
     lease::{End, Lease},
 };
 
-/// Flags that mark a key as a lock. Consul's own Go client and its `consul lock` set and look for the same ones.
+/// The value of a key's flags that marks it as a lock. Consul's Go client and `consul lock` use the same value.
 pub const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
-/// Pause before another attempt at a key that is free but cannot be locked yet, since the lock delay of its last holder is not over.
+/// The wait before another attempt on a key that is free but still in the lock delay of its last holder. A release that
+/// has failed is retried after the same time.
 const LOCK_RETRY: Duration = Duration::from_secs(5);
-/// Time without a server's confirmation after which a lock is lost; two thirds of the session's lock delay where that is longer.
+/// A lock counts as lost when no server has confirmed it for this long.
 ///
-/// It is two thirds of the default lock delay, too: the former holder has the last third to stop before others can take the lock.
+/// If two thirds of the session's lock delay are longer, that time applies instead.
+///
+/// This value is two thirds of the default lock delay. The former holder has the last third to stop its work before
+/// another client can acquire the lock.
 pub const LOCK_UNCONFIRMED: Duration = Duration::from_secs(10);
-/// Longest lock delay that servers keep to.
+/// The longest lock delay that servers honour.
 const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
-/// Number of confirmations that are asked for within the time after which an unconfirmed lock is lost.
+/// How many times the client asks for a confirmation within the time after which an unconfirmed lock is lost.
 const CONFIRMATIONS: u32 = 4;
 
 /// Reason why a key is not locked.
@@ -46,7 +50,7 @@ pub enum LockError {
     /// A call failed. If it was a write that may have been applied, the session has [ended](Session::is_ended) too.
     #[error("the lock could not be taken")]
     Call(#[from] CallError),
-    /// The key exists and is no lock: its flags differ from [`LOCK_FLAGS`].
+    /// The key exists and is not a lock: its flags differ from [`LOCK_FLAGS`].
     #[error("the key is in use for something else: its flags are {0:#x}")]
     NoLock(u64),
     /// The session has ended.
@@ -54,20 +58,25 @@ pub enum LockError {
     Ended,
 }
 
-/// A key that a session holds. Its holder alone may use what it protects, until [`lost`](Self::lost) returns.
+/// A lock on a key, held by a session. The holder has exclusive use of what the lock protects until
+/// [`lost`](Self::lost) returns.
 ///
-/// One task watches the key, and has the leader confirm the lock again and again. When the lock is dropped, also after a loss, another
-/// task releases the key as soon as a server can be reached; [`release`](Self::release) tells whether that worked. Tasks that share a
-/// session exclude each other too, so a task that locks a key which it holds waits for itself.
+/// A background task watches the key, and periodically has the leader confirm the lock. Dropping the lock releases the
+/// key in the background as soon as a server can be reached, even if the lock was lost. Call [`release`](Self::release)
+/// to learn whether the release succeeded.
+///
+/// Tasks that share a session exclude each other too. The lock is not reentrant: a task that locks a key which it
+/// already holds waits for itself.
 ///
 /// If it is unknown whether a server has applied a write that locks or releases a key, the session ends. All its locks
 /// are then lost, and their keys are free after the lock delay.
 pub struct Lock {
     held: KeyUse,
-    /// It is dropped after `held`, so that the release is queued before the next task's write.
+    /// This field is dropped after `held`, so that the release is queued before another task of the session can write
+    /// to the key.
     _claim: Arc<Claim>,
     index: u64,
-    /// Time until which the lock counts as held; `None`: it is lost.
+    /// The time until which the lock counts as held, or `None` once it is lost.
     held_until: watch::Receiver<Option<Instant>>,
 }
 
@@ -81,10 +90,11 @@ struct Acquired {
 impl Session {
     /// Locks a key as soon as nobody else holds it, and stores `value` with it. Waits with a blocking query, without polling.
     ///
-    /// Dropping the future gives up; a key that was locked meanwhile is released.
+    /// Dropping the future cancels the attempt. If the key was locked in the meantime, it is released.
     ///
     /// # Errors
-    /// [`LockError`]. Once the key was read, errors of the watch are not returned: the wait goes on.
+    /// See [`LockError`]. After the first successful read of the key, errors of the blocking query are not returned,
+    /// and the wait continues.
     pub async fn lock(&self, key: impl Into<GoStr>, value: impl Into<Bytes>) -> Result<Lock, LockError> {
         let entry = self.lock_entry(key, value);
         tokio::select! {
@@ -94,7 +104,10 @@ impl Session {
         }
     }
 
-    /// Locks a key if that is possible now; `None` if somebody holds it, another task of the session waits for it, or its last holder's lock delay is not over.
+    /// Locks a key if that is possible without waiting.
+    ///
+    /// Returns `None` if the key is held, if another task of this session is waiting for it, or if the lock delay of
+    /// its last holder has not passed.
     ///
     /// # Errors
     /// [`LockError`].
@@ -122,7 +135,7 @@ impl Session {
         DirEntry { key, value: Some(value.into()), flags: LOCK_FLAGS, session, ..DirEntry::default() }
     }
 
-    /// Request for the newest state of a key.
+    /// Returns a consistent read of the key, with the session's token and datacenter.
     fn question(&self, key: &GoStr) -> KeyRequest {
         self.sign(KeyRequest { key: key.clone(), ..KeyRequest::default() }).consistent()
     }
@@ -137,7 +150,9 @@ impl Session {
             if is_free && let Some(acquired) = self.acquire(&held).await? {
                 return Ok(Lock::new(held, claim, acquired));
             }
-            // Another session was faster, which the watch reports, or the lock delay is not over.
+            // Wait for the key to change. If it was free and still could not be locked, either another session was
+            // faster, which the watch will report, or a lock delay is in force. The end of that delay changes no key,
+            // so it needs a timer.
             tokio::select! {
                 changed = next(&mut watch) => read = changed,
                 () = sleep(LOCK_RETRY), if is_free => {}
@@ -164,18 +179,20 @@ impl Session {
         if !held.lock().await? {
             return Ok(None);
         }
-        // The reply to a write has no index. While the session holds the key, the key's index lies within its tenure.
+        // Read the key to get the fencing token, because the reply to a write has no index. If the session still holds
+        // the key, its `ModifyIndex` was set while this session held the lock.
         let asked = Instant::now();
         let read = self.client().call::<Get>(&self.question(held.key())).await?;
         let entry = read.entries.iter().flatten().find(|entry| entry.session == *self.id());
         Ok(entry.map(|entry| Acquired { asked, index: entry.raft_index.modify_index }))
     }
 
-    /// Follows a lock that was confirmed as of `asked`, until it is lost or its [`Lock`] is dropped.
+    /// Monitors a lock that was confirmed by a request sent at `asked`, until it is lost or its [`Lock`] is dropped.
     async fn follow(self, key: GoStr, asked: Instant, claim: Weak<Claim>, held_until: watch::Sender<Option<Instant>>) {
         let span = unconfirmed(self.lock_delay());
         let (session, question, tell) = (&self, &self.question(&key), &held_until);
-        // The watch reports a change at once, but nothing while its server is silent.
+        // The lock is monitored in two ways. The watch reports a change at once, but reports nothing if its server is
+        // unresponsive. The lease detects that case.
         let mut watch = self.client().watch::<Get>(question.clone());
         let taken = async move { while session.holds(&next(&mut watch).await) {} };
         let confirmed = Lease::new(span, span / CONFIRMATIONS, asked).keep(|limit| async move {
@@ -194,7 +211,8 @@ impl Session {
         };
         tracing::info!(%key, ?end, "a lock is lost");
         held_until.send_replace(None);
-        // The former holder has the rest of the lock delay to stop, whether the next holder is of another session or of this one.
+        // Give the former holder the rest of the lock delay to stop its work. The servers enforce that delay against
+        // other sessions, and this wait enforces it against the other tasks of this session.
         if end == End::Unconfirmed {
             let _is_dropped = timeout(span / 2, held_until.closed()).await;
         }
@@ -204,12 +222,13 @@ impl Session {
     }
 }
 
-/// Time without a server's confirmation after which a lock of a session with this lock delay is lost.
+/// Returns how long a lock may go without a server's confirmation before it counts as lost, for a session with this
+/// lock delay.
 fn unconfirmed(lock_delay: Duration) -> Duration {
     LOCK_UNCONFIRMED.max(lock_delay.min(LOCK_DELAY_MAX) * 2 / 3)
 }
 
-/// Returns the next answer of a watch. Skips its errors: it goes on, after pauses that grow.
+/// Returns the next reply of a watch. Errors are logged and skipped, and the watch retries with backoff.
 async fn next(watch: &mut Watch<IndexedDirEntries>) -> IndexedDirEntries {
     loop {
         match watch.next().await {
@@ -251,25 +270,28 @@ impl Lock {
         !self.session().is_ended() && self.held_until.borrow().is_some_and(|until| Instant::now() < until)
     }
 
-    /// Returns when the lock is lost: the session has ended, somebody deleted the key or took it away, or no server has confirmed the
-    /// lock for [`LOCK_UNCONFIRMED`], so that its state is unknown. Dropping the future loses nothing.
+    /// Waits until the lock is lost. This method is cancel-safe.
+    ///
+    /// A lock is lost when its session ends, or when somebody deletes or releases its key. It also counts as lost when
+    /// no server has confirmed it for [`LOCK_UNCONFIRMED`], because its state is then unknown.
     pub async fn lost(&mut self) {
         tokio::select! {
             () = self.held.session.ended() => {}
-            // The task that follows the lock is gone only with the runtime.
+            // This fails only if the monitoring task is gone, which happens only when the runtime shuts down.
             _ = self.held_until.wait_for(Option::is_none) => {}
         }
     }
 
-    /// Releases the lock, so that others can take it at once. Returns false if it was lost before.
-    /// While the session still has a lost `Lock` of the same key, the key stays locked.
+    /// Releases the lock, so that others can acquire it at once. Returns false if the lock had already been lost.
+    ///
+    /// The key stays locked for as long as the session has another `Lock` on it that was lost and has not been dropped.
     ///
     /// # Errors
     /// [`CallError`]: the key may still be held. If the release may have been applied, the session ends. Otherwise the
     /// release is retried in the background, as for a dropped lock.
     pub async fn release(mut self) -> Result<bool, CallError> {
         let Some(first_result) = self.held.end() else { return Ok(self.is_held()) };
-        // Nobody has to follow the key any longer.
+        // Dropping the lock stops the task that monitors it.
         drop(self);
         first_result.await.unwrap_or(Ok(false))
     }

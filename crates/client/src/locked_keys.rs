@@ -17,7 +17,7 @@ pub(crate) struct LockedKeys {
 
 #[derive(Debug, Default)]
 struct KeyState {
-    /// Locks that exist or are being taken.
+    /// The number of locks that exist or are being acquired.
     uses: usize,
     /// The session has locked the key, and has not released it.
     is_taken: bool,
@@ -43,12 +43,13 @@ impl KeyState {
 }
 
 impl LockedKeys {
-    /// Counts a lock that is to be taken.
+    /// Counts a new use of the key by a lock that is being acquired.
     pub(crate) fn begin_use(&self, key: &GoStr) {
         self.change(key, |state| state.uses += 1);
     }
 
-    /// Takes a lock off the count. If it was the last one of a taken key, this returns the ticket for the key's release.
+    /// Ends one use of the key. If it was the last use and the session holds the key, this queues a release and returns
+    /// its ticket.
     pub(crate) fn end_use(&self, key: &GoStr) -> Option<Ticket> {
         self.change(key, |state| {
             state.uses -= 1;
@@ -60,7 +61,8 @@ impl LockedKeys {
         self.change(key, KeyState::queue_write)
     }
 
-    /// Queues a release again that has not run. There is no ticket if a newer lock or release has taken the key over.
+    /// Queues a release again after it has failed without being applied. Returns `None` if a newer lock or release of
+    /// the key has superseded it.
     pub(crate) fn queue_retry(&self, key: &GoStr, failed: Ticket) -> Option<Ticket> {
         self.change(key, |state| {
             let is_latest_write = state.next_ticket == failed.0 + 1;
@@ -94,7 +96,7 @@ impl LockedKeys {
 
     async fn wait_until(&self, condition: impl Fn(&HashMap<GoStr, KeyState>) -> bool) {
         loop {
-            // The future exists before the check, so that no end falls between the two.
+            // Create the future before the check, so that a notification between the check and the wait is not lost.
             let write_ended = self.write_ended.notified();
             if condition(&self.keys.lock()) {
                 return;
@@ -103,7 +105,7 @@ impl LockedKeys {
         }
     }
 
-    /// Changes a key's state, and forgets a key about which nothing remains to be known.
+    /// Changes a key's state, and removes the key from the map once it is unused, not held, and has no queued writes.
     fn change<T>(&self, key: &GoStr, change: impl FnOnce(&mut KeyState) -> T) -> T {
         let mut keys = self.keys.lock();
         let state = keys.entry(key.clone()).or_default();

@@ -6,13 +6,15 @@ pub use proconsul_router::{DIAL_TIMEOUT, HOLD, IDLE_STREAMS_MAX};
 
 use crate::{Backoff, SharedToken};
 
-/// Time limit of a call that does not block, all attempts together. Consul's `limits.rpc_client_timeout`.
+/// The default timeout of a call that is not a blocking query, for all of its attempts together. This is Consul's
+/// `limits.rpc_client_timeout`.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// Wait of a blocking query that sets none. Consul's `default_query_time`.
+/// The wait time of a blocking query that does not set one. This is Consul's `default_query_time`.
 pub const DEFAULT_QUERY_TIME: Duration = Duration::from_secs(300);
 /// Longest wait of a blocking query. Consul's `max_query_time`.
 pub const MAX_QUERY_TIME: Duration = Duration::from_secs(600);
-/// Number of calls of a client that are in progress at once for each datacenter that its requests name; each has a stream.
+/// The most calls that a client has in flight for each datacenter that its requests name. Each call has its own yamux
+/// stream.
 pub const CALLS_MAX: usize = 4096;
 /// Number of further calls that wait for a call in flight to finish. Any call beyond that is rejected at once.
 pub const WAITING_MAX: usize = 16_384;
@@ -24,13 +26,13 @@ pub struct Options {
     pub call_timeout: Duration,
     /// See [`DIAL_TIMEOUT`].
     pub dial_timeout: Duration,
-    /// See [`HOLD`]. Zero: no call is made again.
+    /// How long a failed call is retried; see [`HOLD`]. Zero turns retries off.
     pub hold: Duration,
     /// See [`DEFAULT_QUERY_TIME`]; must equal the servers' setting.
     pub default_query_time: Duration,
     /// See [`MAX_QUERY_TIME`]; must equal the servers' setting.
     pub max_query_time: Duration,
-    /// Pauses between attempts of one call.
+    /// The backoff between the attempts of one call.
     pub backoff: Backoff,
     /// See [`CALLS_MAX`]; at least one.
     pub calls_max: usize,
@@ -38,7 +40,7 @@ pub struct Options {
     pub waiting_max: usize,
     /// See [`IDLE_STREAMS_MAX`].
     pub idle_streams_max: usize,
-    /// Source of random numbers for the jitter of pauses; tests replace it.
+    /// The source of random numbers for the jitter of the backoff. Tests can replace it.
     pub random: fn() -> u64,
     /// Settings of the yamux connection: keepalive, windows.
     pub yamux: proconsul_yamux::Config,
@@ -68,15 +70,18 @@ impl Default for Options {
 /// Settings of one call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CallOptions {
-    /// Time limit, all attempts together; a proconsul server is told it and stops, too. `None`: [`Options::call_timeout`],
-    /// or for a blocking query its wait, the server's jitter and [`Options::hold`]. Zero: none.
+    /// The timeout for all attempts together. It is sent with the call, so a proconsul server stops working on the call
+    /// too. Zero means no limit.
+    ///
+    /// `None` selects [`Options::call_timeout`]. For a blocking query, it selects the query's wait time, plus the
+    /// server's jitter, plus [`Options::hold`].
     pub timeout: Option<Duration>,
     /// Makes one attempt only.
     pub once: bool,
 }
 
 impl CallOptions {
-    /// Options with this time limit; zero: none.
+    /// Returns options with this timeout. Zero means no limit.
     pub fn within(timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..Self::default() }
     }

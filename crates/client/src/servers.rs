@@ -1,4 +1,6 @@
-//! The router of a client that was given its servers by name. It stays with one server until that server fails or is cut off.
+//! The router of a client that was given its servers by name.
+//!
+//! It stays with one server until that server fails or is cut off from its leader.
 use std::{
     io,
     sync::{Arc, OnceLock},
@@ -26,7 +28,7 @@ pub(crate) struct Servers {
 impl Servers {
     pub(crate) fn new(names: &[String], dialler: impl Dialler, options: &Options) -> Self {
         let mut connect = connect_by_name(dialler, options);
-        // Nobody else could take the calls of the only server, so it needs no pings.
+        // Pings detect a dead server so that calls can move to another one. With only one server, they are of no use.
         connect.session.ping_timeout = (names.len() > 1).then_some(PING_TIMEOUT);
         let mut settings = router_options(options);
         settings.pool.idle_max = Duration::MAX;
@@ -37,7 +39,8 @@ impl Servers {
         Self { router, given, maintenance: OnceLock::new() }
     }
 
-    /// Returns the router. Its checks start with the first call, because a client may be built outside a runtime.
+    /// Returns the router, and starts its health checks on first use. They cannot start earlier, because a client may
+    /// be created outside a runtime.
     pub(crate) fn router(&self) -> &Router {
         self.maintenance.get_or_init(|| {
             let router = self.router.clone();
@@ -51,14 +54,14 @@ impl Servers {
         open_session(&self.router, HERE).await.map_err(|_| self.unreachable(None))
     }
 
-    /// The server that is tried first, as errors name it.
+    /// Returns the name of the server that is tried first.
     pub(crate) fn preferred(&self) -> Arc<str> {
         let first = self.router.view().into_iter().min_by_key(|view| view.is_left_out);
         let server = first.and_then(|view| self.given.iter().find(|server| *server.name == *view.name));
         server.map_or("no server", |server| &server.short_name).into()
     }
 
-    /// Returns the error of every server whose latest dial has failed, or else `last`.
+    /// Returns the errors of all servers whose latest dial has failed. If there are none, it returns `last` alone.
     pub(crate) fn unreachable(&self, last: Option<Arc<DialError>>) -> Arc<ConnectError> {
         let mut errors = dial_errors(&self.router);
         if errors.is_empty() {
@@ -67,7 +70,8 @@ impl Servers {
         Arc::new(ConnectError { tried: errors.iter().map(|error| copy(error)).collect() })
     }
 
-    /// Sends further calls to another server than this one, or on a new connection. Calls in flight go on.
+    /// Moves later calls away from the server `name`: to the next server or, if there is no other, to a new connection.
+    /// Calls in flight continue.
     pub(crate) fn go_elsewhere(&self, name: &str) {
         if *self.preferred() == *name
             && let Some(position) = self.given.iter().position(|server| server.short_name == name)
@@ -85,7 +89,8 @@ impl Servers {
     }
 }
 
-/// Copies an error with its kind and text. A [`ConnectError`] owns its errors, and several calls may fail by one dial.
+/// Copies a dial error, which is not `Clone`, keeping its kind and text. A [`ConnectError`] owns its errors, and one
+/// failed dial may fail several calls.
 fn copy(error: &DialError) -> DialError {
     let cause = match &error.cause {
         DialCause::Io(cause) => DialCause::Io(match (cause.raw_os_error(), error.tls()) {

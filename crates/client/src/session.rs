@@ -22,38 +22,45 @@ use crate::{
     shared_token::for_request,
 };
 
-/// Default time that a session lives without being renewed.
+/// The default TTL of a session: the time for which it lives without being renewed.
 pub const SESSION_TTL: Duration = Duration::from_secs(15);
-/// Default time for which the keys of a session that did not release them cannot be locked.
+/// The default lock delay: when a session ends without releasing its keys, nobody can lock them for this long.
 pub const LOCK_DELAY: Duration = Duration::from_secs(15);
-/// Lease of a session without a time to live: longer than any program runs.
+/// The length of the lease for a session without a TTL, which is longer than any program runs.
 const WITHOUT_TTL: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// Pause before another attempt to destroy a session.
 const END_RETRY: Duration = Duration::from_secs(5);
-/// End of the error for a session with `serfHealth` on a node that has no agent.
+/// The end of the error text that a server returns when a session asks for `serfHealth` on a node that has no agent.
 const NO_SERF_CHECK: &str = "Missing check 'serfHealth' registration";
 
 /// Settings of a new session.
 #[derive(Clone, Debug)]
 pub struct SessionOptions {
-    /// Its name, for people.
+    /// A human-readable name for the session.
     pub name: GoStr,
-    /// Time that it lives without being renewed, from 10 s to a day; it is renewed after half of that time. Zero: it lives until it is
-    /// closed, or its node or one of its checks fails, also where no server can be reached.
+    /// The time for which the session lives without being renewed, from 10 s to a day. The client renews it after half
+    /// of that time.
+    ///
+    /// With zero, the session lives until it is closed, or until its node or one of its checks fails. It then does not
+    /// expire while the servers are unreachable.
     pub ttl: Duration,
-    /// Time that others wait for keys which it held when it ended and did not release; a minute at most. Also decides for how long a
-    /// [`Lock`](crate::Lock) counts as held while the servers are silent.
+    /// How long other sessions must wait for a key that this session still held when it ended. Servers cap it at a
+    /// minute.
+    ///
+    /// It also determines how long a [`Lock`](crate::Lock) counts as held while no server responds.
     pub lock_delay: Duration,
-    /// Fate of its keys when it ends: released or deleted.
+    /// Whether the session's keys are released or deleted when it ends.
     pub behavior: SessionBehavior,
-    /// Ids of checks of its node that it ends with. Without a TTL it also ends with `serfHealth`, which fails with the node's
-    /// agent. An empty list turns that off, as in the HTTP API. A node without an agent has no such check, and never fails.
+    /// The IDs of the node checks whose failure ends the session.
+    ///
+    /// A session without a TTL is also tied to `serfHealth`, which fails when the node's agent does. An empty list
+    /// turns that off, as in the HTTP API. A node without an agent has no `serfHealth` check, and so never fails.
     pub node_checks: List<GoStr>,
-    /// Checks of services on its node that it ends with.
+    /// The checks of services on the session's node whose failure ends the session.
     pub service_checks: List<ServiceCheck>,
     /// Token for the session, and for the locks that are taken with it. The default is the client's token, and `Token::new("")` is anonymous.
     pub token: Token,
-    /// Datacenter of the session; empty: the server's own.
+    /// The datacenter of the session. If it is empty, the datacenter of the server is used.
     pub datacenter: GoStr,
 }
 
@@ -72,13 +79,17 @@ impl Default for SessionOptions {
     }
 }
 
-/// A session of a node in the catalog. It is renewed until the last clone is dropped, and then ended, if a server can be reached;
-/// [`close`](Self::close) tells whether that worked.
+/// A Consul session, which belongs to a node of the catalog and can hold locks.
 ///
-/// It may end before that: with its node, with one of its checks, by an operator's request, because it could not be
-/// renewed, or after a write of a [`Lock`](crate::Lock) whose outcome is unknown.
-/// [`ended`](Self::ended) returns then, at the latest when the next renewal is due. Where no server can be reached it counts as ended
-/// when its time to live is over; the servers wait for twice as long, so that nobody has its locks by then.
+/// A background task renews the session until its last clone is dropped, and then destroys it if a server can be
+/// reached. Call [`close`](Self::close) to learn whether that succeeded.
+///
+/// A session ends earlier if its node or one of its checks fails, an operator destroys it, it cannot be renewed, or the
+/// outcome of a [`Lock`](crate::Lock)'s write is unknown. [`ended`](Self::ended) then returns, at the latest when the
+/// next renewal is due.
+///
+/// If no server can be reached, the client treats the session as ended after one TTL. The servers wait for two TTLs, so
+/// no other client can have acquired its locks by then.
 #[derive(Clone)]
 pub struct Session(Arc<Inner>);
 
@@ -91,7 +102,8 @@ struct Inner {
     locked_keys: LockedKeys,
     claims: Claims,
     ended: watch::Sender<bool>,
-    /// Asks the task to end the session, with a sender for the result. When it is dropped, the task ends the session without a reply.
+    /// Asks the renewing task to destroy the session, and passes it a sender for the result. If this is dropped
+    /// instead, the task destroys the session without reporting a result.
     close: Mutex<Option<oneshot::Sender<CloseReply>>>,
 }
 
@@ -106,10 +118,11 @@ struct Renewer {
 }
 
 impl Session {
-    /// Makes a session on a node. Must be used within a tokio runtime, where one task renews it.
+    /// Creates a session on a node. This must be called within a tokio runtime, because it spawns the task that renews
+    /// the session.
     ///
     /// # Errors
-    /// [`CallError`]: for example that there is no such node, or that one of its checks is critical.
+    /// The call has failed: for example, there is no such node, or one of the session's checks is critical.
     pub async fn create(client: &Client, node: impl Into<GoStr>, options: SessionOptions) -> Result<Self, CallError> {
         let SessionOptions { name, ttl, lock_delay, behavior, node_checks, service_checks, token, datacenter } =
             options;
@@ -145,39 +158,42 @@ impl Session {
         })))
     }
 
-    /// Its id, which the keys that it holds name.
+    /// Returns the session's ID, which is stored in every key that it holds.
     pub fn id(&self) -> &GoStr {
         &self.0.id
     }
 
-    /// Returns whether it has ended, as far as is known.
+    /// Returns whether the session has ended, as far as this client knows.
     pub fn is_ended(&self) -> bool {
         *self.0.ended.borrow()
     }
 
-    /// Returns when it has ended, for whatever reason.
+    /// Waits until the session has ended, for whatever reason.
     pub async fn ended(&self) {
         let _sender_is_here = self.0.ended.subscribe().wait_for(|ended| *ended).await.is_ok();
     }
 
-    /// Ends it: its keys are released or deleted, and may be locked by others once the lock delay is over. Release locks before that.
-    /// It first waits for the releases that are under way, so a lock that was just dropped causes no delay. Other
-    /// clones see the session ended.
+    /// Destroys the session, for all of its clones.
+    ///
+    /// Keys that it still holds are released or deleted, and others can lock them only after the lock delay. To avoid
+    /// that delay, release or drop the locks first. This method waits for releases that are in flight, so a lock that
+    /// was just dropped causes no delay.
     ///
     /// # Errors
-    /// [`CallError`]: it could not be destroyed. That is tried again in the background, until it has expired.
+    /// The session could not be destroyed. The client keeps trying in the background until the session has expired.
     pub async fn close(&self) -> Result<(), CallError> {
         self.0.locked_keys.wait_for_writes().await;
         let Some(close) = self.0.close.lock().take() else { return Ok(()) };
         let (told, result) = oneshot::channel();
-        // A session that has ended already has no task.
+        // If the session has already ended, its task is gone and there is nothing to destroy.
         if close.send(told).is_err() {
             return Ok(());
         }
         result.await.unwrap_or(Ok(()))
     }
 
-    /// Ends the session here, so that its locks report their loss, and then has it destroyed.
+    /// Marks the session as ended locally, so that its locks report their loss at once. The renewing task then destroys
+    /// it on the servers.
     pub(crate) fn give_up(&self) {
         self.0.ended.send_replace(true);
         drop(self.0.close.lock().take());
@@ -211,7 +227,8 @@ fn signed<R: HasCaller>(mut request: R, token: &Token, datacenter: &GoStr) -> R 
     request.in_datacenter(datacenter.clone())
 }
 
-/// Creates a session, and returns its ID. Servers add no check by themselves, so a session without a TTL names `serfHealth`.
+/// Creates a session on the servers, and returns its ID. The RPC method adds no default check, so `serfHealth` is added
+/// here for a session without a TTL.
 async fn register(client: &Client, request: SessionRequest) -> Result<GoStr, CallError> {
     let Record { ttl, node_checks, node, .. } = &request.session;
     let is_decided = |checks: &Vec<GoStr>| checks.is_empty() || checks.iter().any(|check| *check == SERF_CHECK_ID);
@@ -235,7 +252,7 @@ impl fmt::Debug for Session {
 }
 
 impl Renewer {
-    /// Renews the session until it ends or is to end.
+    /// Renews the session until it expires or is closed. If it is closed, destroys it on the servers.
     async fn run(self, made: Instant, mut closed: oneshot::Receiver<CloseReply>) {
         let reply = tokio::select! {
             reply = &mut closed => reply,
@@ -259,10 +276,11 @@ impl Renewer {
         }
     }
 
-    /// Returns when the session is gone, or was not renewed for its time to live.
+    /// Renews the session periodically. Returns when a server reports it gone, or when no renewal has succeeded for a
+    /// whole TTL.
     async fn renew(&self, made: Instant) {
         let lease = match self.ttl {
-            // Its renewals only show whether it exists.
+            // A session without a TTL cannot expire. It is renewed only to find out whether it still exists.
             Duration::ZERO => Lease::new(WITHOUT_TTL, SESSION_TTL / 2, made),
             ttl => Lease::new(ttl, ttl / 2, made),
         };
@@ -283,7 +301,7 @@ impl Renewer {
     }
 }
 
-/// Without its task, a session is not renewed. That includes a task whose runtime has shut down.
+/// Marks the session as ended, because nothing renews it any more. This also covers a runtime that has shut down.
 impl Drop for Renewer {
     fn drop(&mut self) {
         self.ended.send_replace(true);

@@ -5,7 +5,7 @@ use parking_lot::RwLock;
 use proconsul_msgpack::{Decoder, GoStr, encode_into};
 use proconsul_structs::Token;
 
-/// Token that may change while a program runs. Clones are the same token.
+/// An ACL token that can be replaced while a program runs. Clones share the token.
 ///
 /// A client that has one in its [`Options`](crate::Options) sends it with every request whose token [was never set](Token::is_set),
 /// including the requests of watches, sessions and locks, and the gRPC calls and views of a cluster. An open stream keeps
@@ -14,7 +14,7 @@ use proconsul_structs::Token;
 pub struct SharedToken(Arc<RwLock<Token>>);
 
 impl SharedToken {
-    /// Creates it with this secret id.
+    /// Creates a token with this secret ID.
     pub fn new(secret: impl Into<GoStr>) -> Self {
         Self(Arc::new(RwLock::new(Token::new(secret))))
     }
@@ -29,13 +29,13 @@ impl SharedToken {
         self.0.read().clone()
     }
 
-    /// Adds the token to an encoded request, if its field for it is empty.
+    /// Inserts the token into an encoded request whose `Token` field is empty.
     pub(crate) fn add_to<'b>(&self, body: &'b [u8]) -> Cow<'b, [u8]> {
         let token = self.get();
         let Some(at) = empty_token(body).filter(|_| !token.is_anonymous()) else { return Cow::Borrowed(body) };
         let mut with_token = Vec::with_capacity(body.len() + token.reveal().len() + 3);
         with_token.extend_from_slice(&body[..at]);
-        // A text always has an encoding.
+        // Encoding a string cannot fail in practice.
         if encode_into(&mut with_token, token.reveal()).is_err() {
             return Cow::Borrowed(body);
         }
@@ -47,15 +47,19 @@ impl SharedToken {
 /// Secret id of the anonymous token. Servers use it for a request whose token is empty.
 const ANONYMOUS: &str = "anonymous";
 
-/// Returns what a request carries for a token if its type may be lost on the way, as in a subscription or through `call_raw`. An empty
-/// field is filled with the client's token there, so an empty token that is set must name the anonymous token.
+/// Returns the token to put into a request that is encoded before the client's token is added, such as a subscription
+/// or a body for `call_raw`.
+///
+/// On the wire, a token that was set to empty looks like one that was never set, and would be replaced with the
+/// client's token. So it is sent as the anonymous token's secret ID instead.
 pub(crate) fn for_request(token: &Token) -> Token {
     if token.is_set() && token.is_anonymous() { Token::new(ANONYMOUS) } else { token.clone() }
 }
 
-/// Position of the value of `Token` in a request, if that is an empty text, which is one byte. A request without the field takes no
-/// token.
+/// Returns the offset of the value of the `Token` field in an encoded request, if that value is the empty string, which
+/// takes one byte. Returns `None` for a request without that field, which takes no token.
 fn empty_token(body: &[u8]) -> Option<usize> {
+    // A request is a msgpack map: either a `fixmap`, or a `map 16`.
     let (entries, header) = match *body {
         [short @ 0x80..=0x8f, ..] => (usize::from(short & 0x0f), 1),
         [0xde, high, low, ..] => (usize::from(u16::from_be_bytes([high, low])), 3),

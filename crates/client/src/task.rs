@@ -1,7 +1,7 @@
-//! Tasks that end with their handle.
+//! Tasks that are aborted when their handle is dropped.
 use tokio::task::JoinHandle;
 
-/// A task that ends when this is dropped.
+/// A handle that aborts its task when it is dropped.
 pub(crate) struct Task(pub(crate) JoinHandle<()>);
 
 impl Drop for Task {

@@ -1,13 +1,14 @@
-//! Views: state that follows the servers' events, for any number of readers. The feature `views`.
+//! Materialized views: local copies of server state that event streaming keeps up to date. They need the feature
+//! `views`.
 //!
-//! A view costs the servers one subscription, however often it is read. Start at [`Views`], a store of views by what they show;
-//! [`ServerPorts`] is its usual source.
+//! A view has one subscription on the servers, however many readers it has. Start at [`Views`], which keeps one view
+//! for each [`Topic`]. Its subscriptions usually come from [`ServerPorts`].
 mod catalog; // names of services, and config entries
 mod error; // errors of subscriptions
 mod health; // instances of a service
 mod request; // requests of subscriptions
 mod source; // subscriptions over gRPC
-mod store; // views by what they show
+mod store; // a cache with one view for each topic
 mod update; // events, decoded
 mod usage; // number of handles of a view
 mod view; // one view and its readers
@@ -22,7 +23,7 @@ pub use store::{NoView, VIEWS_MAX, Views};
 pub use update::{Update, UpdateError, Updates, decode};
 pub use view::{IDLE_TTL, Output, Topic, VIEW_BACKOFF, VIEW_RESET, View, ViewOptions};
 
-/// Number of things that a view holds. More are a failure of the subscription.
+/// The most items that a view may hold. One more fails its subscription.
 const THINGS_MAX: usize = 1 << 20;
 
 #[cfg(test)]

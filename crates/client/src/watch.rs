@@ -22,23 +22,27 @@ use crate::{
     watching::{AnswerKind, Watching},
 };
 
-/// Answers to a query as they change: a [`Stream`] that never ends by itself. Dropping it ends the watch and cancels the question
-/// that is in progress.
+/// A [`Stream`] of the replies to a blocking query, which yields an item whenever the result changes.
 ///
-/// The first answer comes at once, later ones when they differ from the previous answer. Answers are not buffered: the next question
-/// is asked when the last item was taken. An error is an item, too, once the call's own retries have failed. The watch goes on
-/// when the next item is read, after a pause that grows from error to error. The first answer after an error is an item even
-/// if it is unchanged, so that the last item is always the current state.
+/// The stream never ends. Dropping it cancels the query that is in flight.
+///
+/// The first reply comes at once. Replies are not buffered: the watch sends its next query only when you ask for the
+/// next item.
+///
+/// If a query fails after its own retries, the error is yielded as an item. The watch continues when you ask for the
+/// next item, with a backoff that grows from one error to the next. The first reply after an error is yielded even if
+/// it is unchanged, so that the latest item always reflects the current state.
 pub struct Watch<Reply>(BoxStream<'static, Result<Reply, CallError>>);
 
 /// Settings of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchOptions {
-    /// Pauses after errors, and between questions to a server that answers them at once without a change.
+    /// The backoff after errors. It also applies if a server keeps replying at once without a change.
     pub backoff: Backoff,
-    /// Shortest time from one answer to the next question, for content that changes more often than the caller needs.
+    /// The minimum time between one reply and the next query. Use it if the result changes more often than you need to
+    /// know.
     pub pace: Duration,
-    /// Returns answers with unchanged content, too, if their index is another.
+    /// If true, a reply with unchanged content is yielded too, if its index has changed.
     pub every_index: bool,
 }
 
@@ -68,7 +72,8 @@ impl<Reply: Send + 'static> Watch<Reply> {
         M::Request: Serialize + HasQueryOptions + Send + Sync + 'static,
         Reply: DeserializeOwned + Serialize + HasQueryMeta,
     {
-        // Servers leave the content out only where its index equals the index in the request.
+        // Let the server omit a result whose index equals the index in the request, since the watch already has that
+        // result.
         request.options_mut().allow_not_modified_response = true;
         let wait = request.options_mut().max_query_time.positive().unwrap_or(client.options().default_query_time);
         let watching =
@@ -79,13 +84,13 @@ impl<Reply: Send + 'static> Watch<Reply> {
         Self(unfold(state, |mut state| async move { Some((state.next::<M>().await, state)) }).boxed())
     }
 
-    /// The next item. Dropping the future loses nothing.
+    /// Waits for the next item. This method is cancel-safe.
     ///
     /// # Errors
-    /// [`CallError`]; the watch goes on with the next call.
+    /// The query has failed. The watch continues when this is called again.
     pub async fn next(&mut self) -> Result<Reply, CallError> {
         loop {
-            // `unfold` ends only when it is told to, and it is not.
+            // The stream never yields `None`, so this loop runs only once.
             if let Some(item) = poll_fn(|cx| Pin::new(&mut self.0).poll_next(cx)).await {
                 return item;
             }
@@ -125,7 +130,7 @@ impl<Request: HasQueryOptions> State<Request> {
     }
 }
 
-/// Hash of a reply without the facts of the query, which differ from answer to answer.
+/// Hashes a reply without its `QueryMeta`, which differs from one reply to the next.
 fn content<Reply: Serialize + HasQueryMeta>(reply: &mut Reply, hasher: &RandomState) -> Result<u64, EncodeError> {
     let meta = mem::take(reply.meta_mut());
     let encoded = proconsul_msgpack::to_vec(reply);

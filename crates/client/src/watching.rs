@@ -1,46 +1,47 @@
-//! State of a watch between its questions. Pure: the caller passes the time and the random numbers.
+//! The state of a watch between its queries. It does no I/O: the caller passes in the times and the random numbers.
 use std::time::Duration;
 
 use proconsul_structs::query::QueryMeta;
 
 use crate::Backoff;
 
-/// Time below which an answer without a change counts as immediate. The watch pauses before it asks such a server again, since the server
-/// may be unable to block.
+/// A reply without a change that arrives sooner than this counts as immediate. After several of them the watch backs
+/// off, because the server may be unable to block.
 const IMMEDIATE_ANSWER_MAX: Duration = Duration::from_millis(200);
 
-/// Kind of an answer.
+/// Whether a reply is a change for the watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnswerKind {
-    /// Content that the watcher has not seen, or a new index where that counts.
+    /// The content is new. With `every_index`, a new index counts too.
     News,
-    /// The content that it has seen last.
+    /// The content is the same as in the previous reply.
     Nothing,
 }
 
-/// The state of a watch between its questions.
+/// The state of a watch between its queries.
 ///
-/// The rules are the same as for Consul's blocking queries. The next question waits for the index of the last answer. An index that goes
-/// backwards (the servers' state was restored, or another server knows less) is forgotten, and so is one after an error. An index
-/// of 0 is read as 1, as a question with index 0 would not wait at all.
+/// It follows Consul's rules for blocking queries. Each query blocks on the index of the previous reply. The index is
+/// reset to 0 after an error, and when it goes backwards because the servers were restored from a backup or the new
+/// server lags. An index of 0 in a reply is treated as 1, because a query with index 0 would never block.
 #[derive(Clone, Debug)]
 pub struct Watching {
     backoff: Backoff,
-    /// Index that the next question waits for; 0: it does not wait.
+    /// The index on which the next query blocks. With 0, it does not block.
     index: u64,
-    /// Index and content of the last answer that was not left out.
+    /// The index of the latest reply, and the hash of the latest content that a server has sent.
     seen: Option<Seen>,
     every_index: bool,
-    /// Errors since the last answer.
+    /// The number of errors since the last reply.
     failures: u32,
-    /// Number of answers in a row that came at once without a change.
+    /// The number of consecutive replies that came at once without a change.
     quick: u32,
     /// See [`with_wait`](Self::with_wait).
     wait: Duration,
     recheck: Recheck,
 }
 
-/// A query that does not block, after a reply that may stand for a restore.
+/// The state of the extra non-blocking query that follows a reply which may have been caused by a restore. See
+/// [`Watching::with_wait`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Recheck {
     None,
@@ -55,8 +56,8 @@ struct Seen {
 }
 
 impl Watching {
-    /// Starts a watch that has seen nothing. With `every_index`, an answer with the same content counts as a change if its index is
-    /// another.
+    /// Creates the state of a new watch. With `every_index`, a reply with the same content but a new index counts as a
+    /// change.
     pub fn new(backoff: Backoff, every_index: bool) -> Self {
         Self {
             backoff,
@@ -70,24 +71,28 @@ impl Watching {
         }
     }
 
-    /// Sets the wait time of the queries, by which the watch notices the restore of a snapshot.
+    /// Sets the wait time of the queries, which the watch needs to detect the restore of a snapshot.
     ///
-    /// At a restore, Consul ends each blocking query with the result from before the restore. The restored data has a lower
-    /// index, so the next query would block. An unchanged reply within the wait time is therefore followed by a query from
-    /// index 0.
+    /// When Consul restores a snapshot, it ends each blocking query early with the result from before the restore. The
+    /// restored data has a lower index, so the next query would block and miss it. Therefore, if an unchanged reply
+    /// arrives before the wait time is over, the next query uses index 0.
     #[must_use]
     pub fn with_wait(self, wait: Duration) -> Self {
         Self { wait, ..self }
     }
 
-    /// The `min_query_index` of the next question. 0 after the start, an error, or an index that went backwards: the answer
-    /// comes at once.
+    /// Returns the `min_query_index` for the next query.
+    ///
+    /// It is 0, so that the server replies at once, at the start, after an error, and after the index has gone
+    /// backwards.
     pub fn index(&self) -> u64 {
         self.index
     }
 
-    /// Takes the answer to the last question, which waited for [`index`](Self::index) and was answered after `took`. `content` is a hash of
-    /// the reply without the facts of the query; it is ignored where the server left the content out.
+    /// Records the reply to the latest query, which was sent with [`index`](Self::index) and took `took`.
+    ///
+    /// `content` is a hash of the reply without its `QueryMeta`. It is ignored if the server has marked the reply as
+    /// not modified.
     pub fn answered(&mut self, meta: &QueryMeta, content: u64, took: Duration) -> AnswerKind {
         let index = meta.index.max(1);
         self.failures = 0;
@@ -100,7 +105,7 @@ impl Watching {
         };
         self.index = if went_backwards || self.recheck == Recheck::Due { 0 } else { index };
         let heard = match &mut self.seen {
-            // A server leaves out only content that it was told we have.
+            // The server omits the content only if the query's index showed that we already have it.
             Some(seen) if meta.not_modified => {
                 seen.index = index;
                 AnswerKind::Nothing
@@ -122,16 +127,17 @@ impl Watching {
         heard
     }
 
-    /// Takes the failure of the last question. The next one does not wait, so that changes which were missed show at once.
+    /// Records that the latest query has failed. The next query does not block, so that missed changes are seen at
+    /// once.
     pub fn failed(&mut self) {
         self.failures = self.failures.saturating_add(1);
         (self.index, self.recheck) = (0, Recheck::None);
     }
 
-    /// Pause before the next question.
+    /// Returns the time to wait before the next query.
     ///
-    /// One quick answer without a change is usual: it follows an index that went backwards, or a change of something that is not watched.
-    /// A second one in a row is not.
+    /// One immediate reply without a change is normal: it follows an index that went backwards, or a change to
+    /// something outside the result. The backoff starts with the second such reply in a row.
     pub fn pause(&self, random: u64) -> Duration {
         if self.recheck == Recheck::Done {
             return Duration::ZERO;
@@ -154,7 +160,8 @@ mod tests {
         QueryMeta { index, ..QueryMeta::default() }
     }
 
-    /// Checks answers as (index, content), each with its kind and the next question's index.
+    /// Feeds replies of the form (index, content) to a watch, and checks the kind of each and the index of the next
+    /// query.
     fn check(every_index: bool, turns: &[((u64, u64), AnswerKind, u64)]) {
         let mut watching = Watching::new(BACKOFF, every_index);
         assert_eq!(watching.index(), 0, "the first answer comes at once");
@@ -188,10 +195,10 @@ mod tests {
 
     #[test]
     fn an_index_that_goes_backwards_is_forgotten() {
-        // The answer itself counts as a change if it differs; the next question does not wait.
+        // The reply itself counts as a change if its content differs, and the next query does not block.
         check(false, &[((50, 1), News, 50), ((3, 2), News, 0), ((3, 2), Nothing, 3), ((4, 1), News, 4)]);
         check(false, &[((50, 1), News, 50), ((3, 1), Nothing, 0), ((3, 1), Nothing, 3)]);
-        // It moved between the two.
+        // The index has advanced again between the two queries.
         check(false, &[((50, 1), News, 50), ((3, 2), News, 0), ((4, 3), News, 4)]);
     }
 

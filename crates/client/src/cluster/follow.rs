@@ -13,17 +13,17 @@ use tokio::{
 use super::{CLUSTER_SERVERS_MAX, HERE};
 use crate::{Cause, ConnectError};
 
-/// Time limit for the list of servers.
+/// The timeout of the call that asks a server for its peers.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An empty map: a request without fields.
+/// An empty msgpack map, which is the encoding of a request without fields.
 const NO_FIELDS: &[u8] = &[0x80];
 
 /// Source of the servers' addresses.
 pub(super) enum Source {
-    /// Names and addresses, through which the others are found.
+    /// Seed names and addresses, whose servers are asked for the other servers.
     Seeds(Vec<String>),
-    /// Lists that the cluster sends.
+    /// The lists that the cluster streams through `WatchServers`.
     #[cfg(feature = "grpc")]
     Lists {
         lists: tokio::sync::watch::Receiver<Arc<[String]>>,
@@ -42,7 +42,7 @@ pub(super) struct Follower {
 }
 
 impl Source {
-    /// Names and addresses that are known before a server is asked.
+    /// Returns the names and addresses that are known without asking a server.
     fn names(&self) -> Vec<String> {
         match self {
             Self::Seeds(seeds) => seeds.clone(),
@@ -54,7 +54,7 @@ impl Source {
         }
     }
 
-    /// Waits for the next list. Seeds stay as they are.
+    /// Waits for a new list. For seeds, which never change, it waits forever.
     async fn changed(&mut self) {
         #[cfg(feature = "grpc")]
         if let Self::Lists { lists, .. } = self
@@ -77,11 +77,11 @@ impl Follower {
         let follow = async {
             let mut ticks = interval(self.refresh.max(Duration::from_millis(1)));
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            ticks.tick().await; // at once, and the first servers are there
+            ticks.tick().await; // the first tick is immediate, and `Cluster::start` has just refreshed
             loop {
                 tokio::select! {
                     () = self.source.changed() => {}
-                    // Names are looked up again although the source stays the same.
+                    // Refresh periodically even if the source is unchanged, because names may resolve differently.
                     _ = ticks.tick() => {}
                 }
                 if let Err(error) = self.refresh().await {
@@ -92,7 +92,7 @@ impl Follower {
         tokio::join!(router.run(), follow);
     }
 
-    /// Looks up the names, and asks a server for the others. Until one answers, the servers that are known stay.
+    /// Resolves the names, and asks a server for its peers. If no server replies, the known servers are kept.
     pub(super) async fn refresh(&mut self) -> Result<(), Arc<ConnectError>> {
         let (named, mut tried) = self.look_up().await;
         self.set(self.known.union(&named).copied().collect());
@@ -108,7 +108,7 @@ impl Follower {
         }
     }
 
-    /// Addresses of the names, and the errors of those that have none.
+    /// Resolves the source's names. Returns their addresses, and the errors of the names that could not be resolved.
     async fn look_up(&self) -> (BTreeSet<SocketAddr>, Vec<DialError>) {
         let (mut found, mut failed) = (BTreeSet::new(), Vec::new());
         for name in self.source.names() {
@@ -121,7 +121,8 @@ impl Follower {
         (found, failed)
     }
 
-    /// Servers that the cluster's log is replicated to, as a server reports them. Lists that are sent need none.
+    /// Asks a server for the cluster's Raft peers. If the source is a streamed list, which is already complete, the
+    /// call only checks that a server responds, and no peers are returned.
     async fn listed(&self) -> Result<Vec<SocketAddr>, RouteError> {
         let question = Outgoing {
             method: Peers::ROW.name,
@@ -136,7 +137,7 @@ impl Follower {
                 Ok(peers.iter().filter_map(|peer| peer.to_str_lossy().parse().ok()).collect())
             }
             Ok(_) => Ok(Vec::new()),
-            // A server that answers is one, whatever it says: it may have no leader.
+            // An error reply still shows that a server was reached. It may just have no leader.
             Err(RouteError::Call { cause: Cause::Answered(_), .. }) => Ok(Vec::new()),
             Err(error) => Err(error),
         }

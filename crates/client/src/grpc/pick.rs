@@ -1,7 +1,8 @@
-//! Order in which servers are tried. Pure.
+//! The order in which a `ServerWatch` tries its servers: the least recently tried server first. This module does no
+//! I/O.
 use std::sync::Arc;
 
-/// Known servers, with the turn in which each was tried last.
+/// The known servers, each with the number of the attempt in which it was last tried.
 #[derive(Debug, Default)]
 pub(super) struct Servers {
     known: Vec<Known>,
@@ -11,9 +12,9 @@ pub(super) struct Servers {
 #[derive(Debug)]
 struct Known {
     name: Arc<str>,
-    /// The turn in which it was tried; 0: never.
+    /// The number of the attempt in which the server was last tried, or 0 if it never was.
     tried: u64,
-    /// It was not tried since the last list that names it.
+    /// True if the server has not been tried since the latest list arrived.
     is_fresh: bool,
 }
 
@@ -33,8 +34,8 @@ impl Servers {
         self.known = known;
     }
 
-    /// Returns a server that was not tried since the last list: the least recently tried server, or any server that was never tried.
-    /// `None`: all were tried. `random` is any number.
+    /// Returns the next server to try, or `None` if all have been tried since the latest list arrived. Servers that
+    /// were never tried come first, and `random` chooses among them. After them comes the least recently tried server.
     pub(super) fn next(&mut self, random: u64) -> Option<Arc<str>> {
         let fresh = || self.known.iter().enumerate().filter(|(_, known)| known.is_fresh);
         let oldest = fresh().map(|(_, known)| known.tried).min()?;

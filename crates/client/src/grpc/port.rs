@@ -1,4 +1,4 @@
-//! Connections to gRPC ports, plain or in TLS: no byte precedes HTTP/2 there.
+//! Connections to gRPC ports, in plaintext or TLS. Unlike on the server port, no type byte precedes HTTP/2.
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -12,21 +12,21 @@ use tokio_rustls::TlsConnector;
 
 use crate::{Dialler, Io};
 
-/// The protocol name of HTTP/2, which Go's library demands in TLS.
+/// The ALPN name of HTTP/2, which grpc-go requires on TLS connections.
 const ALPN: &[u8] = b"h2";
 
 /// Connects to gRPC ports (8502, or 8503 in TLS), for a [`GrpcChannel`](super::GrpcChannel).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum GrpcPort {
-    /// In clear.
+    /// Plaintext.
     Plain,
-    /// In TLS.
+    /// TLS.
     Tls(Dial),
 }
 
 impl GrpcPort {
-    /// In TLS with this configuration and server name. It always offers the protocol name of HTTP/2, in place of any other.
+    /// Uses TLS with this configuration and server name. The configuration's ALPN protocols are replaced with `h2`.
     pub fn tls(dial: Dial) -> Self {
         let mut config = (*dial.config).clone();
         config.alpn_protocols = vec![ALPN.to_vec()];

@@ -1,6 +1,7 @@
-//! Channel to a cluster: it uses one server, and moves to another when that server fails. The servers send the list of all servers.
+//! A gRPC channel to a cluster, which uses one server and fails over to another. It learns of the other servers through
+//! `WatchServers`.
 //!
-//! Source of the behaviour: `consul-server-connection-manager`, which Consul's data planes use.
+//! The behaviour follows `consul-server-connection-manager`, which Consul's data planes use.
 use std::{
     fmt,
     net::{IpAddr, SocketAddr},
@@ -30,27 +31,28 @@ use tower_service::Service;
 use super::{AnswerBody, GrpcChannel, GrpcOptions, GrpcPort, TOKEN_KEY, pick::Servers};
 use crate::{Backoff, task::Task};
 
-/// Pauses between one server and the next.
+/// The default backoff between the failure of one server and the attempt on the next.
 pub const WATCH_BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), most: Duration::from_secs(60) };
-/// Length of a connection after which the pauses begin anew.
+/// The backoff starts from its first step again after a connection that has lasted this long.
 pub const WATCH_RESET: Duration = Duration::from_secs(120);
-/// Interval of the health check of a server that does not send the list of servers.
+/// The default interval of the health check for a server whose `WatchServers` stream is not used.
 pub const CHECK_EVERY: Duration = Duration::from_secs(60);
-/// Number of servers that are kept of a list; the others are ignored.
+/// The most servers that a watch tracks. Any further servers in a list are ignored.
 const SERVERS_MAX: usize = 256;
-/// Longest wait of a call while no server is connected to, unless its deadline is sooner.
+/// The longest time for which a call waits while no server is connected, unless its deadline is sooner.
 pub const NOBODY_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Settings of a watch.
+/// The settings of a [`ServerWatch`].
 #[derive(Clone, Debug)]
 pub struct ServerWatchOptions {
     /// Transport of the gRPC ports.
     pub port: GrpcPort,
     /// Token of every call that carries no token.
     pub token: Option<Token>,
-    /// Features that a server must have: one that lacks any is passed over.
+    /// The features that a server must support. A server that lacks any of them is skipped.
     pub needs: Vec<DataplaneFeatures>,
-    /// Uses the list of servers that the servers send. Off behind a load balancer, whose address must be used instead.
+    /// Whether to use the list of servers from `WatchServers`. Turn this off behind a load balancer, where only the
+    /// balancer's address can be reached.
     pub follow: bool,
     /// See [`CHECK_EVERY`].
     pub check_every: Duration,
@@ -89,20 +91,24 @@ pub struct Current {
 
 /// Keeps a connection to one of the servers of a cluster, on their gRPC ports.
 ///
-/// It connects to one of the addresses. That server's list of servers (`WatchServers`) replaces the addresses, and when it fails the next
-/// server comes from that list: the least recently tried server, or any server that was never tried. When all were tried, the addresses
-/// that were given are looked up again. The watch ends with the last of its channels.
+/// The watch connects to one of the given addresses, and then replaces those addresses with that server's list of
+/// servers (`WatchServers`). When the server fails, the watch moves to a server of the list that it has never tried, or
+/// else to the least recently tried one. When all have been tried, it resolves the given addresses again. The watch
+/// stops when it and all of its channels have been dropped.
 ///
-/// A server has failed when it cannot be connected to, when its list ends for any reason, and when any call or stream on the watch's
-/// channels ends with `RESOURCE_EXHAUSTED`, by which a server sheds load. Other errors of calls are for the caller to handle.
+/// A server counts as failed if it cannot be connected to, or if its `WatchServers` stream ends for any reason. It also
+/// counts as failed if any call or stream on the watch's channels ends with `RESOURCE_EXHAUSTED`, which is how a server
+/// sheds load. Other errors are left to the caller.
 #[derive(Clone)]
 pub struct ServerWatch {
     channel: WatchedChannel,
     lists: Receiver<Arc<[String]>>,
 }
 
-/// A channel to the server in use, for generated clients. Each attempt of a call goes to the server that is in use at its
-/// time, and stays there: streams of a server that is left go on.
+/// A channel for generated clients, which sends calls to the current server of a [`ServerWatch`].
+///
+/// Each attempt of a call goes to the server that is current at that time, and stays there. Open streams continue on
+/// their server after the watch has moved to another one.
 #[derive(Clone)]
 pub struct WatchedChannel {
     current: Receiver<Option<Current>>,
@@ -112,7 +118,8 @@ pub struct WatchedChannel {
 }
 
 impl ServerWatch {
-    /// Starts a watch with these addresses (`host:port`, names may have several). Must be called within a tokio runtime.
+    /// Starts a watch with these addresses. Each is `host:port`, and a host name may resolve to several servers. This
+    /// must be called within a tokio runtime.
     ///
     /// # Errors
     /// The token cannot be sent as metadata.
@@ -129,7 +136,7 @@ impl ServerWatch {
         let names = addresses.into_iter().map(Into::into).collect();
         let (tell_calls, in_use) = channel(None);
         let (tell_list, lists) = channel(Arc::default());
-        // A failure of the watch's own calls leads to another server, without a retry on this one.
+        // The watch's own calls are not retried, because their failure should move it to another server.
         let own = GrpcChannel::new("", options.port.clone(), GrpcOptions { retries: false, ..options.channel });
         let calls = own.gated(&options.channel, in_use, NOBODY_WAIT_MAX);
         let servers = Servers::default();
@@ -139,7 +146,7 @@ impl ServerWatch {
         Ok(Self { channel: WatchedChannel { current, token, calls, _task: task }, lists })
     }
 
-    /// The server in use, as soon as there is one.
+    /// Waits until a server is connected, and returns it.
     pub async fn current(&self) -> Current {
         let mut current = self.channel.current.clone();
         loop {
@@ -147,23 +154,26 @@ impl ServerWatch {
                 return current;
             }
             if current.changed().await.is_err() {
-                // The task runs for as long as this handle is there, unless its runtime is shut down.
+                // The task outlives this handle unless its runtime has shut down, and then no server will ever be
+                // connected.
                 std::future::pending::<()>().await;
             }
         }
     }
 
-    /// Receiver of the server in use, told of every change; `None` while there is none.
+    /// Returns a receiver that is notified whenever the current server changes. Its value is `None` while no server is
+    /// connected.
     pub fn changes(&self) -> Receiver<Option<Current>> {
         self.channel.current.clone()
     }
 
-    /// A channel that leads to the server in use.
+    /// Returns a channel to the current server, whichever that is at the time of each call.
     pub fn channel(&self) -> WatchedChannel {
         self.channel.clone()
     }
 
-    /// Receiver of the cluster's servers, told of every change: addresses without a port. Empty until a server has sent the first list.
+    /// Returns a receiver of the cluster's server addresses, which have no ports. It is notified of every new list, and
+    /// is empty until the first one arrives.
     pub fn lists(&self) -> Receiver<Arc<[String]>> {
         self.lists.clone()
     }
@@ -174,7 +184,7 @@ struct Runner {
     names: Vec<String>,
     options: ServerWatchOptions,
     token: Option<HeaderValue>,
-    /// Leads to the server that is being checked or is in use. The user's calls share its router.
+    /// The channel to the server that is being checked or is in use. The user's calls share its router.
     channel: GrpcChannel,
     tell: Sender<Option<Current>>,
     tell_calls: Sender<Option<Overload>>,
@@ -208,7 +218,8 @@ impl Runner {
         let result = self.use_server(&server).await;
         self.tell_calls.send_replace(None);
         self.tell.send_replace(None);
-        // This closes the connection after its last stream, and does not keep it through the pause.
+        // Setting the server again closes the connection once its last stream has ended, so that it is not kept open
+        // during the backoff.
         self.channel.set_server(&server);
         result.err().unwrap_or_else(|| Status::unavailable("the server has ended"))
     }
@@ -217,7 +228,7 @@ impl Runner {
         self.servers.next((self.options.channel.random)())
     }
 
-    /// Looks up the addresses that were given, and returns one.
+    /// Resolves the addresses that the watch was started with, and returns the first server to try.
     async fn look_up(&mut self) -> Result<Arc<str>, Status> {
         let mut found = Vec::new();
         let mut why = String::from("no address was given");
@@ -258,7 +269,7 @@ impl Runner {
         }
     }
 
-    /// Returns a server's features; an answer also shows that it accepts the token.
+    /// Asks the server for its features. A successful reply also shows that the server accepts the token.
     async fn features(&self) -> Result<Vec<DataplaneFeatures>, Status> {
         let mut request = self.request(GetSupportedDataplaneFeaturesRequest {});
         request.set_timeout(self.options.channel.dial_timeout);
@@ -267,7 +278,7 @@ impl Runner {
         Ok(all.filter(|feature| feature.supported).map(|feature| feature.feature_name()).collect())
     }
 
-    /// Takes over every list that the server sends, until its stream ends.
+    /// Adopts every list of servers that the server sends, until its stream ends.
     async fn follow(&mut self, server: &str) -> Result<(), Status> {
         let request = self.request(WatchServersRequest::default());
         let mut lists =
@@ -291,7 +302,7 @@ impl Runner {
     }
 }
 
-/// Adds a port to an address of a server's list, which has none.
+/// Appends a port to an address from `WatchServers`, which has none.
 pub(crate) fn with_port(address: &str, port: u16) -> String {
     match address.parse::<IpAddr>() {
         Ok(ip) => SocketAddr::new(ip, port).to_string(),

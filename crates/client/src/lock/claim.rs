@@ -1,4 +1,6 @@
-//! Exclusion among the tasks of one session. Servers grant a key to a session, and so to all its tasks at once.
+//! Mutual exclusion among the tasks of one session.
+//!
+//! The servers grant a key to a session, so they would grant it to all tasks that share the session at once.
 use std::{
     collections::HashMap,
     sync::{Arc, Weak},
@@ -28,7 +30,7 @@ impl Claims {
     fn mutex_of(&self, key: &GoStr) -> Arc<KeyMutex<()>> {
         let mut keys = self.0.lock();
         keys.get(key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            // The map grows only if it is full of keys that are in use.
+            // Remove the entries of unused keys just before the map would have to grow.
             if keys.len() == keys.capacity() {
                 keys.retain(|_, mutex| mutex.strong_count() > 0);
             }

@@ -1,4 +1,5 @@
-//! The writes that lock and release a key. Each runs in a task, so that it reaches its end even if its caller goes.
+//! The writes that lock and release a key. Each runs in its own task, so that it completes even if its caller is
+//! cancelled.
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     kvs::{DirEntry, KvOp, KvsRequest},
@@ -10,14 +11,15 @@ use tokio::{runtime::Handle, sync::oneshot, time::sleep};
 use super::LOCK_RETRY;
 use crate::{CallError, Session, locked_keys::Ticket};
 
-/// The use of a key by one lock, which exists or is being taken. The last use of a key releases the key when it ends.
+/// A counted reference to a key, held by a lock or by an attempt to acquire one. When the last use of a key ends, the
+/// key is released.
 pub(super) struct KeyUse {
     pub(super) session: Session,
     entry: DirEntry,
     has_ended: bool,
 }
 
-/// What the server has responded to a write. It is false too if the session had ended, so that nothing was sent.
+/// The server's reply to a write. It is also `Ok(false)` if nothing was sent because the session had ended.
 type WriteResult = Result<bool, CallError>;
 
 impl KeyUse {
@@ -32,13 +34,15 @@ impl KeyUse {
 
     /// Locks the key if that is possible now.
     pub(super) async fn lock(&self) -> WriteResult {
-        // The task has a use of its own. If the caller has gone, that use is the last one, and releases the key.
+        // The task holds its own use of the key. If the caller is cancelled, that use is the last one, and ending it
+        // releases the key.
         let own_use = Self::begin(&self.session, self.entry.clone());
         let (session, entry) = (self.session.clone(), self.entry.clone());
         let ticket = session.locked_keys().queue_write(&entry.key);
         let writing = tokio::spawn(Span::current().instrument(async move {
             let result = lock_in_turn(&session, &entry, ticket).await;
-            // That release is queued before this write ends, so that `Session::close` waits for it too.
+            // If this queues a release, it does so before this write ends, so that `Session::close` waits for the
+            // release too.
             drop(own_use);
             session.locked_keys().end_write(&entry.key, ticket);
             result
@@ -75,7 +79,7 @@ impl Drop for KeyUse {
     }
 }
 
-/// Releases a key, and tries again while the release certainly has not run and the session lives.
+/// Releases a key. A failed release is retried as long as it has certainly not been applied and the session is alive.
 async fn release(session: Session, entry: DirEntry, mut ticket: Ticket, report: oneshot::Sender<WriteResult>) {
     let mut report = Some(report);
     loop {
@@ -98,8 +102,10 @@ async fn release(session: Session, entry: DirEntry, mut ticket: Ticket, report: 
     }
 }
 
-/// Locks a key. If the session still has it from an earlier lock, it is released first: a server does not write a lock that changes nothing,
-/// so the new holder would get the same fencing token.
+/// Locks a key once all earlier writes to it have ended.
+///
+/// If the session still holds the key from an earlier lock, the key is released first. A server does not write a lock
+/// operation that changes nothing, so the new holder would otherwise get the same fencing token.
 async fn lock_in_turn(session: &Session, entry: &DirEntry, ticket: Ticket) -> WriteResult {
     session.locked_keys().wait_for_turn(&entry.key, ticket).await;
     if session.locked_keys().is_taken(&entry.key) {
@@ -108,8 +114,10 @@ async fn lock_in_turn(session: &Session, entry: &DirEntry, ticket: Ticket) -> Wr
     write_in_turn(session, KvOp::Lock, entry, ticket).await
 }
 
-/// Sends a write once all earlier writes to its key have ended. A write whose outcome is unknown may still be applied at
-/// any later time. Only the end of the session makes it harmless, so the session is given up then.
+/// Sends a write once all earlier writes to its key have ended.
+///
+/// If the outcome of the write is unknown, a server may still apply it at any later time. Only destroying the session
+/// makes that harmless, so the session is ended in that case.
 async fn write_in_turn(session: &Session, op: KvOp, entry: &DirEntry, ticket: Ticket) -> WriteResult {
     session.locked_keys().wait_for_turn(&entry.key, ticket).await;
     if session.is_ended() {

@@ -14,10 +14,10 @@ use super::{
     view::Topic,
 };
 
-/// Names of all services, in their order. Consul's topic `ServiceList`.
+/// A [`Topic`] for the sorted names of all services. It subscribes to Consul's topic `ServiceList`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ServiceNames {
-    /// Peered cluster that the services were imported from. Empty: our own services.
+    /// The peered cluster from which the services were imported. If it is empty, the view has the local services.
     pub peer: GoStr,
     /// Datacenter. Empty: the server's datacenter.
     pub datacenter: GoStr,
@@ -25,12 +25,12 @@ pub struct ServiceNames {
     pub token: Token,
 }
 
-/// Config entries of one kind, in order of their names: that with one name, or all.
+/// A [`Topic`] for the config entries of one kind, sorted by name. It selects either one entry or all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entries {
-    /// Consul's topic: the kind.
+    /// Consul's topic for the kind of config entry.
     pub topic: pbsubscribe::Topic,
-    /// Name of the entry; `None`: all of the kind.
+    /// The name of the entry, or `None` for all entries of the kind.
     pub name: Option<GoStr>,
     /// Datacenter. Empty: the server's datacenter.
     pub datacenter: GoStr,
@@ -63,19 +63,19 @@ impl Topic for Entries {
     }
 }
 
-/// Fold of [`ServiceNames`].
+/// The state into which the events of [`ServiceNames`] are folded.
 #[derive(Debug)]
 pub struct Names {
     peer: GoStr,
-    /// By folded names.
+    /// The services, keyed by their case-folded names.
     names: BTreeMap<GoStr, ServiceName>,
 }
 
-/// Fold of [`Entries`].
+/// The state into which the events of [`Entries`] are folded.
 #[derive(Debug, Default)]
 pub struct EntriesByName(BTreeMap<GoStr, ConfigEntry>);
 
-/// Sets or removes a thing, unless there are too many.
+/// Inserts an item, or removes it if `now` is `None`. Fails if the map then exceeds `THINGS_MAX`.
 fn put<T>(things: &mut BTreeMap<GoStr, T>, name: &GoStr, now: Option<T>) -> Result<(), UpdateError> {
     match now {
         Some(now) => things.insert(folded(name), now),
@@ -91,7 +91,8 @@ impl Fold for Names {
 
     fn apply(&mut self, update: &Update) -> Result<(), UpdateError> {
         match update {
-            // The topic has the services of all clusters.
+            // The topic has the events of local and imported services alike, so those of other clusters are skipped
+            // here.
             Update::Service { peer, .. } if *peer != self.peer => Ok(()),
             Update::Service { name, exists, .. } => {
                 put(&mut self.names, name, exists.then(|| ServiceName { name: name.clone() }))

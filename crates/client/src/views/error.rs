@@ -14,12 +14,12 @@ pub enum ViewError {
     /// The subscription was refused, or it ended.
     #[error("the subscription ended with {:?}: {}", .0.code(), .0.message())]
     Ended(Arc<Status>),
-    /// The server sent something that does not fit what it had sent before.
+    /// The server sent an event that contradicts its earlier events.
     #[error("the events do not fit together")]
     Violation(#[source] Arc<Violation>),
 }
 
-/// Returns whether the next attempt may well succeed, so that readers need not know.
+/// Returns true for a transient error, which readers need not see because the next subscription is likely to succeed.
 pub(super) fn is_passing(error: &ViewError) -> bool {
     match error {
         ViewError::Ended(status) => !is_refusal(status),
@@ -27,12 +27,12 @@ pub(super) fn is_passing(error: &ViewError) -> bool {
     }
 }
 
-/// Returns whether a server has refused the subscription, for its content or for its token.
+/// Returns true if a server has rejected the subscription because of its request or its token.
 pub(super) fn is_refusal(status: &Status) -> bool {
     is_answer(status)
         && match status.code() {
             Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented => true,
-            // Consul sends texts of net/rpc with this code.
+            // Consul sends the error texts of net/rpc with this code.
             Code::Unknown => WireText::from_peer(status.message()).is_some_and(|text| !text.advice().may_retry()),
             _ => false,
         }

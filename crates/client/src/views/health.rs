@@ -21,16 +21,17 @@ use super::{
     view::Topic,
 };
 
-/// Instances of a service with their nodes and checks: the answer of `Health.ServiceNodes`, in its order.
+/// A [`Topic`] for the instances of a service with their nodes and checks, in the order of `Health.ServiceNodes`.
 ///
-/// Consul's topics `ServiceHealth` and, for what the mesh can reach, `ServiceHealthConnect`.
+/// It subscribes to Consul's topic `ServiceHealth`, or to `ServiceHealthConnect` if `connect` is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ServiceHealth {
     /// The service.
     pub service: GoStr,
-    /// Endpoints that the mesh reaches under this name: proxies, native instances and terminating gateways.
+    /// If true, the view has the service's mesh endpoints instead: its proxies, native instances and terminating
+    /// gateways.
     pub connect: bool,
-    /// Peered cluster that it was imported from. Empty: none.
+    /// The peered cluster from which the service was imported. It is empty for a local service.
     pub peer: GoStr,
     /// Datacenter. Empty: the server's datacenter.
     pub datacenter: GoStr,
@@ -38,7 +39,7 @@ pub struct ServiceHealth {
     pub token: Token,
     /// Only instances that match this expression. Empty: all.
     pub filter: GoStr,
-    /// Only instances with all of these tags, letter case aside.
+    /// Only instances that have all of these tags, compared without regard to case.
     pub tags: Vec<GoStr>,
     /// Only instances on nodes with this metadata.
     pub node_meta: BTreeMap<GoStr, GoStr>,
@@ -52,14 +53,17 @@ impl ServiceHealth {
         Self { service: service.into(), ..Self::default() }
     }
 
-    /// The view that answers this request; `None` where events do not tell enough: ingress gateways, sameness groups, merged settings, and
-    /// answers by distance.
+    /// Returns the topic whose view gives the same result as this request.
+    ///
+    /// Returns `None` if the events lack the necessary data: for ingress gateways, sameness groups, merged central
+    /// configuration, and results sorted by distance.
     pub fn of(request: &ServiceSpecificRequest) -> Option<Self> {
         let by_distance = !request.source.node.is_empty();
         if request.ingress || request.merge_central_config || by_distance || !request.sameness_group.is_empty() {
             return None;
         }
-        // As in `Health.ServiceNodes`: the single tag of old clients comes first, and the mesh is not asked by tags.
+        // As in `Health.ServiceNodes`, the single tag that old clients send takes precedence over the list, and tags
+        // are ignored for mesh queries.
         let tags = match (request.tag_filter && !request.connect, request.service_tag.is_empty()) {
             (false, _) => Vec::new(),
             (true, false) => vec![request.service_tag.clone()],
@@ -94,12 +98,14 @@ impl Topic for ServiceHealth {
     }
 }
 
-/// Fold of [`ServiceHealth`].
+/// The state into which the events of [`ServiceHealth`] are folded.
 #[derive(Debug)]
 pub struct Instances {
     topic: ServiceHealth,
     filter: Option<Filter<CheckServiceNode, Consul>>,
-    /// By folded names of nodes and folded ids. Unhealthy ones are left out of the output only, since that changes the order.
+    /// The instances, keyed by the case-folded node name and instance ID. Unhealthy instances are kept here and removed
+    /// only from the output, because the server's way of removing them changes the order, which the view must
+    /// reproduce.
     instances: BTreeMap<(GoStr, GoStr), CheckServiceNode>,
 }
 
@@ -143,7 +149,7 @@ impl Fold for Instances {
     fn output(&self) -> Vec<CheckServiceNode> {
         let mut all: Vec<_> = self.instances.values().cloned().collect();
         if self.topic.connect {
-            // Gateways follow the others, in order of their services.
+            // Terminating gateways come after the other endpoints, sorted by their service names.
             all.sort_by_key(gateway);
         }
         let mut all = Some(all);
@@ -152,7 +158,7 @@ impl Fold for Instances {
     }
 }
 
-/// Folded service name of a terminating gateway.
+/// Returns the case-folded service name if the instance is a terminating gateway.
 fn gateway(one: &CheckServiceNode) -> Option<GoStr> {
     let service = one.service.as_ref().filter(|service| service.kind == ServiceKind::TerminatingGateway)?;
     Some(folded(&service.service))

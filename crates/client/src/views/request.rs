@@ -6,7 +6,8 @@ use proconsul_structs::Token;
 
 use crate::shared_token::for_request;
 
-/// A subscription to one name, of a peered cluster or ours, or to all subjects of a topic.
+/// Builds a subscription request. `named` is a subject's name and its peer; with `None`, the request is for all
+/// subjects of the topic.
 pub(super) fn subscription(
     topic: Topic,
     named: Option<(&GoStr, &GoStr)>,
@@ -28,7 +29,8 @@ pub(super) fn subscription(
     }
 }
 
-/// Text for protobuf, which has UTF-8 only. No name in the catalog of a server that streams is other text.
+/// Converts a string for protobuf, which allows only UTF-8. The conversion loses nothing in practice, because a server
+/// that streams events has only UTF-8 names in its catalog.
 fn text(text: &GoStr) -> String {
     text.to_str_lossy().into_owned()
 }

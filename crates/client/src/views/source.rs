@@ -20,19 +20,21 @@ use crate::{
     servers::Servers,
 };
 
-/// Pauses between attempts to connect to a server port for subscriptions. All views share them.
+/// The backoff between attempts to connect to a server port for subscriptions. All views share one backoff.
 pub const SUBSCRIBE_REDIAL: Backoff = Backoff { first: Duration::from_millis(200), most: Duration::from_secs(10) };
 
 /// Messages of a subscription, until it ends.
 pub type Subscribed = BoxStream<'static, Result<Message<Updates>, Status>>;
 
-/// Opens subscriptions: on servers, or on a publisher in the same process.
+/// Something that opens subscriptions, either on remote servers or on a publisher in the same process.
 pub trait Source: Send + Sync + 'static {
     /// Opens a subscription.
     fn subscribe(&self, request: SubscribeRequest) -> BoxFuture<'static, Result<Subscribed, Status>>;
 
-    /// Opens a subscription for a view that has seen the index `seen`, and whose last `failures` subscriptions have failed. A source with
-    /// several servers can then pass over those that lag.
+    /// Opens a subscription for a view that has seen the index `seen`, and whose last `failures` subscriptions have
+    /// failed.
+    ///
+    /// A source with several servers can use this to skip servers that lag behind.
     fn resubscribe(
         &self,
         request: SubscribeRequest,
@@ -47,7 +49,8 @@ pub trait Source: Send + Sync + 'static {
 /// Subscribes through the channel, with the channel's token unless the request has one.
 impl Source for GrpcChannel {
     fn subscribe(&self, mut request: SubscribeRequest) -> BoxFuture<'static, Result<Subscribed, Status>> {
-        // A subscription has its token in its message. The metadata must not name a second caller.
+        // A subscription carries its token in the request message. The channel's token is moved there, so that the
+        // metadata cannot name a second, different caller.
         if let Some(token) = self.token().filter(|_| request.token.is_empty()) {
             request.token = token.reveal().to_owned();
         }
@@ -60,13 +63,16 @@ impl Source for GrpcChannel {
     }
 }
 
-/// Subscribes on the server ports of a cluster: all views on one server, and on the next one when it fails.
+/// A [`Source`] that subscribes on the server ports of a cluster. All views use one server, and move to the next when
+/// it fails.
 ///
-/// A server has failed when it cannot be reached, when its connection is lost, and when it ends a subscription with `UNAVAILABLE`,
-/// `RESOURCE_EXHAUSTED` or `UNIMPLEMENTED`, without an error, or because it stops. Subscriptions also leave a server that is cut off
-/// from its leader while another server has one; a second connection, for net/rpc, checks that.
+/// A server counts as failed if it cannot be reached or its connection is lost. It also counts as failed if it ends a
+/// subscription without an error, because it is stopping, or with `UNAVAILABLE`, `RESOURCE_EXHAUSTED` or
+/// `UNIMPLEMENTED`. Subscriptions also leave a server that is cut off from its leader while another server has one. A
+/// second connection, for net/rpc, checks for that.
 ///
-/// A view takes a snapshot that is older than its last state only after it has tried every other server, as after a restore.
+/// A view rejects a snapshot that is older than its last state until it has tried every other server. If all of them
+/// are behind, as after the restore of a backup, it accepts the older state.
 #[derive(Clone, Debug)]
 pub struct ServerPorts(Arc<Ports>);
 
@@ -77,7 +83,8 @@ struct Ports {
 }
 
 impl ServerPorts {
-    /// Server ports (`host:port`) and the way to dial them. Nothing is connected yet. The first server is chosen at random.
+    /// Creates a source for these server ports (`host:port`), without connecting yet. The first server is chosen at
+    /// random.
     pub fn new<S: Into<String>>(
         servers: impl IntoIterator<Item = S>,
         dialler: impl Dialler + Clone,
@@ -90,14 +97,15 @@ impl ServerPorts {
         Self(Arc::new(Ports { servers: Servers::new(&names, dialler, &settings), options, channel: OnceLock::new() }))
     }
 
-    /// The settings of [`GrpcOptions`] with [`SUBSCRIBE_REDIAL`].
+    /// Returns the default [`GrpcOptions`], with [`SUBSCRIBE_REDIAL`] as the backoff.
     pub fn options() -> GrpcOptions {
         GrpcOptions { redial: SUBSCRIBE_REDIAL, ..GrpcOptions::default() }
     }
 }
 
 impl Ports {
-    /// Moves new subscriptions away from a server that has failed one, unless they have moved already.
+    /// Moves new subscriptions to another server if `status` shows that `server` has failed, unless they have already
+    /// moved.
     fn ended(&self, server: &str, status: &Status) {
         if has_failed(status) {
             self.servers.go_elsewhere(server);
@@ -135,8 +143,9 @@ impl Source for ServerPorts {
             let first_tried = ports.servers.preferred();
             let subscribed =
                 channel.subscribe(request).await.inspect_err(|status| ports.ended(&first_tried, status))?;
-            // The router may have moved on while it opened the subscription.
+            // Look up the server again, because the router may have failed over while it opened the subscription.
             let server = ports.servers.preferred();
+            // A subscription should never end by itself, so a regular end is treated as a failure of the server.
             let end =
                 futures_util::stream::once(async { Err(Status::unavailable("the server ended the subscription")) });
             Ok(subscribed
@@ -148,7 +157,7 @@ impl Source for ServerPorts {
     }
 }
 
-/// Returns whether another server may do better.
+/// Returns true if the error is specific to this server, so that another server may succeed.
 fn has_failed(status: &Status) -> bool {
     !is_answer(status)
         || match status.code() {

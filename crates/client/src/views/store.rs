@@ -1,4 +1,4 @@
-//! Views by what they show.
+//! A cache of views, with one view for each topic.
 use std::{
     collections::HashMap,
     fmt,
@@ -13,11 +13,13 @@ use super::{
     view::{Shared, Topic, View, ViewOptions},
 };
 
-/// Number of views that a store has at once. One more replaces the view that was idle for the longest time.
+/// The most views that a [`Views`] keeps by default. One more evicts the view that has been idle for the longest time.
 pub const VIEWS_MAX: usize = 8192;
 
-/// Views that share a source, one for each topic. A view stays for [`IDLE_TTL`](super::IDLE_TTL) after its last reader, so that the
-/// next one need not wait for a snapshot. Clones are the same store; idle views stop when the last clone is dropped.
+/// A cache of views that share a source, with one view for each topic.
+///
+/// A view stays subscribed for [`IDLE_TTL`](super::IDLE_TTL) after its last reader is gone, so that the next reader
+/// need not wait for a snapshot. Clones share the cache. Idle views stop when the last clone is dropped.
 pub struct Views<T: Topic>(Arc<Store<T>>);
 
 struct Store<T: Topic> {
@@ -28,7 +30,7 @@ struct Store<T: Topic> {
 
 type ByTopic<T> = Mutex<HashMap<T, Arc<Shared<T>>>>;
 
-/// A view that cannot be had.
+/// The reason why [`Views::get`] cannot return a view.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoView {
@@ -81,7 +83,7 @@ impl<T: Topic> Views<T> {
     }
 }
 
-/// Keeps a view up to date until it was idle for its time.
+/// Keeps a view up to date until it has been idle for `idle_ttl`, or has been evicted.
 async fn run<T: Topic>(shared: Arc<Shared<T>>, source: Arc<dyn Source>, options: ViewOptions, views: Weak<ByTopic<T>>) {
     let idle_ttl = options.idle_ttl;
     let ends = async {
@@ -98,11 +100,11 @@ async fn run<T: Topic>(shared: Arc<Shared<T>>, source: Arc<dyn Source>, options:
     }
 }
 
-/// Removes an idle view from its store; `false` if it has a reader again.
+/// Removes an idle view from its store. Returns false, and removes nothing, if the view has a reader again.
 fn is_removed<T: Topic>(shared: &Arc<Shared<T>>, views: &Weak<ByTopic<T>>) -> bool {
     let Some(views) = views.upgrade() else { return shared.usage.idle_since().is_some() };
     let mut views = views.lock();
-    // New readers come through the store, whose lock is held.
+    // This check cannot race with a new reader, who would need the store's lock to get the view.
     let is_idle = shared.usage.idle_since().is_some();
     if is_idle && views.get(shared.topic()).is_some_and(|kept| Arc::ptr_eq(kept, shared)) {
         views.remove(shared.topic());

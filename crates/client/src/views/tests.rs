@@ -1,4 +1,4 @@
-//! Views of a fake source, whose subscriptions each test plays.
+//! Tests of views against a fake source, whose subscriptions each test drives.
 mod health; // order and conditions of `ServiceHealth`
 mod store; // views by topic
 

@@ -13,7 +13,7 @@ use proconsul_stream::{Batch, Events, Message};
 use proconsul_structs::{config_entry::ConfigEntry, health::CheckServiceNode};
 use prost::Message as _;
 
-/// Change of one thing that a subscription is about.
+/// A change to one item of a subscription.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Update {
@@ -50,16 +50,16 @@ pub enum Update {
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpdateError {
-    /// The event has nothing that a subscription can be about.
+    /// The event has no payload, or one that this client does not know.
     #[error("the event has no content that is known here")]
     NoContent,
-    /// The event is of another topic than the view.
+    /// The event belongs to a different topic than the view.
     #[error("the event is of another topic")]
     OtherTopic,
     /// The content has no counterpart in Consul's structures.
     #[error(transparent)]
     Content(#[from] ConvertError),
-    /// The view has too many things.
+    /// The view would hold more items than its limit.
     #[error("there are more than {0} of them")]
     TooMany(usize),
     /// The view's filter cannot be evaluated.
@@ -67,7 +67,7 @@ pub enum UpdateError {
     Filter(#[from] EvalError),
 }
 
-/// Updates of one index.
+/// The updates that one Raft index has caused.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Updates {
     /// The index.
@@ -130,7 +130,7 @@ fn instance(health: ServiceHealthUpdate) -> Result<Update, UpdateError> {
         return Err(UpdateError::NoContent);
     };
     let (name, id) = (GoStr::from(node.node.as_str()), GoStr::from(service.id.as_str()));
-    // The node of an instance that is gone has nothing but its name.
+    // The event for a deregistered instance has only the name of its node, so it is not converted.
     let message = pbservice::CheckServiceNode { node: Some(node), service: Some(service), checks };
     let now = if gone { None } else { Some(Mirror::from_proto(message)?) };
     Ok(Update::Instance { node: name, id, now })

@@ -1,4 +1,4 @@
-//! Number of handles of a view, and the time that it stays without any.
+//! Counts the handles of a view, and decides when a view without handles expires.
 use std::{
     sync::{
         Arc,
@@ -19,7 +19,7 @@ pub(super) struct Usage {
     handles: watch::Sender<usize>,
     /// Time at which the last handle was dropped.
     idle_since: Mutex<Instant>,
-    /// The view stays for a while without handles. Otherwise it ends with the last one.
+    /// If true, the view lingers for a while after its last handle is dropped. Otherwise it stops at once.
     stays: AtomicBool,
 }
 
@@ -44,13 +44,14 @@ impl Usage {
         (*handles == 0).then(|| *self.idle_since.lock())
     }
 
-    /// Ends the view with its last handle from now on.
+    /// Stops the view from lingering, so that it ends as soon as it has no handle.
     pub(super) fn stay_no_longer(&self) {
         self.stays.store(false, Relaxed);
         self.handles.send_modify(|_| {}); // wakes whoever waits in `idle`
     }
 
-    /// Returns when there was no handle for `ttl`, or when there is none and the view does not stay.
+    /// Waits until the view has had no handle for `ttl`. For a view that does not linger, it returns as soon as there
+    /// is no handle.
     pub(super) async fn idle(&self, ttl: Duration) {
         let mut changes = self.handles.subscribe();
         loop {

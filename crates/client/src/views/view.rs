@@ -20,22 +20,22 @@ use super::{
 };
 use crate::Backoff;
 
-/// Pauses between subscriptions of a view, from the second failure in a row on; as in Consul. After the first there is none.
+/// The backoff between the subscriptions of a view. As in Consul, the first failure is retried at once.
 pub const VIEW_BACKOFF: Backoff = Backoff { first: Duration::from_millis(400), most: Duration::from_secs(60) };
-/// Length of a subscription after which its end is the first failure again.
+/// The backoff starts from the beginning again after a subscription that has lasted this long.
 pub const VIEW_RESET: Duration = Duration::from_secs(30);
-/// Time that a view of a store stays without readers; as in Consul.
+/// How long a view in [`Views`](super::Views) stays subscribed without readers. This is Consul's value.
 pub const IDLE_TTL: Duration = Duration::from_secs(20 * 60);
 
-/// Time after which a subscription that continues without events counts as accepted.
+/// A resumed subscription that has neither failed nor sent an event for this long counts as accepted.
 const RESUMED_AFTER: Duration = Duration::from_secs(1);
 
-/// Content of a view: a subscription, and the way to fold its events.
+/// Describes what a view contains: the subscription to open, and how to fold its events into a state.
 pub trait Topic: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
     /// Folds the events.
     type Fold: Fold<Event = Update, Output: Send + Sync> + Send + 'static;
 
-    /// Returns the subscription. The view sets its index.
+    /// Returns the subscription request. The view fills in the index from which to resume.
     fn request(&self) -> SubscribeRequest;
 
     /// Returns an empty state.
@@ -57,9 +57,9 @@ pub struct ViewOptions {
     pub reset: Duration,
     /// See [`IDLE_TTL`].
     pub idle_ttl: Duration,
-    /// Number of views of a store; see [`VIEWS_MAX`](super::VIEWS_MAX).
+    /// The most views that a [`Views`](super::Views) keeps; see [`VIEWS_MAX`](super::VIEWS_MAX).
     pub views_max: usize,
-    /// Source of random numbers for the jitter of pauses; tests replace it.
+    /// The source of random numbers for the jitter of the backoff. Tests can replace it.
     pub random: fn() -> u64,
 }
 
@@ -70,10 +70,12 @@ impl Default for ViewOptions {
     }
 }
 
-/// State of a topic, kept up to date by a subscription. Clones are the same view, with any number of readers.
+/// The state of a topic, kept up to date by a subscription. Clones share the view, so it can have any number of
+/// readers.
 ///
-/// The view subscribes again when its subscription ends, and then continues where it was if the server can. Readers wait while a new
-/// snapshot is read. It ends with its last clone, unless it belongs to [`Views`](super::Views).
+/// When its subscription ends, the view subscribes again, and resumes from its last index if the server allows that.
+/// Otherwise it receives a new snapshot, and readers wait until that is complete. The view stops when its last clone is
+/// dropped, unless it belongs to [`Views`](super::Views).
 pub struct View<T: Topic> {
     shared: Arc<Shared<T>>,
     _handle: Handle,
@@ -83,7 +85,7 @@ pub struct View<T: Topic> {
 pub(super) struct Shared<T: Topic> {
     topic: T,
     core: Mutex<Core<T::Fold>>,
-    /// Told of every new state, and of failures that readers should know.
+    /// Notifies readers. It is set to `None` for every new state, and to `Some` for a failure that readers should see.
     told: watch::Sender<Option<ViewError>>,
     pub(super) usage: Arc<Usage>,
 }
@@ -111,29 +113,30 @@ impl<T: Topic> View<T> {
         Self { shared: Arc::clone(shared), _handle: shared.usage.handle() }
     }
 
-    /// Content of the view.
+    /// Returns the view's topic.
     pub fn topic(&self) -> &T {
         &self.shared.topic
     }
 
-    /// The state as it is now, without waiting; `None` until the first snapshot is complete, and while a new one is read.
+    /// Returns the current state without waiting, or `None` while the first or a later snapshot is incomplete.
     pub fn now(&self) -> Option<Reading<Output<T>>> {
         self.shared.read(|_| true)
     }
 
-    /// Waits for a state with a higher index than `after`. With 0, any state will do. Dropping the future loses nothing.
+    /// Waits for a state whose index is higher than `after`. With 0, any state will do. This method is cancel-safe.
     ///
     /// As in a blocking query, the index may go backwards after a restore of the servers. A loop over this method
     /// would then miss the restored state, so follow a view with [`states`](Self::states).
     ///
     /// # Errors
-    /// A subscription failed while this waited, in a way that a further attempt is unlikely to change, or for the second time in a
-    /// row. The view goes on trying: call this again to wait longer.
+    /// The subscription failed during the wait, either with an error that a retry is unlikely to fix, or for the second
+    /// time in a row. The view keeps retrying, so you can call this again to wait longer.
     pub async fn newer_than(&self, after: u64) -> Result<Reading<Output<T>>, ViewError> {
         self.wait_for(|index| index > after).await
     }
 
-    /// Waits for a state with another index than `last`: a higher one, or a lower one after a restore of the servers.
+    /// Waits for a state whose index differs from `last`. It is higher, or lower if the servers were restored from a
+    /// backup.
     ///
     /// # Errors
     /// See [`newer_than`](Self::newer_than).
@@ -141,9 +144,11 @@ impl<T: Topic> View<T> {
         self.wait_for(|index| index != last).await
     }
 
-    /// Follows every state of the view, including a new snapshot that has the index of the previous state, as after a change of the
-    /// token's permissions. States that follow each other faster than they are read are skipped. Errors are as for
-    /// [`newer_than`](Self::newer_than), and the stream never ends.
+    /// Returns an endless stream of the view's states.
+    ///
+    /// It also yields a new snapshot that has the same index as the previous state, as happens when the token's
+    /// permissions change. States that arrive faster than they are read are skipped. The errors are the same as for
+    /// [`newer_than`](Self::newer_than).
     pub fn states(&self) -> BoxStream<'static, Result<Reading<Output<T>>, ViewError>> {
         let mut told = self.shared.told.subscribe();
         told.mark_changed();
@@ -185,7 +190,7 @@ impl<T: Topic> Shared<T> {
         &self.topic
     }
 
-    /// Returns the state if it is complete and its index fits.
+    /// Returns the state if it is complete and `fits` accepts its index.
     fn read(&self, fits: impl Fn(u64) -> bool) -> Option<Reading<Output<T>>> {
         let mut core = self.core.lock();
         if fits(core.index()) { core.newer_than(0) } else { None }
@@ -217,7 +222,8 @@ impl<T: Topic> Shared<T> {
             Err(status) => return self.ended(status),
         };
         loop {
-            // A subscription that continues at the current index sends nothing, and the readers' last item must not stay an error.
+            // A subscription that resumes at the current index sends no event. If readers last saw an error, nothing
+            // would replace it. So after `RESUMED_AFTER` without a failure, they are given the state again.
             let has_failed = index > 0 && self.told.borrow().is_some();
             let next =
                 if has_failed { timeout(RESUMED_AFTER, messages.next()).await } else { Ok(messages.next().await) };
@@ -228,7 +234,8 @@ impl<T: Topic> Shared<T> {
             let message = match next {
                 Some(Ok(message)) => message,
                 Some(Err(status)) => {
-                    // The server itself has reset the subscription, as it does at a restore.
+                    // The server has reset the subscription, as it does when it restores a backup. A lower index is
+                    // then expected, and must not be mistaken for a server that lags.
                     if status.code() == Code::Aborted {
                         *seen = 0;
                     }
@@ -248,7 +255,8 @@ impl<T: Topic> Shared<T> {
         }
     }
 
-    /// Takes the end of a subscription. After a reset or a refusal the state may be wrong, or not for this token any more.
+    /// Handles the end of a subscription. The state is discarded after a reset, when it may be wrong, and after a
+    /// rejection, when the token may no longer be allowed to see it.
     fn ended(&self, status: Status) -> ViewError {
         if status.code() == Code::Aborted || is_refusal(&status) {
             self.core.lock().discard();

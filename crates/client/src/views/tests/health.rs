@@ -77,7 +77,7 @@ fn viewed(topic: &ServiceHealth, instances: &[CheckServiceNode]) -> Vec<CheckSer
     view.newer_than(0).expect("it is complete").value.to_vec()
 }
 
-/// An instance as it comes out of a message, which does not tell nil from empty.
+/// Returns an instance after a round trip through protobuf, which does not distinguish nil from empty.
 fn through_message(one: &CheckServiceNode) -> CheckServiceNode {
     let message: pbservice::CheckServiceNode = one.to_proto().expect("it is plain text");
     Mirror::from_proto(message).expect("it was converted above")
@@ -138,7 +138,7 @@ fn conditions_are_those_of_the_query() {
     check(ServiceHealth { filter: "Service.ID == x and Checks.Status == passing".into(), ..web() }, &["c-0/x"]);
     let node_meta = BTreeMap::from([("zone".into(), "b".into())]);
     check(ServiceHealth { node_meta, ..web() }, &["a/web", "a/WEB-10", "a/web-2", "a-1/Web"]);
-    // The last one takes the place of one that is left out.
+    // As on the server, an instance that is removed is replaced by the last instance.
     let healthy = ["a/web", "a/WEB-10", "c-0/x", "a-1/Web", "b/web"];
     check(ServiceHealth { health: HealthFilterType::EXCLUDE_CRITICAL, ..web() }, &healthy);
 }
