@@ -1,7 +1,7 @@
 //! `Debug` form of a secret.
 use std::fmt;
 
-/// Stands for the value of a field that must never be printed.
+/// A placeholder that `Debug` prints instead of a secret field's value.
 pub(crate) struct Hidden;
 
 impl fmt::Debug for Hidden {

@@ -18,5 +18,6 @@ pub use {bytes, prost, prost_types};
 /// The metadata key of a call's ACL token.
 pub const TOKEN_KEY: &str = "x-consul-token";
 
-/// An encoded `google.protobuf.FileDescriptorSet` of every file of this crate and all that they import, with comments.
+/// An encoded `google.protobuf.FileDescriptorSet` with this crate's `.proto` files and their imports, including their
+/// comments.
 pub const FDS: &[u8] = include_bytes!("generated/descriptor.bin");

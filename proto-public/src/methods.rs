@@ -1,7 +1,11 @@
-//! A row of the method table for every gRPC method of this crate, and a type per method that ties the row to its messages.
+//! The method table for this crate's gRPC methods.
 //!
-//! Names, streaming and the rate limiter's class are generated from the descriptors. `DUTIES` has the other facts.
-//! `cargo xtask codegen` reports a method that lacks one of them, and gives it no row.
+//! Each method has a row, which describes it, and a marker type, which ties that row to the method's request and
+//! response types.
+//!
+//! A row's names, streaming flags and rate-limit class are generated from the descriptors. The remaining facts are
+//! written by hand in `DUTIES`. If a method lacks any of these, `cargo xtask codegen` reports it and generates no row
+//! for it.
 
 pub use proconsul_types::{AnsweredBy, Category, GrpcListener, GrpcMethod, GrpcRow, MethodRow, Operation};
 use proconsul_types::{
@@ -11,7 +15,8 @@ use proconsul_types::{
 
 include!("generated/methods.rs");
 
-/// Listeners, responsible server and ACL checks of each method. Source: Consul 1.21.4.
+/// For each method: the listeners that serve it, the server that must handle it, and its ACL checks. Source: Consul
+/// 1.21.4.
 const DUTIES: &[GrpcDuty] = &[
     GrpcDuty::new("hashicorp.consul.acl.ACLService.Login", &[Internal, External]).leader(Operation::Write).acl(&[]),
     GrpcDuty::new("hashicorp.consul.acl.ACLService.Logout", &[Internal, External]).leader(Operation::Write).acl(&[]),
@@ -41,7 +46,7 @@ const DUTIES: &[GrpcDuty] = &[
         .acl(&["RequireAnyValidACLToken"]),
 ];
 
-/// The row of the method with this path (`/package.Service/Method`), if it is one of this crate's.
+/// Returns the row of the method with this path (`/package.Service/Method`), if this crate defines it.
 pub fn find(path: &str) -> Option<&'static GrpcRow> {
     METHODS.binary_search_by(|row| row.path.cmp(path)).ok().map(|at| &METHODS[at])
 }

@@ -21,7 +21,7 @@ use crate::TOKEN_KEY;
 pub struct Token(AsciiMetadataValue);
 
 impl Token {
-    /// Takes a token's secret ID. An empty secret is the anonymous token.
+    /// Creates the interceptor from a token's secret ID. An empty secret selects the anonymous token.
     ///
     /// # Errors
     /// The secret has a control character, such as the newline at the end of a token file.

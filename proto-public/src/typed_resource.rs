@@ -1,4 +1,4 @@
-//! Types, IDs and resources, made from the message that is a resource's data.
+//! Constructors that derive a resource's type and ID from the Rust type of its data.
 use prost::Name;
 use prost_types::Any;
 

@@ -10,6 +10,6 @@ use hidden::Hidden;
 pub use tonic;
 pub use {bytes, prost, prost_types};
 
-/// An encoded `google.protobuf.FileDescriptorSet` of every file of this crate, every public one and all that they import, with
-/// comments.
+/// An encoded `google.protobuf.FileDescriptorSet` with the private and public `.proto` files and their imports,
+/// including their comments.
 pub const FDS: &[u8] = include_bytes!("generated/descriptor.bin");

@@ -1,8 +1,11 @@
-//! A row of the method table for every gRPC method of Consul, and a type per method that ties the row to its messages.
+//! The method table for all of Consul's gRPC methods.
 //!
-//! [`METHODS`] has the rows of this crate; [`all`] and [`find`] include the public ones. Names, streaming and the rate limiter's
-//! class are generated from the descriptors. `DUTIES` has the other facts.
-//! `cargo xtask codegen` reports a method that lacks one of them, and gives it no row.
+//! Each method has a row, which describes it, and a marker type, which ties that row to the method's request and
+//! response types.
+//!
+//! [`METHODS`] has the rows of this crate; [`all`] and [`find`] include the public methods too. A row's names,
+//! streaming flags and rate-limit class are generated from the descriptors. The remaining facts are written by hand in
+//! `DUTIES`. If a method lacks any of these, `cargo xtask codegen` reports it and generates no row for it.
 
 use proconsul_proto_public::methods as public;
 pub use proconsul_types::{AnsweredBy, Category, GrpcListener, GrpcMethod, GrpcRow, MethodRow, Operation};
@@ -16,7 +19,8 @@ include!("generated/methods.rs");
 /// Number of gRPC methods in Consul, public ones included.
 pub const METHOD_COUNT_ALL: usize = public::METHOD_COUNT + METHOD_COUNT;
 
-/// Listeners, responsible server and ACL checks of each method. Source: Consul 1.21.4.
+/// For each method: the listeners that serve it, the server that must handle it, and its ACL checks. Source: Consul
+/// 1.21.4.
 const DUTIES: &[GrpcDuty] = &[
     GrpcDuty::new("hashicorp.consul.internal.configentry.ConfigEntryService.GetResolvedExportedServices", &[Internal])
         .leader(Operation::Read)
@@ -69,13 +73,13 @@ const DUTIES: &[GrpcDuty] = &[
     GrpcDuty::new("subscribe.StateChangeSubscription.Subscribe", &[Internal]).datacenter().acl(&["filterACL"]),
 ];
 
-/// The row of every gRPC method, the public ones first. A row's place here is its index among gRPC methods.
+/// Returns the rows of all gRPC methods, the public ones first. A row's position in this order is the method's index.
 pub fn all() -> impl ExactSizeIterator<Item = &'static GrpcRow> + Clone {
     (0..METHOD_COUNT_ALL)
         .map(|at| at.checked_sub(public::METHOD_COUNT).map_or_else(|| &public::METHODS[at], |own| &METHODS[own]))
 }
 
-/// The row of the method with this path (`/package.Service/Method`), of either crate.
+/// Returns the row of the public or private method with this path (`/package.Service/Method`).
 pub fn find(path: &str) -> Option<&'static GrpcRow> {
     let own = METHODS.binary_search_by(|row| row.path.cmp(path)).ok().map(|at| &METHODS[at]);
     own.or_else(|| public::find(path))
