@@ -1,13 +1,15 @@
-//! Received data of one stream, until it is read.
+//! A buffer for the data that one stream has received and that has not been read yet.
 use std::{collections::VecDeque, mem::take};
 
 use bytes::Bytes;
 
-/// Length from which a chunk takes no more data.
+/// A chunk that has reached this length takes no more data.
 const FULL_BYTES: usize = 8 * 1024;
 
-/// A queue of bytes. Small frames share a chunk, so a peer cannot order an allocation for each byte. Large frames get a chunk each, so
-/// they are not copied again as the queue grows.
+/// A queue of received bytes, stored in chunks.
+///
+/// Small frames are appended to a common chunk, so a peer cannot force an allocation for each byte. Large frames get a
+/// chunk each, so they are not copied again as the queue grows.
 #[derive(Debug, Default)]
 pub struct Chunks {
     full: VecDeque<Bytes>,
@@ -25,11 +27,11 @@ impl Chunks {
     /// Appends `bytes`. A large frame that lies within `buffer` shares that buffer, and any other is copied.
     #[inline]
     pub fn push_shared(&mut self, bytes: &[u8], buffer: Option<&Bytes>) {
-        // A frame that spans two reads has been put together elsewhere.
+        // `bytes` may lie outside `buffer`: a frame that spans two reads was reassembled in another buffer.
         let buffer = buffer.filter(|buffer| bytes.len() >= FULL_BYTES && is_within(bytes, buffer));
         let ends_chunk = self.last.len() >= FULL_BYTES || buffer.is_some() && !self.last.is_empty();
         if ends_chunk && !bytes.is_empty() {
-            // Spare capacity would be memory beyond the stream's window.
+            // Drop the chunk's spare capacity, which would be memory that the stream's window does not account for.
             self.full.push_back(take(&mut self.last).into_boxed_slice().into());
         }
         match buffer {

@@ -1,6 +1,6 @@
 //! The client's side of one connection as a pure core: bytes go in, and bytes and wakers come out.
 //!
-//! A hostile server can order no more than this:
+//! Whatever a hostile server sends, the client's resources are limited as follows:
 //!
 //! | resource | limit |
 //! |---|---|
@@ -9,12 +9,12 @@
 //! | a head or trailers | [`Config::header_bytes_max`]; beyond [`HEADER_EXCESS_BYTES_MAX`] more, the connection closes |
 //! | unwritten acknowledgements and window updates | [`REPLY_BYTES_MAX`] |
 //! | unwritten requests | [`BACKLOG_BYTES_STOP_DATA`] and [`BACKLOG_BYTES_STOP_OPENING`] |
-//! | held resets | one for each stream that the server allows |
-//! | work without a pause | [`WORK_BYTES_PER_RECEIVE`] |
-//! | streams | none, because push is off |
+//! | resets that are held back | one for each stream that the server allows |
+//! | work in one call of `receive` | [`WORK_BYTES_PER_RECEIVE`] |
+//! | streams that the server opens | none, because push is off |
 mod error; // why a stream has failed
 mod receive; // frames of the server
-mod resets; // cancellations, at a pace that servers bear
+mod resets; // paces `RST_STREAM` frames, so that servers tolerate them
 mod response; // responses, as callers read them
 mod send; // requests
 mod windows; // the sizes of the receive windows
@@ -37,27 +37,34 @@ use crate::{
     hpack,
 };
 
-/// Unwritten output from which on data waits in its stream, except for the beginning of a request. A smaller
-/// [batch](Session::set_batch_bytes) lowers it.
+/// Request data stays in its stream while this many bytes of output are unwritten.
+///
+/// The first frame of a request is exempt. A smaller [batch](Session::set_batch_bytes) lowers this limit.
 pub const BACKLOG_BYTES_STOP_DATA: usize = 128 * 1024;
-/// Unwritten output from which on new streams wait.
+/// No new stream is started while this many bytes of output are unwritten.
 pub const BACKLOG_BYTES_STOP_OPENING: usize = 512 * 1024;
-/// Unwritten frames that the server's own frames have caused. A server that orders more without reading loses its connection.
+/// The most unwritten bytes of acknowledgements and window updates.
+///
+/// The client closes the connection if a server provokes more of them without reading.
 pub const REPLY_BYTES_MAX: usize = 1024 * 1024;
-/// Bytes by which a header block may exceed its limit, encoded or decoded, and fail only its own stream.
+/// A header block that exceeds its limit by at most this many bytes, encoded or decoded, fails only its own stream. A
+/// larger one closes the connection.
 pub const HEADER_EXCESS_BYTES_MAX: usize = 1024 * 1024;
-/// Decoded header bytes, or the like in other work, after which [`Session::receive`] returns. HPACK expands one byte to 4 KiB.
+/// [`Session::receive`] returns after decoding this many header bytes, or after an equivalent amount of other work.
+///
+/// The size of the input does not limit the work, because HPACK can expand one byte to 4 KiB.
 pub const WORK_BYTES_PER_RECEIVE: usize = 512 * 1024;
 
-/// Streams for which a connection without calls keeps room.
+/// An idle connection frees its tables of streams if they have grown beyond this capacity.
 const IDLE_CAPACITY: usize = 128;
 
-/// What a client announces, in bytes. Each value must be in HTTP/2's range.
+/// The settings that a client announces, in bytes. Each value must be within the range that HTTP/2 allows.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     /// The initial receive window of each stream.
     pub stream_window: u32,
-    /// Limits the unread data of all streams together. The largest value is no limit, so that an unread stream stops no other.
+    /// The limit on the unread data of all streams together. The largest value means no limit, so that a stream that is
+    /// not read cannot block the others.
     pub connection_window: u32,
     /// The longest payload of a frame that the server may send.
     pub frame_bytes_max: u32,
@@ -66,7 +73,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns how many of these bytes occupy the connection's window until they are read.
+    /// Returns how many of `bytes` count against the connection's window until they are read: all of them, or none if
+    /// that window has no limit.
     fn shared_part(&self, bytes: usize) -> u32 {
         if self.connection_window < U31_MAX { bytes as u32 } else { 0 }
     }
@@ -74,14 +82,18 @@ impl Config {
 
 /// The client's side of one HTTP/2 connection.
 ///
-/// A driver passes the server's bytes to [`receive`](Self::receive), writes [`take_output`](Self::take_output), and wakes
-/// [`woken`](Self::woken). Callers [`open`](Self::open) streams. A stream has a reader and a writer, and is cancelled and forgotten when
-/// both are released. Its headers wait until the driver takes them, so a stream that is cancelled before that never leaves.
+/// A driver passes the server's bytes to [`receive`](Self::receive), writes the bytes from
+/// [`take_output`](Self::take_output), and wakes the wakers in [`woken`](Self::woken).
+///
+/// Callers [`open`](Self::open) streams. Each stream has a reader for the response and a writer for the request. When
+/// both are released, the stream is cancelled and removed. Its headers stay queued until the driver takes the output,
+/// so a stream that is cancelled before that is never sent.
 #[derive(Debug)]
 pub struct Session {
     config: Config,
     output: Output,
-    /// The stream of the latest `DATA` frame in the output, and that frame's position.
+    /// The stream and the position of the latest `DATA` frame in the output. If the request ends there, `END_STREAM` is
+    /// set on that frame, which saves an empty frame.
     last_data: Option<(u32, usize)>,
     /// See [`REPLY_BYTES_MAX`].
     reply_bytes: usize,
@@ -92,9 +104,9 @@ pub struct Session {
     decoder: hpack::Decoder,
     encoder_table: hpack::EncoderTable,
     streams: HashMap<u32, Box<Stream>>,
-    /// Streams whose headers wait, oldest first.
+    /// The streams whose headers have not been sent, oldest first.
     queued: VecDeque<u32>,
-    /// Streams with [`Stream::pools_turns`], oldest first. Some may have sent everything, or closed, since.
+    /// The streams that have [`Stream::pools_turns`] set, oldest first. Some of them may have finished or closed since.
     pooled: VecDeque<u32>,
     next_stream: u32,
     /// Highest stream whose headers the driver has taken. The server cannot know of a later stream.
@@ -127,9 +139,10 @@ struct Stream {
     unsent: Bytes,
     request: Sending,
     request_trailers: Option<Box<HeaderMap>>,
-    /// The request is complete and of medium size, so its turns go to the oldest such request.
+    /// True if the writer has finished and the unsent data is of medium size. Such a stream gives its sending turns to
+    /// the oldest stream of this kind; see the module `send`.
     pools_turns: bool,
-    /// The server has reopened the stream's window.
+    /// True once the server has sent a window update for the stream, which shows that it is reading the request.
     is_being_read: bool,
     receive_window: ReceiveWindow,
     response: Receiving,
@@ -144,7 +157,8 @@ struct Stream {
 
 #[derive(Debug, PartialEq, Eq)]
 enum State {
-    /// This header block waits for the driver, or for the server's limit of streams.
+    /// The stream's header block has not been sent. It waits for the driver, or until the server's limit on streams
+    /// allows it.
     Queued(Vec<u8>),
     Open,
     Closed,
@@ -155,7 +169,7 @@ enum State {
 enum Sending {
     FirstPiece,
     Body,
-    /// The unsent data is the last.
+    /// The writer has finished, and `unsent` holds the rest of the request.
     LastPiece,
     Complete,
 }
@@ -178,13 +192,15 @@ struct PartialBlock {
 }
 
 impl Session {
-    /// Begins a connection. The preface and the client's settings are in the output at once.
+    /// Creates a session with fixed windows, and queues the preface and the client's `SETTINGS` frame in its output.
     pub fn new(config: Config) -> Self {
         Self::with_windows(config, Windows::fixed(config))
     }
 
-    /// As [`new`](Self::new), with stream windows that follow the link and share one budget. `clock` is read only in
-    /// the handshake and during large responses.
+    /// Like [`new`](Self::new), but the stream windows grow to suit the link's bandwidth and delay, within a common
+    /// budget.
+    ///
+    /// `clock` is read only during the handshake and during large responses.
     pub fn adaptive(config: Config, clock: fn() -> Instant) -> Self {
         Self::with_windows(config, Windows::adaptive(config, clock))
     }
@@ -259,12 +275,17 @@ impl Session {
         self.refusal.as_ref()
     }
 
-    /// Returns the wakers of the callers that can go on. The user of any method removes and wakes them, after it has released its lock.
+    /// Returns the wakers of the callers that can make progress.
+    ///
+    /// Any method may add to them. Whoever has called a method must drain this list, and wake them after releasing the
+    /// session's lock.
     pub fn woken(&mut self) -> &mut Vec<Waker> {
         &mut self.woken
     }
 
-    /// Sends `SETTINGS` that change nothing, which the server has to acknowledge. Earlier settings without an acknowledgement serve too.
+    /// Checks that the server is alive by sending an empty `SETTINGS` frame, which it must acknowledge.
+    ///
+    /// If an earlier `SETTINGS` frame is still unacknowledged, that frame serves as the probe and nothing is sent.
     pub fn probe(&mut self) {
         if !self.is_probing() {
             self.unacknowledged_settings = 1;
@@ -309,12 +330,13 @@ impl Session {
 
     fn fail_streams_after(&mut self, last: u32, failure: &Failure, is_unprocessed: bool) {
         let mut ids: Vec<_> = self.streams.keys().copied().filter(|id| *id > last).collect();
-        // The map's order is random, and older calls are woken first.
+        // The map's order is random. Sort the IDs, so that older calls are woken first.
         ids.sort_unstable();
         ids.into_iter().for_each(|id| self.fail(id, failure.clone(), is_unprocessed));
     }
 
-    /// Closes a stream. What has arrived can still be read, and a complete response stays complete.
+    /// Closes a stream with a failure. Data that has already arrived can still be read, and a response that was
+    /// complete is not affected.
     fn fail(&mut self, id: u32, failure: Failure, is_unprocessed: bool) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         match stream.response {
@@ -339,7 +361,7 @@ impl Session {
         id > self.last_taken
     }
 
-    /// Cancels a stream if it [is unsent](Self::is_unsent), so that it never leaves. Returns true if so.
+    /// Cancels a stream if it [is unsent](Self::is_unsent), so that the server never sees it. Returns true if it was.
     pub fn withdraw(&mut self, id: u32) -> bool {
         let is_unsent = self.is_unsent(id);
         if is_unsent {
@@ -348,7 +370,7 @@ impl Session {
         is_unsent
     }
 
-    /// Fails a stream, and tells the server if it is open.
+    /// Fails a stream, and sends `RST_STREAM` if the stream is open.
     fn reset(&mut self, id: u32, code: ErrorCode, failure: Failure) {
         if self.streams.get(&id).is_some_and(|stream| stream.state == State::Open) {
             self.resets.put(id, code, &mut self.output.frames);
@@ -356,7 +378,8 @@ impl Session {
         self.fail(id, failure, self.is_unsent(id));
     }
 
-    /// Forgets a stream that has neither a reader nor a writer. If its response has begun, the end of its request is sent first.
+    /// Removes a stream that has neither a reader nor a writer, and resets it if it is still open. If its response has
+    /// begun and its writer has finished, it stays until the rest of the request is sent.
     fn forget_if_unused(&mut self, id: u32) {
         if self.streams.get(&id).is_none_or(|stream| stream.is_in_use()) {
             return;

@@ -7,8 +7,10 @@ use base64::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
-/// Most distinct names in a head or in trailers. A `HeaderMap` panics when it outgrows 32,768 slots, and tonic merges a message's trailers
-/// into its head. Two maps of this size stay below that, even if their names collide.
+/// The most distinct field names in a head or in trailers.
+///
+/// A `HeaderMap` panics when it outgrows 32,768 slots, and tonic merges a message's trailers into its head. Two maps of
+/// this size stay below that limit, even if hash collisions make them grow early.
 pub const NAMES_MAX: usize = 2048;
 
 const STATUS_DETAILS: &str = "grpc-status-details-bin";
@@ -19,7 +21,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// Appends a peer's field. `None`: the message has more than [`NAMES_MAX`] names.
+/// Appends a field that the peer has sent. Returns `None` if the message then has more than [`NAMES_MAX`] names.
 #[inline]
 pub fn append(fields: &mut HeaderMap, name: HeaderName, value: HeaderValue) -> Option<()> {
     fields.try_append(name, value).ok()?;
@@ -46,7 +48,9 @@ pub fn is_connection_specific(name: &[u8]) -> bool {
     matches!(name, b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding" | b"upgrade")
 }
 
-/// Returns the first value of a field, whose name is in lower case. For the few fields of a call, comparing names costs less than a hash.
+/// Returns the first value of the field `name`, which must be in lower case.
+///
+/// It searches linearly, because a call has so few fields that comparing the names is faster than hashing one.
 ///
 /// The loop is inlined, so that the comparison with a constant name needs no call.
 #[cfg_attr(not(debug_assertions), inline(always))]
@@ -59,7 +63,9 @@ pub fn find<'f>(fields: &'f HeaderMap, name: &str) -> Option<&'f HeaderValue> {
     None
 }
 
-/// Converts a field, unless it makes its message malformed. Names and values that nearly every call has need no allocation.
+/// Validates and converts a field. Returns `None` if the field makes its message malformed.
+///
+/// The names and values that nearly every call has are converted without an allocation.
 #[inline]
 pub fn parse(name: &[u8], value: &[u8]) -> Option<(HeaderName, HeaderValue)> {
     let value = parse_value(name, value)?;
@@ -78,7 +84,7 @@ pub fn parse(name: &[u8], value: &[u8]) -> Option<(HeaderName, HeaderValue)> {
     Some((name, value))
 }
 
-/// Converts the value of a field, unless it makes its message malformed.
+/// Validates and converts the value of a field. Returns `None` if the value makes its message malformed.
 #[inline]
 pub fn parse_value(name: &[u8], value: &[u8]) -> Option<HeaderValue> {
     match value {

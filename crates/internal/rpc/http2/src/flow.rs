@@ -1,4 +1,4 @@
-//! Flow control: the windows of both directions, and the turns of the streams that send.
+//! Flow control: the receive and send windows, and the round-robin queue of the streams that have data to send.
 //!
 //! Source: RFC 9113, 5.2 and 6.9.
 use std::collections::VecDeque;
@@ -25,7 +25,9 @@ impl ReceiveWindow {
         Self { available, unread: 0 }
     }
 
-    /// Reopens the window to `size`, as far as `unread_max` allows, if that at least doubles it. Small calls rarely cause an update.
+    /// Reopens the window to `size`, or as far as the limit of `unread_max` unread bytes allows.
+    ///
+    /// A `WINDOW_UPDATE` is sent only if it at least doubles the available bytes, so small calls rarely cause one.
     #[inline]
     pub fn reopen(&mut self, stream: u32, size: u32, unread_max: u32, output: &mut Vec<u8>) {
         let target = unread_max.saturating_sub(self.unread).min(size);
@@ -36,8 +38,10 @@ impl ReceiveWindow {
         }
     }
 
-    /// Reopens a stream's window to `size`, if that at least doubles it. A lower `SETTINGS_INITIAL_WINDOW_SIZE` has
-    /// `withheld` some of the available bytes from the peer. They are still accepted, because they may be under way.
+    /// Reopens a stream's window to `size`, if that at least doubles what the peer may send.
+    ///
+    /// `withheld` is the part of `available` that a lower `SETTINGS_INITIAL_WINDOW_SIZE` has taken back from the peer.
+    /// Those bytes are still accepted, because they may already be in flight.
     #[inline]
     pub fn reopen_stream(&mut self, stream: u32, size: u32, withheld: u32, output: &mut Vec<u8>) {
         let target = size.saturating_sub(self.unread);
@@ -49,17 +53,18 @@ impl ReceiveWindow {
         }
     }
 
-    /// Returns the unread bytes, and the bytes that are still accepted.
+    /// Returns the sum of the unread bytes and the bytes that are still accepted.
     #[inline]
     pub fn outstanding(&self) -> u32 {
         self.available + self.unread
     }
 }
 
-/// The window for one stream's own data.
+/// The window for the data that this side sends on one stream.
 #[derive(Debug)]
 pub struct SendWindow {
-    /// Negative after the peer has reduced its initial window.
+    /// The bytes that may be sent. This can be negative after the peer has reduced its initial window (RFC 9113,
+    /// 6.9.2).
     bytes: i64,
     sender: Sender,
 }
@@ -75,12 +80,13 @@ enum Sender {
 }
 
 impl SendWindow {
-    /// Returns true if the stream has to join the queue of senders. [`SendFlow`] never leaves it in this state.
+    /// Returns true if the stream is marked as blocked although its window has room, so it should be in the queue of
+    /// senders. [`SendFlow`] never leaves a stream in this state.
     pub fn is_blocked_with_room(&self) -> bool {
         self.sender == Sender::Blocked && self.has_room()
     }
 
-    /// Returns true if the stream may send, as far as its own window goes.
+    /// Returns true if the stream's own window allows it to send. The connection's window may still be used up.
     pub fn has_room(&self) -> bool {
         self.bytes > 0
     }
@@ -91,7 +97,7 @@ impl SendWindow {
     }
 }
 
-/// The connection's window for its own data, and the streams that wait for it.
+/// The connection's window for the data that this side sends, and the queue of streams that are waiting to send.
 #[derive(Debug)]
 pub struct SendFlow {
     window: u32,
@@ -119,7 +125,10 @@ impl SendFlow {
         self.window > 0 && !self.senders.is_empty()
     }
 
-    /// Takes up to `wanted` bytes from both windows, but no more than `turn_bytes`. A stream that gets less waits for another turn.
+    /// Takes up to `wanted` bytes from the stream's and the connection's window, but no more than `turn_bytes`, and
+    /// returns their number.
+    ///
+    /// A stream that gets less than it wanted is queued for another turn, as soon as its own window has room.
     #[inline]
     pub fn grant(&mut self, id: u32, stream: &mut SendWindow, wanted: usize, turn_bytes: usize) -> usize {
         let count = wanted.min(turn_bytes).min(stream.bytes.clamp(0, self.window.into()) as usize);
@@ -154,7 +163,8 @@ impl SendFlow {
         Ok(())
     }
 
-    /// Changes the windows of all streams by the difference to the previous initial size. Returns false if there is no difference.
+    /// Applies a new `SETTINGS_INITIAL_WINDOW_SIZE`, by adjusting the window of every stream by the difference to the
+    /// previous value. Returns false if the value is unchanged.
     pub fn set_initial_window<'s>(
         &mut self,
         bytes: u32,
@@ -173,7 +183,7 @@ impl SendFlow {
             }
             self.unblock(id, stream);
         }
-        // The streams come in any order, and older streams go first.
+        // The streams were visited in an arbitrary order. Sort the newly queued ones, so that older streams send first.
         self.senders.make_contiguous()[queued..].sort_unstable();
         Ok(true)
     }
@@ -187,7 +197,10 @@ impl SendFlow {
     }
 }
 
-/// Removes the closed streams from a queue once they are most of it. A queue skips them when their turn comes, but it may stand still.
+/// Removes the IDs of closed streams from a queue, once they make up most of it.
+///
+/// A closed stream is normally skipped when it reaches the front. But a queue may be stalled, and would then grow
+/// without a limit.
 pub fn purge<S>(queue: &mut VecDeque<u32>, streams: &foldhash::HashMap<u32, S>) {
     if queue.len() > 2 * streams.len() + 64 {
         queue.retain(|id| streams.contains_key(id));

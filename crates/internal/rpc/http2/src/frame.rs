@@ -9,7 +9,8 @@ pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub const HEADER_BYTES: usize = 9;
 /// Position of the flags in a frame's header.
 pub(crate) const FLAGS_OFFSET: usize = 4;
-/// Longest payload of a frame that is sent: the protocol's initial value, which every peer accepts.
+/// The longest frame payload that this side sends. It is the initial value of `SETTINGS_MAX_FRAME_SIZE`, which every
+/// peer accepts.
 pub const PAYLOAD_BYTES_MAX: usize = 16 * 1024;
 /// Largest stream identifier, window and window increment.
 pub const U31_MAX: u32 = (1 << 31) - 1;
@@ -66,10 +67,13 @@ pub mod setting {
     pub const MAX_FRAME_SIZE: u16 = 5;
     /// Largest decoded header list that the sender accepts, with 32 bytes of overhead for each field.
     pub const MAX_HEADER_LIST_SIZE: u16 = 6;
-    /// A private setting, which other peers ignore. With [`MARKS_REFUSALS_ON`], the server promises that only its own dispatch can mark a
-    /// call as not run.
+    /// A setting private to proconsul, which other peers ignore.
+    ///
+    /// With the value [`MARKS_REFUSALS_ON`], the server promises that the metadata `proconsul-not-run` comes only from
+    /// the server itself, and never from a handler. The client can then trust that such a call has not run.
     pub const MARKS_REFUSALS: u16 = 0xf0c5;
-    /// Another use of the same identifier is unlikely to have this value.
+    /// The value that turns [`MARKS_REFUSALS`] on. It is distinctive, in case another implementation uses the same
+    /// identifier.
     pub const MARKS_REFUSALS_ON: u32 = u32::from_be_bytes(*b"mark");
 }
 
@@ -214,7 +218,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// Splits the peer's bytes into frames. Only a frame that a read has cut is copied.
+/// Splits the peer's bytes into frames. Only a frame that spans two reads is copied.
 #[derive(Debug, Default)]
 pub struct Reader {
     /// Beginning of a frame whose rest is still to come.
@@ -222,7 +226,8 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Takes some of `bytes`, and calls `handle` if they complete a frame.
+    /// Consumes bytes from the front of `bytes`, up to the end of one frame, and calls `handle` if that frame is then
+    /// complete.
     pub fn next(
         &mut self,
         bytes: &mut &[u8],
@@ -374,6 +379,7 @@ pub fn put_go_away(output: &mut Vec<u8>, last_stream: u32, code: ErrorCode, debu
 /// Appends the header block that `encode` writes, as a `HEADERS` frame and as many `CONTINUATION` frames as it needs.
 pub fn put_block(output: &mut Vec<u8>, stream: u32, ends_stream: bool, encode: impl FnOnce(&mut Vec<u8>)) {
     let start = output.len();
+    // The block's length is not known yet. Encode it in place after a placeholder, and fill in the header afterwards.
     output.extend_from_slice(&[0; HEADER_BYTES]);
     encode(output);
     let first_bytes = (output.len() - start - HEADER_BYTES).min(PAYLOAD_BYTES_MAX);

@@ -1,7 +1,7 @@
 //! The parts of HTTP/2 that the gRPC server and client share, and the client's pure core. This crate is internal.
 //!
-//! Start at [`client::Session`]. The server's session is in `proconsul-grpc-server`. Not here: clocks, tasks and gRPC.
-//! Source: RFC 9113 and RFC 7541.
+//! Start at [`client::Session`]. The server's session is in `proconsul-grpc-server`. The sessions know nothing of
+//! clocks, tasks or gRPC. They implement RFC 9113 (HTTP/2) and RFC 7541 (HPACK).
 mod chunks; // received data, until it is read
 pub mod client; // streams of a client's connection
 pub mod fields; // validation of header fields

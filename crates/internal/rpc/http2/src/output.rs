@@ -5,7 +5,7 @@ use bytes::{Buf, Bytes};
 
 use crate::frame::{self, kind};
 
-/// Length from which a payload is not copied.
+/// A payload of at least this length is referenced instead of copied.
 const SHARED_BYTES_MIN: usize = 4 * 1024;
 
 /// Bytes for the peer. Large payloads stay in their sender's memory, and a vectored write gathers them.
@@ -13,7 +13,7 @@ const SHARED_BYTES_MIN: usize = 4 * 1024;
 pub struct Output {
     /// Everything but the large payloads. Callers append whole frames.
     pub frames: Vec<u8>,
-    /// Large payloads, each with the position in `frames` before which it belongs.
+    /// The large payloads, each with the offset in `frames` at which it is inserted when the output is written.
     shared: Vec<(usize, Bytes)>,
     shared_bytes: usize,
 }
@@ -44,7 +44,7 @@ impl Output {
         }
     }
 
-    /// Returns true if `frames` has all bytes.
+    /// Returns true if there are no separate payloads, so that `frames` holds all of the output.
     #[inline]
     pub fn is_contiguous(&self) -> bool {
         self.shared.is_empty()
@@ -79,7 +79,8 @@ impl Output {
 
     /// Removes the first `count` bytes, which have been written.
     pub fn advance(&mut self, mut count: usize) {
-        // What a payload takes of the count is subtracted, so the rest is always a position in `frames`.
+        // First remove the written parts of the payloads, and subtract them from `count`. What remains of `count` is
+        // the number of bytes written from `frames`.
         self.shared.retain_mut(|(position, payload)| {
             let written = count.saturating_sub(*position).min(payload.len());
             payload.advance(written);

@@ -1,4 +1,4 @@
-//! Reads and writes of a connection's byte stream. The feature `tokio`.
+//! Reads from and writes to a connection's byte stream. This module needs the feature `tokio`.
 mod reader; // reads into buffers that bodies can share
 
 use std::{
@@ -19,7 +19,8 @@ use crate::Output;
 pub const READ_BYTES: usize = 128 * 1024;
 /// Slices of one vectored write at most.
 const SLICES_MAX: usize = 64;
-/// Bytes that are gathered for one write to a stream without vectored writes. A TLS stream takes as many at once.
+/// If a stream does not support vectored writes, up to this many bytes are copied together for one write. A TLS stream
+/// accepts about this much at once.
 const GATHERED_BYTES_MAX: usize = 65 * 1024;
 
 thread_local! {
@@ -43,13 +44,14 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Returns the size of the next batch of data, which follows the writes so far.
+    /// Returns the recommended size of the next batch of output, which adapts to how the earlier writes went.
     #[inline]
     pub fn batch(&self) -> &BatchSize {
         &self.batch
     }
 
-    /// Writes and flushes all of `output`, also if the task has used up its budget with the runtime.
+    /// Writes and flushes all of `output`. It ignores tokio's cooperative budget, so `Pending` always means that the
+    /// byte stream is full.
     pub fn poll_write<IO: AsyncWrite + Unpin + ?Sized>(
         &mut self,
         io: &mut IO,

@@ -6,7 +6,8 @@ use std::{fmt, sync::Arc};
 pub struct StreamError {
     /// The cause.
     pub failure: Failure,
-    /// The request has not left, or the server has said that it has not processed it (RFC 9113, 8.7).
+    /// True if a retry is safe: the request was never sent, or the server has said that it did not process it (RFC
+    /// 9113, 8.7).
     pub is_unprocessed: bool,
 }
 
@@ -15,7 +16,7 @@ pub struct StreamError {
 pub enum Failure {
     /// The server has reset the stream with this code.
     Reset(u32),
-    /// The server's `GOAWAY` excludes the stream.
+    /// The server has sent a `GOAWAY`, and will not handle this stream.
     GoAway(Arc<GoAway>),
     /// The byte stream has ended, or has failed with `cause`.
     Disconnected {
@@ -32,14 +33,14 @@ pub enum Failure {
     HeadersTooLarge(u32),
     /// The keepalive has timed out.
     Silent,
-    /// The writer has gone before the request's end.
+    /// The client has cancelled the stream, for example by dropping its writer before the end of the request.
     Cancelled,
-    /// The client closes the connection, or has used up its stream identifiers.
+    /// The client is closing the connection, or has used up its stream identifiers.
     Retired,
 }
 
 impl Failure {
-    /// Returns false if the connection's other streams go on.
+    /// Returns true if the failure concerns the whole connection, and false if it concerns only one stream.
     pub fn is_of_connection(&self) -> bool {
         !matches!(self, Self::Reset(_) | Self::Malformed(_) | Self::HeadersTooLarge(_) | Self::Cancelled)
     }
@@ -49,7 +50,7 @@ impl Failure {
 #[derive(Debug, PartialEq, Eq)]
 pub struct GoAway {
     pub(super) code: u32,
-    /// The beginning of the debug data, with escapes.
+    /// The beginning of the frame's debug data, with unprintable bytes escaped.
     pub(super) debug: String,
 }
 
@@ -97,7 +98,7 @@ impl fmt::Display for GoAway {
     }
 }
 
-/// Source: RFC 9113, 7.
+/// Returns the name of an error code (RFC 9113, 7).
 fn code_name(code: u32) -> &'static str {
     const NAMES: [&str; 14] = [
         "NO_ERROR",

@@ -19,17 +19,22 @@ use crate::{
 
 /// Bytes of a `GOAWAY`'s debug data that an error repeats.
 const DEBUG_BYTES_MAX: usize = 256;
-/// Work that a frame counts for each stream, if it visits all of them.
+/// A frame that makes the client visit every stream counts as this much work for each stream, towards
+/// [`WORK_BYTES_PER_RECEIVE`].
 const WORK_BYTES_PER_STREAM: usize = 16;
 
 impl Session {
-    /// Handles bytes of the server, which may end anywhere, and returns how many it has taken. That is fewer than all only after much
-    /// work; the caller lets others run, and passes the rest again. A connection error [closes](Self::is_closed) the session.
+    /// Processes bytes from the server, and returns how many of them it has consumed. The bytes need not end at a frame
+    /// boundary.
+    ///
+    /// It consumes fewer than all only after [`WORK_BYTES_PER_RECEIVE`] of work. The caller should then yield, and pass
+    /// the rest again. A connection error [closes](Self::is_closed) the session.
     pub fn receive(&mut self, bytes: &[u8]) -> usize {
         self.receive_from(bytes, None)
     }
 
-    /// As [`receive`](Self::receive). Responses may share the `buffer` in which the bytes lie.
+    /// Like [`receive`](Self::receive), but responses may refer to `buffer`, which holds `bytes`, instead of copying
+    /// from it.
     pub fn receive_from(&mut self, bytes: &[u8], buffer: Option<&Bytes>) -> usize {
         let mut reader = take(&mut self.reader);
         let mut rest = bytes;
@@ -79,7 +84,7 @@ impl Session {
             }
             Frame::Continuation { .. } => return Err(Violation::protocol("CONTINUATION follows no HEADERS")),
             Frame::Data { stream, bytes, flow_bytes, ends_stream } => {
-                // The frame counts for the connection's window whatever becomes of its stream.
+                // The frame counts against the connection's window even if its stream is closed (RFC 9113, 6.9).
                 let available = self.receive_window.available.checked_sub(flow_bytes);
                 self.receive_window.available = available.ok_or(Violation::WINDOW_EXCEEDED)?;
                 self.data(stream, bytes, buffer, flow_bytes, ends_stream);
@@ -128,8 +133,11 @@ impl Session {
         let debug = debug[..debug.len().min(DEBUG_BYTES_MAX)].escape_ascii().to_string();
         let failure = Failure::GoAway(Arc::clone(self.go_away.insert(Arc::new(GoAway { code, debug }))));
         self.refuse_streams(&failure);
-        // gRPC's C core closes an idle connection with `INTERNAL_ERROR`. The other errors blame this client's frames: the server may have
-        // lost count, and a request that is sent again may close the next connection too.
+        // Streams above `last_stream` are safe to retry only for these two codes. `INTERNAL_ERROR` is included because
+        // gRPC's C core closes an idle connection with it.
+        //
+        // The other codes blame this client's frames. The server may then have lost track of which streams it
+        // processed, and resending the same request may close the next connection too.
         let is_unprocessed = code == ErrorCode::NoError as u32 || code == ErrorCode::Internal as u32;
         self.fail_streams_after(last_stream, &failure, is_unprocessed);
     }
@@ -140,7 +148,7 @@ impl Session {
 
     fn continuation(&mut self, mut block: Box<PartialBlock>, frame: Frame<'_>) -> Result<(), Violation> {
         let (fragment, ends_block) = frame.continuing(block.start)?;
-        // The frames' headers count too, so that empty frames reach the limit.
+        // Count the frame headers too, so that a flood of empty `CONTINUATION` frames reaches the limit.
         block.frames += 1;
         if block.bytes.len() + fragment.len() + block.frames * HEADER_BYTES > self.block_bytes_max() {
             return Err(Violation::BLOCK_TOO_LARGE);
@@ -153,7 +161,8 @@ impl Session {
         Ok(())
     }
 
-    /// Handles a whole header block. It is decoded whatever becomes of its stream, because it changes the dynamic table.
+    /// Handles a complete header block. The block is decoded even if its stream is closed, because it changes HPACK's
+    /// dynamic table (RFC 9113, 4.3).
     fn block(&mut self, start: BlockStart, block: &[u8]) -> Result<(), Violation> {
         let block_bytes_max = self.block_bytes_max();
         let list_bytes_max = self.config.header_bytes_max;
@@ -176,7 +185,7 @@ impl Session {
         Ok(())
     }
 
-    /// Passes a head or trailers to their stream. The error is the reason of a stream error.
+    /// Delivers a response's head or trailers to their stream. An error is the reason for resetting that stream.
     fn header_list(&mut self, start: BlockStart, mut list: HeaderList) -> Result<(), &'static str> {
         fields::remove_malformed_details(&mut list.fields);
         let Some(stream) = self.streams.get_mut(&start.stream).filter(|stream| stream.state == State::Open) else {
@@ -188,6 +197,7 @@ impl Session {
                 stream.head = Some((status, list.fields));
                 stream.response = Receiving::Body;
             }
+            // An informational (1xx) response is skipped, and the final head follows (RFC 9113, 8.1).
             (Receiving::Head, Some(_)) if !start.ends_stream => return Ok(()),
             (Receiving::Head, _) => return Err("the response has no status"),
             (Receiving::Body, None) if start.ends_stream => stream.trailers = Some(list.fields),
@@ -220,7 +230,8 @@ impl Session {
             stream.response = Receiving::Complete;
             stream.close_if_complete(&mut self.open_streams);
         } else {
-            // No reader releases padding and dropped data.
+            // Padding and discarded data use up the window, but no reader will read them, so the window may have to be
+            // reopened here.
             self.windows.reopen(id, &mut stream.receive_window, &mut self.output.frames);
         }
         self.woken.extend(stream.reader.take());
@@ -236,7 +247,7 @@ struct HeaderList {
 }
 
 impl HeaderList {
-    /// `None`: the field is invalid, or out of place.
+    /// Adds a field. Returns `None` if the field is invalid or out of place.
     fn push(&mut self, name: &[u8], value: &[u8]) -> Option<()> {
         if name == b":status" && self.status.is_none() && self.fields.is_empty() {
             self.status = Some(StatusCode::from_bytes(value).ok()?);

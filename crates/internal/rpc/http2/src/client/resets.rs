@@ -1,12 +1,15 @@
-//! Resets of streams, at a pace that the server bears.
+//! Paces `RST_STREAM` frames, so that a server's defence against the rapid reset attack does not close the connection.
 //!
-//! A server on the `h2` crate, as tonic's is, closes the connection once 20 streams were reset before its application has accepted them.
-//! That happens if the server pauses while its callers give up, and it fails all other calls. So only a few resets go to streams that the
-//! server may not have accepted yet. The other resets are held until it has, which a response to the same or a later stream proves.
+//! A server built on the `h2` crate, such as tonic's, closes the connection once 20 streams have been reset before its
+//! application accepted them. That happens when the server stalls while its callers time out, and it fails all other
+//! calls too.
+//!
+//! So the client sends only a few resets for streams that the server may not have accepted yet. It holds back the
+//! others until the server has accepted their streams, which a response on the same or a later stream proves.
 use super::Session;
 use crate::frame::{self, ErrorCode, kind};
 
-/// Resets that may be under way for streams that the server is not known to have accepted.
+/// The most resets that are sent for streams that the server is not known to have accepted.
 const EARLY_RESETS_MAX: usize = 16;
 
 #[derive(Debug, Default)]
@@ -14,9 +17,9 @@ pub(super) struct Resets {
     is_paced: bool,
     /// Highest stream that the server is known to have accepted.
     accepted: u32,
-    /// Later streams whose resets were sent.
+    /// The streams above `accepted` whose resets have been sent.
     early: Vec<u32>,
-    /// Later streams whose resets wait. They still count towards the server's limit of streams.
+    /// The streams above `accepted` whose resets are held back. They still count towards the server's limit on streams.
     held: Vec<(u32, ErrorCode)>,
 }
 
@@ -38,12 +41,14 @@ impl Resets {
 }
 
 impl Session {
-    /// Holds back resets from now on if there are many. The driver then has to follow [`unaccepted`](Self::unaccepted).
+    /// Turns on the pacing of resets. The driver must then check [`unaccepted`](Self::unaccepted).
     pub fn pace_resets(&mut self) {
         self.resets.is_paced = true;
     }
 
-    /// Returns the latest stream, if resets are held. The driver finds out when the server has [accepted](Self::accepted) that stream.
+    /// Returns the ID of the latest stream that was sent, if any resets are held back.
+    ///
+    /// The driver must find out when the server has accepted that stream, and then call [`accepted`](Self::accepted).
     pub fn unaccepted(&self) -> Option<u32> {
         (self.resets.held() > 0).then_some(self.last_taken)
     }

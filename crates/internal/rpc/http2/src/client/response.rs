@@ -1,4 +1,4 @@
-//! Responses, as callers read them. Only reading reopens the server's windows.
+//! The methods with which callers read responses. The receive windows reopen only as they read.
 use std::{
     mem::take,
     task::{Context, Poll},
@@ -63,7 +63,8 @@ impl Session {
         })
     }
 
-    /// Releases a stream's reader. While its writer goes on, the response's data is dropped.
+    /// Releases a stream's reader. If the writer is still active, the stream stays open and the response's data is
+    /// discarded.
     pub fn release_reader(&mut self, id: u32) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.has_reader = false;

@@ -1,8 +1,11 @@
-//! Requests: their headers within the server's limit of streams, and their data within its windows.
+//! Sends requests: their headers within the server's limit on streams, and their data within its windows.
 //!
-//! Streams take turns of one frame. With that alone, many requests of a few frames each would all be incomplete until the last round, and
-//! would leave the caches of both processors meanwhile. So such medium requests pool their turns, and complete one after another. A round
-//! has no more frames because of that, so no other stream waits longer for its turn.
+//! Streams send round-robin, one frame in each turn. With plain round-robin, many requests of a few frames each would
+//! all stay incomplete until the last round, and their data would drop out of the CPU caches on both sides in the
+//! meantime.
+//!
+//! So such medium requests pool their turns: each gives its turn to the oldest of them, and they complete one after
+//! another. A round still has the same number of frames, so no other stream waits longer for its turn.
 use std::{
     mem::{replace, take},
     task::{Context, Poll},
@@ -23,15 +26,19 @@ use crate::{
 
 /// Room that a new request reserves in the output beside its headers, so that a small call allocates once.
 const SMALL_REQUEST_BYTES: usize = 512;
-/// Largest medium request: the customary chunk of 64 KiB with the rest of its message.
+/// The size of the largest medium request: the common chunk size of 64 KiB, plus room for the rest of its message.
 const MEDIUM_BYTES_MAX: usize = 65 * 1024;
-/// Unwritten output up to which a medium request goes whole with its headers, unless another stream waits for its turn.
+/// While less output than this is unwritten, a medium request is sent in full right after its headers, unless another
+/// stream is waiting for its turn.
 const BACKLOG_BYTES_STOP_WHOLE: usize = BACKLOG_BYTES_STOP_OPENING / 2;
 /// Size of the largest batch of output: as many full frames as one vectored write takes, with room for other frames.
 const LARGE_BATCH_BYTES: usize = 30 * PAYLOAD_BYTES_MAX;
 
 impl Session {
-    /// Opens a stream with a header block, and returns its identifier. The encoder has no state, so the block may never be sent.
+    /// Opens a stream with an encoded header block, and returns its identifier.
+    ///
+    /// The block must not depend on HPACK's dynamic table, because it is dropped unsent if the stream is cancelled
+    /// early.
     ///
     /// # Errors
     /// The connection takes no more streams, and nothing was sent.
@@ -39,8 +46,10 @@ impl Session {
         self.open_request(block, true)
     }
 
-    /// As [`open`](Self::open). A request without a body ends with its headers, or else a proxy would forward it to an
-    /// HTTP/1 server with a chunked body. Its writer sends nothing.
+    /// Like [`open`](Self::open), but the request need not have a body.
+    ///
+    /// A request without a body sets `END_STREAM` on its headers, and its writer sends nothing. Otherwise a proxy would
+    /// forward it to an HTTP/1 server with a chunked body.
     ///
     /// # Errors
     /// As [`open`](Self::open).
@@ -76,7 +85,8 @@ impl Session {
         Ok(id)
     }
 
-    /// Takes the next piece of a request once the previous piece is in the output. False: the stream has closed.
+    /// Takes the next piece of a request's body, once the previous piece is in the output. Returns false if the stream
+    /// has closed.
     pub fn poll_send(&mut self, id: u32, piece: &mut Bytes, cx: &mut Context<'_>) -> Poll<bool> {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state != State::Closed) else {
             return Poll::Ready(false);
@@ -112,7 +122,7 @@ impl Session {
         self.streams.get(&id).is_some_and(|stream| stream.is_being_read)
     }
 
-    /// Is ready when the stream has closed, so that a writer need not wait for its next piece.
+    /// Returns `Ready` when the stream has closed, so that a writer can stop waiting for more data to send.
     pub fn poll_closed(&mut self, id: u32, cx: &mut Context<'_>) -> Poll<()> {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state != State::Closed) else {
             return Poll::Ready(());
@@ -121,7 +131,8 @@ impl Session {
         Poll::Pending
     }
 
-    /// Releases a stream's writer. A request that is not complete is cancelled, so that the server cannot take a part for the whole.
+    /// Releases a stream's writer. If the request is not complete, the stream is cancelled, so that the server cannot
+    /// mistake a truncated request for a whole one.
     pub fn release_writer(&mut self, id: u32, is_complete: bool) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         stream.has_writer = false;
@@ -156,8 +167,10 @@ impl Session {
         !self.queued.is_empty()
     }
 
-    /// Sets the size of the next batches of output, up to a limit. A new call waits behind them, so they are large only
-    /// for a socket that keeps up.
+    /// Sets the size of the next batches of output, up to a fixed maximum.
+    ///
+    /// A new call has to wait until the current batch is written, so batches should be large only while the socket
+    /// keeps up.
     #[inline]
     pub fn set_batch_bytes(&mut self, bytes: usize) {
         self.batch_bytes = bytes.min(LARGE_BATCH_BYTES);
@@ -201,7 +214,7 @@ impl Session {
         self.open_streams += 1;
         self.last_taken = id;
         if self.output.frames.capacity() < fields.len() + SMALL_REQUEST_BYTES {
-            // The other queued requests are probably alike.
+            // Reserve room for the other queued requests too, which probably have a similar size.
             let expected = (fields.len() + SMALL_REQUEST_BYTES).saturating_mul(1 + self.queued.len());
             self.output.frames.reserve(expected.min(MEDIUM_BYTES_MAX));
         }
@@ -222,7 +235,8 @@ impl Session {
         }
     }
 
-    /// Lets the waiting streams send, one frame each in turn, until the output has `backlog_bytes` or the connection's window is full.
+    /// Lets the waiting streams send round-robin, until the output has `backlog_bytes` or the connection's window is
+    /// used up.
     fn give_turns(&mut self, backlog_bytes: usize) {
         while self.send_flow.has_sender()
             && self.output.len() < backlog_bytes
@@ -233,6 +247,7 @@ impl Session {
                 let lends_turn = stream.pools_turns && is_medium(&stream.unsent);
                 let sender = if lends_turn { self.oldest_pooled().unwrap_or(id) } else { id };
                 self.send_frame(sender, true);
+                // The stream has given its turn away, so this only puts it back into the queue.
                 if sender != id {
                     self.send_frame(id, false);
                 }
@@ -240,7 +255,8 @@ impl Session {
         }
     }
 
-    /// Returns the stream that gets the pooled turns. `None`: that stream cannot send now, so each keeps its own turn.
+    /// Returns the stream that gets the pooled turns. Returns `None` if that stream cannot send now, in which case each
+    /// stream uses its own turn.
     fn oldest_pooled(&mut self) -> Option<u32> {
         loop {
             let id = *self.pooled.front()?;
@@ -251,7 +267,8 @@ impl Session {
         }
     }
 
-    /// Sends one frame of a stream's data if it has its turn, and queues the stream for the rest. The end of a request needs no turn.
+    /// Sends one frame of a stream's data if `has_turn` is set, and queues the stream if data remains. The end of a
+    /// request is sent without waiting for a turn.
     fn send_frame(&mut self, id: u32, has_turn: bool) {
         let Some(stream) = self.streams.get_mut(&id).filter(|stream| stream.state == State::Open) else { return };
         let turn_bytes = if has_turn { PAYLOAD_BYTES_MAX } else { 0 };
@@ -263,7 +280,7 @@ impl Session {
         if !stream.unsent.is_empty() {
             return;
         }
-        // An empty piece still holds its buffer.
+        // An empty `Bytes` still keeps its buffer alive, so replace it.
         stream.unsent = Bytes::new();
         self.woken.extend(stream.writer.take());
         if stream.request == Sending::LastPiece {
@@ -272,6 +289,8 @@ impl Session {
                     self.encoder_table.begin_block(block);
                     hpack::put_fields(block, &trailers);
                 }),
+                // The stream's last `DATA` frame has not been taken yet, so set its flag instead of sending an empty
+                // frame.
                 (None, Some((last, position))) if last == id => {
                     self.output.frames[position + FLAGS_OFFSET] = flag::END_STREAM
                 }

@@ -31,7 +31,7 @@ fn go_away(last_stream: u8, code: u8) -> Vec<u8> {
     frame(GOAWAY, 0, 0, &[0, 0, 0, last_stream, 0, 0, 0, code, b'\n'])
 }
 
-/// Returns a head with `copies` more of a field of 4,000 bytes, which take one byte each.
+/// Returns a head that has a field of 4,000 bytes, and `copies` references to that field, which take one byte each.
 fn expanding(stream: u32, copies: usize) -> Vec<u8> {
     let mut block = b"\x88\x40\x01a".to_vec();
     hpack::put_string(&mut block, &[b'b'; 4000]);

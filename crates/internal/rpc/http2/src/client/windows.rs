@@ -1,8 +1,12 @@
-//! The sizes of a client's receive windows: fixed, or by the rule and the budget of `proconsul-flow`.
+//! The sizes of a client's receive windows. They are either fixed, or adapted to the link by `proconsul-flow`, within
+//! its budget for unread data.
 //!
-//! A stream gets its initial or remembered window from `SETTINGS_INITIAL_WINDOW_SIZE`, so a call needs no frame for it,
-//! and an idle stream takes nothing of the budget. When unread data has used the budget up, a lower setting takes the
-//! unused part of these windows back (RFC 9113, 6.9.2). The connection's window limits what is under way by then.
+//! A new stream gets its window from `SETTINGS_INITIAL_WINDOW_SIZE`, which is either the configured size or a larger
+//! size remembered from earlier responses. So a call needs no `WINDOW_UPDATE` to start, and an idle stream uses none of
+//! the budget.
+//!
+//! When unread data has used up the budget, the client lowers that setting, which takes back the unused part of every
+//! stream's window (RFC 9113, 6.9.2). The connection's window limits the data that is already in flight by then.
 use std::time::Instant;
 
 use proconsul_flow::{BUDGET_BYTES, Progress, ReceiveWindows, WINDOW_BYTES_MAX};
@@ -15,11 +19,14 @@ use crate::{
 
 /// The window that every stream keeps when the budget is used up.
 const GUARANTEED_BYTES: u32 = 256 * 1024;
-/// The connection's window. It is reopened by halves as data arrives, so an unread stream stops no other.
+/// The size of the connection's window. It is reopened whenever half of it has arrived, whether or not that data was
+/// read, so a stream that is not read cannot block the others.
 const IN_FLIGHT_BYTES_MAX: u32 = 2 * WINDOW_BYTES_MAX;
-/// Unread bytes at which windows are widened again. The gap to the budget keeps `SETTINGS` frames rare.
+/// Narrowed windows are widened again when the unread bytes fall below this. The gap between this and the budget is a
+/// hysteresis, which keeps `SETTINGS` frames rare.
 const WIDEN_AT_UNREAD_BYTES: usize = BUDGET_BYTES / 4 * 3;
-/// Bytes that are accepted beyond narrowed windows: what was under way, and what the server had queued.
+/// The most bytes that are accepted in excess of narrowed windows. It covers the data that was in flight and the data
+/// that the server had queued when the windows were narrowed.
 const OVERRUN_BYTES_MAX: u32 = 2 * IN_FLIGHT_BYTES_MAX;
 
 type Clock = fn() -> Instant;
@@ -31,7 +38,7 @@ pub(super) struct Windows {
     clock: Option<(Clock, Instant)>,
     /// The largest initial window that has been announced.
     pub(super) widest: u32,
-    /// Bytes by which the current initial window is smaller.
+    /// The bytes by which the current initial window is smaller than `widest`.
     withheld: u32,
     /// See [`OVERRUN_BYTES_MAX`].
     overrun: u32,
@@ -59,14 +66,15 @@ impl Windows {
         Self { clock: Some((clock, clock())), in_flight_max, ..Self::fixed(config) }
     }
 
-    /// Takes the time until the first `SETTINGS` are acknowledged as the round trip.
+    /// Measures the round-trip time as the time until the server acknowledges the first `SETTINGS`.
     pub(super) fn end_handshake(&mut self) {
         if let Some((clock, began)) = self.clock.filter(|_| !self.sizes.knows_round_trip()) {
             self.sizes.observe_round_trip(clock().saturating_duration_since(began));
         }
     }
 
-    /// Returns what a frame leaves of a stream's window. `None`: the server has exceeded the window.
+    /// Returns what remains of a stream's window after a frame of `flow_bytes`, or `None` if the server has exceeded
+    /// the window.
     #[inline]
     pub(super) fn accept(&mut self, window: &ReceiveWindow, flow_bytes: u32) -> Option<u32> {
         let available = window.available.checked_sub(flow_bytes)?;
@@ -77,7 +85,7 @@ impl Windows {
         (self.overrun <= OVERRUN_BYTES_MAX).then_some(available)
     }
 
-    /// Notes that a caller has `read` bytes of a stream.
+    /// Records that a caller has `read` bytes of a stream, which may grow the stream's window.
     #[inline]
     pub(super) fn measure(&mut self, stream: u32, window: &ReceiveWindow, read: u32) {
         if let (Some(bytes), Some((clock, _))) = (self.sizes.measurable(read, window.outstanding(), false), self.clock)
@@ -118,7 +126,8 @@ impl Windows {
 }
 
 impl Session {
-    /// Reopens the connection's window. A change of the initial window comes first, so that it applies to all further data.
+    /// Reopens the connection's window. Any change of the initial stream window is sent first, so that it applies to
+    /// all data that the reopened window allows.
     #[inline]
     pub(super) fn reopen_connection(&mut self) {
         let initial = self.windows.wanted_initial();

@@ -17,9 +17,10 @@ use tokio::io::{AsyncRead, ReadBuf};
 const SHARED_BYTES: usize = 256 * 1024;
 /// Most shared buffers of the process. Each is allocated when it is first needed, and is then reused.
 const SHARED_BUFFERS_MAX: usize = 32;
-/// Size from which a read shows that the peer sends bulk data.
+/// A read of at least this size is taken as a sign that the peer is sending bulk data.
 const LARGE_READ_BYTES: usize = 64 * 1024;
-/// Reads after a large one that get a shared buffer. The end of one message and the headers of the next may be small reads.
+/// How many reads after a large read use a shared buffer. It is more than one because the end of one message and the
+/// headers of the next may arrive as small reads.
 const READS_AFTER_LARGE: u8 = 4;
 
 static POOL: Mutex<Pool> = Mutex::new(Pool { spare: Vec::new(), lent: 0 });
@@ -35,7 +36,7 @@ pub struct Reader {
     shared_reads_left: u8,
 }
 
-/// The bytes of one read. There are none at the end of the stream.
+/// The bytes of one read. They are empty at the end of the stream.
 #[derive(Debug)]
 pub enum Input<'a> {
     /// Bytes in the caller's read buffer, which the next read overwrites.
