@@ -1,4 +1,4 @@
-//! Facts about a field, from its attribute and its type.
+//! Parses a field's `#[wire(...)]` attribute, and derives from its type how it is encoded.
 
 use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
@@ -16,7 +16,7 @@ pub(crate) struct FieldInfo<'a> {
     pub(crate) role: Role,
     pub(crate) omit_empty: bool,
     pub(crate) nil_when_empty: bool,
-    /// True for the string that the structure's unknown fields are attached to.
+    /// True for the carrier: the `GoStr` field to which the structure's unknown fields are attached.
     pub(crate) is_carrier: bool,
     /// The function that returns the value of the field if the input lacks it.
     pub(crate) default: Option<Path>,
@@ -32,7 +32,7 @@ pub(crate) enum Role {
     Text,
     /// Written and read by the functions of a module.
     With(Path),
-    /// Embedded: its fields stand in its place.
+    /// An embedded structure, as in Go: its fields are encoded as if they were fields of the outer structure.
     Embed,
     /// Not on the wire.
     Skip,
@@ -139,7 +139,8 @@ fn pascal_case(name: &str) -> String {
     name.trim_start_matches("r#").split('_').map(capitalised).collect()
 }
 
-/// Returns the role that follows from a type. Byte strings would look like lists to serde, and a `Cow` would be copied.
+/// Returns the role that a field's type implies. Byte strings need one because serde would encode them as lists, and
+/// `Cow<str>` because serde would copy it instead of borrowing.
 pub(crate) fn role_of(ty: &Type) -> Role {
     match ty {
         Type::Reference(reference) if is_byte_slice(&reference.elem) => Role::Bytes,

@@ -1,4 +1,5 @@
-//! Generates the code for a structure whose unknown fields are attached to one of its strings.
+//! Generates the code for a structure that has a carrier: a `GoStr` field to which its unknown fields are attached, so
+//! that they survive a round trip.
 
 use proc_macro2::{Ident, TokenStream};
 use quote::quote;
@@ -11,7 +12,7 @@ pub(crate) struct Code {
     pub(crate) items: TokenStream,
     /// Start of `serialize`.
     pub(crate) write: TokenStream,
-    /// Expression that reads from `deserializer` into `place`, which has its default value.
+    /// An expression that reads from `deserializer` into `place`, which must hold the default value.
     pub(crate) read: TokenStream,
 }
 

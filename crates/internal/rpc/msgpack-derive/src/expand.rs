@@ -55,7 +55,7 @@ pub(crate) fn generics_with(input: &DeriveInput, bound: TokenStream, de: bool) -
     generics
 }
 
-/// Returns a generic parameter as an argument.
+/// Converts a generic parameter, such as `T: Bound`, to the argument that names it, such as `T`.
 fn argument(param: &GenericParam) -> TokenStream {
     match param {
         GenericParam::Lifetime(param) => param.lifetime.to_token_stream(),
@@ -119,7 +119,8 @@ impl Structure<'_> {
         self.fields.iter().filter(|field| !matches!(field.role, Role::Skip | Role::Rest))
     }
 
-    /// Splits the fields into runs of own fields, each followed by an embedded one, if any.
+    /// Splits the fields into runs. A run is a sequence of the structure's own fields, followed by at most one embedded
+    /// structure.
     fn runs(&self) -> Vec<(Vec<&FieldInfo<'_>>, Option<&FieldInfo<'_>>)> {
         let mut runs = vec![(Vec::new(), None)];
         for field in self.wired() {
@@ -151,7 +152,8 @@ impl Structure<'_> {
         let (ser, _, _) = ser.split_for_impl();
         let (de, _, _) = de.split_for_impl();
         let keys = self.keys();
-        // The length of an array cannot depend on a generic parameter.
+        // `NAMES` is overridden with an array of the exact length only if the type is not generic, because an array's
+        // length cannot depend on a generic parameter.
         let names = types.to_token_stream().is_empty().then(|| {
             let keys = quote!(<#name as __p::Fields>::KEYS);
             quote!(const NAMES: &'static [&'static str] = &#keys.exact::<{ #keys.len() }>();)
@@ -329,7 +331,8 @@ impl Structure<'_> {
             .collect()
     }
 
-    /// Looks up a key: own fields first, by length and then by bytes, then the embedded structures.
+    /// Generates the body of `field_number`, which maps a key to the number of its field. It matches the structure's
+    /// own keys first, by length and then by bytes, and then asks the embedded structures.
     fn field_number(&self) -> TokenStream {
         let mut by_len: BTreeMap<usize, Vec<TokenStream>> = BTreeMap::new();
         let mut embedded = Vec::new();
@@ -378,7 +381,9 @@ impl Structure<'_> {
         quote!(#own #(#rest)*)
     }
 
-    /// Finds the field with a number, through runs of own fields and embedded structures.
+    /// Generates code that dispatches on a field's `number`. Fields are numbered in the order of their declaration,
+    /// with the fields of an embedded structure in its place. `own` and `embedded` generate the code for each kind of
+    /// field, and `otherwise` is the result for a number that is out of range.
     fn by_number(
         &self,
         own: impl Fn(&FieldInfo<'_>) -> TokenStream,
@@ -415,7 +420,7 @@ impl Structure<'_> {
         quote!(#out #otherwise)
     }
 
-    /// Writes all fields in sorted order.
+    /// Generates code that writes all fields, sorted by key.
     fn write_all(&self) -> TokenStream {
         if self.has_embedded() {
             return quote!(__p::write_sorted(self, out)?;);
@@ -424,13 +429,13 @@ impl Structure<'_> {
         sorted.sort_by(|a, b| a.key.as_bytes().cmp(b.key.as_bytes()));
         let writes = sorted.into_iter().map(|field| self.write(field));
         quote! {
-            // Two fields with the same key do not compile.
+            // Evaluating `ORDER` makes two fields with the same key a compile error.
             const { let _ = <Self as __p::Fields>::ORDER; }
             #(#writes?;)*
         }
     }
 
-    /// Writes one own field, as an expression of type `Result<(), Error>`.
+    /// Generates an expression of type `Result<(), Error>` that writes one field that is not embedded.
     fn write(&self, field: &FieldInfo<'_>) -> TokenStream {
         let FieldInfo { name, ty, key, .. } = field;
         let value = match &field.role {
@@ -477,7 +482,7 @@ impl Structure<'_> {
         write
     }
 
-    /// Reads one own field, as an expression of type `Result<bool, Error>`.
+    /// Generates an expression of type `Result<bool, Error>` that reads one field that is not embedded.
     fn read(&self, field: &FieldInfo<'_>) -> TokenStream {
         let FieldInfo { name, ty, .. } = field;
         let (prelude, wrapper) = match &field.role {
@@ -523,7 +528,8 @@ impl Structure<'_> {
         }}
     }
 
-    /// Returns the structure's generics for a wrapper type inside a function, and a type that uses them all.
+    /// Returns the generics for a helper type that is declared inside a generated function, and so cannot use the
+    /// structure's own generics. It also returns a type that mentions all of them, for the helper's `PhantomData`.
     fn wrapper_generics(&self, extra: Option<TokenStream>) -> (Generics, TokenStream) {
         let mut generics = self.input.generics.clone();
         let lifetimes: Vec<_> = generics.lifetimes().map(|param| param.lifetime.clone()).collect();
