@@ -1,4 +1,5 @@
-//! One connection: detects its route, and passes the bytes to the layer of its protocol.
+//! Decodes one connection. It detects the route, which is the protocol that the connection's first bytes select, and
+//! passes the bytes to the layer that decodes that protocol.
 
 use std::time::Duration;
 
@@ -10,10 +11,11 @@ use crate::{
     layer::{BareValues, EventSink, Http2, Layer, Opaque, Raft, Rpc, Snapshot, Tls, Yamux, looks_like},
 };
 
-/// Most bytes of a server that are held until the client's first byte: an HTTP/2 server speaks first.
+/// The most bytes from the server that are buffered until the client's first byte. An HTTP/2 server may send before its
+/// client does.
 const EARLY_BYTES_MAX: usize = 64 * 1024;
 
-/// Bytes after which it is certain that they choose no route.
+/// If this many first bytes have not selected a route, no further bytes will.
 const DETECTION_BYTES: usize = 24;
 
 /// Position of the first recorded byte within its connection.
@@ -33,18 +35,18 @@ pub(crate) struct Conversation {
     begins: Begins,
     /// Bytes of each direction, held until the route is known.
     early: [BytesMut; 2],
-    /// Search for the next message in each direction, if the first bytes are the rest of one.
+    /// For each direction, the search for the next message if the recording begins in the middle of one.
     resync: [Option<Resync>; 2],
     layer: Option<Box<Layer>>,
     /// Time of the last event on it.
     pub(crate) last: Duration,
 }
 
-/// Search for the first complete message, among bytes that begin within another.
+/// The search for the first complete message in bytes that begin in the middle of a message.
 #[derive(Debug)]
 struct Resync {
     passed: u64,
-    /// The first bytes, to describe them if there is no message.
+    /// The first bytes, which are kept for the error message in case no message is found.
     first: Vec<u8>,
 }
 
@@ -117,7 +119,8 @@ impl Conversation {
         };
         let layer = self.layer.insert(layer);
         let [to_server, to_client] = std::mem::take(&mut self.early);
-        // The order between the directions is lost. The client's bytes go first, so that a request always precedes its reply.
+        // The order in which the two directions were interleaved is not known any more. Decode the client's bytes
+        // first, so that a request always precedes its reply.
         if to_server.len() > skip {
             layer.bytes(out, Direction::ToServer, &to_server[skip..]);
         }
@@ -127,7 +130,8 @@ impl Conversation {
         self.reconsider(out);
     }
 
-    /// Replaces a guessed single stream by a yamux session, once a frame proves that it is one.
+    /// Corrects a wrong guess. If the connection was taken for plain net/rpc and a yamux frame then appears, it is
+    /// decoded as a yamux session from there on.
     fn reconsider(&mut self, out: &mut EventSink<'_>) {
         let Some(Layer::Rpc(rpc)) = self.layer.as_deref_mut() else { return };
         let Some(held) = rpc.framed() else { return };
@@ -159,7 +163,8 @@ impl Conversation {
         out.emit(direction, EventKind::Ended);
     }
 
-    /// Ends the connection, or, if `really` is false, only its recording.
+    /// Ends the decoding. `really` is true if the connection itself has closed, and false if only the recording has
+    /// ended.
     pub(crate) fn end(&mut self, out: &mut EventSink<'_>, really: bool) {
         self.give_up_waiting(out);
         if let Some(layer) = &mut self.layer {
@@ -170,7 +175,7 @@ impl Conversation {
         }
     }
 
-    /// Decides on the route with the bytes held, as no more will come.
+    /// Detects the route from the bytes that are buffered, because no more will arrive.
     fn give_up_waiting(&mut self, out: &mut EventSink<'_>) {
         for direction in [Direction::ToServer, Direction::ToClient] {
             let (held, resync) = (&self.early[direction.index()], &self.resync[direction.index()]);
@@ -195,16 +200,18 @@ enum Detection {
         label: &'static str,
         carries: &'static str,
         layer: Box<Layer>,
-        /// Bytes that chose the route and are no part of what it carries.
+        /// The number of bytes that only selected the route, and that are not passed to the layer.
         skip: usize,
         guessed: bool,
     },
     None,
 }
 
-/// Detects the route by the bytes that choose it, as a server does. `last`: no more bytes will come.
+/// Detects the route from the first bytes of a connection, as a server does. `last` is true if no more bytes will
+/// arrive.
 fn by_bytes(bytes: &[u8], last: bool) -> Detection {
-    // A server decides by the first byte if it can. Here, more bytes can be awaited to recognise other protocols.
+    // A server decides on the first byte if it can. The decoder can afford to wait for more, so that it can name a
+    // foreign protocol such as HTTP/1.
     if !last && ForeignProtocol::may_become(bytes) {
         return Detection::NotYet;
     }
@@ -245,7 +252,7 @@ fn layer_of(route: Route) -> Layer {
     }
 }
 
-/// Detects the route by the content, for bytes that do not begin with the connection.
+/// Guesses the route from the content, for a recording that lacks the beginning of the connection.
 fn by_content(bytes: &[u8], direction: Direction, last: bool) -> Detection {
     let guess =
         |label, carries, layer| Detection::Route { label, carries, layer: Box::new(layer), skip: 0, guessed: true };
@@ -277,11 +284,11 @@ fn by_content(bytes: &[u8], direction: Direction, last: bool) -> Detection {
     if http2 {
         return guess("http2", "HTTP/2: gRPC", Layer::Http2(Box::new(Http2::midway())));
     }
-    // After the type byte of yamux, one byte is still missing to recognise a frame.
+    // If the first byte is yamux's type byte, the frame header after it needs one more byte.
     if !last && bytes.len() == looks_like::BYTES && bytes[0] == 4 { Detection::NotYet } else { Detection::None }
 }
 
-/// Recognises a msgpack value by itself.
+/// Recognises a msgpack map or array that is not part of any protocol.
 fn bare_value(bytes: &[u8]) -> Detection {
     match bytes.first() {
         Some(0x80..=0x9f | 0xdc..=0xdf) => {
@@ -292,7 +299,7 @@ fn bare_value(bytes: &[u8]) -> Detection {
     }
 }
 
-/// Describes bytes that choose no route.
+/// Describes bytes that match no route, for an error event.
 fn describe_unknown(bytes: &[u8]) -> String {
     let what = match ForeignProtocol::classify(bytes) {
         Some(stray) => format!("no route begins so; this is {}", stray.what()),

@@ -12,11 +12,13 @@ use crate::{
     layer::EventSink,
 };
 
-/// Most connections that are open at once. A further one has an event that says so, and no others.
+/// The most connections that are decoded at once. A further connection is reported with a `Trouble` event, and is not
+/// decoded.
 pub const CONNECTIONS_MAX: usize = 65_536;
 
-/// Decoder of many connections: takes their bytes, and returns events. It has no I/O and no clock: the caller passes bytes and times in
-/// order.
+/// Decodes the bytes of many connections into events.
+///
+/// It does no I/O and has no clock: the caller passes the bytes and their times in order.
 ///
 /// Memory is bounded by the bytes passed in, and for any one message by [`crate::MESSAGE_BYTES_MAX`].
 #[derive(Debug, Default)]
@@ -26,13 +28,14 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// Begins a connection. `midway`: its beginning is not in the recording.
+    /// Starts decoding a connection. `between` is the addresses of its client and server, and `midway` is true if the
+    /// recording lacks its beginning.
     pub fn open(&mut self, conn: ConnId, at: Duration, between: Option<(SocketAddr, SocketAddr)>, midway: bool) {
         let begins = if midway { Begins::Midway } else { Begins::Here };
         self.begin(conn, at, between, begins);
     }
 
-    /// Begins a connection whose bytes are an excerpt, and may begin with any message.
+    /// Starts decoding an excerpt of a connection, which may begin with any message.
     pub fn open_excerpt(&mut self, conn: ConnId, at: Duration) {
         self.begin(conn, at, None, Begins::Anywhere);
     }
@@ -86,7 +89,7 @@ impl Decoder {
         }
     }
 
-    /// Returns the next event, in the order in which they took place, as far as the recording tells it.
+    /// Returns the next event. Events are in chronological order, as far as the recording shows it.
     pub fn next_event(&mut self) -> Option<Event> {
         self.events.pop_front()
     }

@@ -31,9 +31,10 @@ impl Direction {
 pub struct Event {
     /// Its connection.
     pub conn: ConnId,
-    /// Its stream of yamux or HTTP/2; `None` if it is about the connection itself, or there are no streams.
+    /// The ID of its yamux or HTTP/2 stream. It is `None` for an event about the whole connection, and in protocols
+    /// without streams.
     pub stream: Option<u32>,
-    /// Time since the recording's own origin.
+    /// The time since the start of the recording.
     pub at: Duration,
     /// Its direction; `None` if it is about both.
     pub direction: Option<Direction>,
@@ -54,14 +55,14 @@ pub enum EventKind {
     },
     /// The route is known.
     Route {
-        /// As in the route table of `proconsul-mux`; `tls` when it begins with a TLS handshake.
+        /// The route's label in the table of `proconsul-mux`, or `tls` if the connection begins with a TLS handshake.
         label: &'static str,
         /// Its protocol, in a few words.
         carries: &'static str,
-        /// The bytes that choose a route are missing, so it was guessed from the content.
+        /// True if the recording lacks the bytes that select the route, so that it was guessed from the content.
         guessed: bool,
     },
-    /// One direction ends (`Some` direction), or the connection does.
+    /// One direction has ended if the event has a direction. Otherwise the whole connection has.
     Ended,
     /// A yamux frame. The bytes of a data frame follow as events of its stream.
     Frame(Header),
@@ -71,12 +72,12 @@ pub enum EventKind {
     Reply {
         /// The reply; its body is empty if there is an error.
         message: Message,
-        /// The error, if it is one.
+        /// The error text, if the call has failed.
         error: Option<String>,
         /// Time since its request was complete; `None` if the request is not in the recording.
         took: Option<Duration>,
     },
-    /// A request without a reply when its stream, or the recording, ended.
+    /// A request that still had no reply when its stream or the recording ended.
     Unanswered {
         /// The method.
         method: String,
@@ -85,7 +86,7 @@ pub enum EventKind {
         /// Time since the request.
         waited: Duration,
     },
-    /// A msgpack value by itself.
+    /// A msgpack value that is not part of any protocol.
     Value(Body),
     /// A raft message: a request, or a reply to one.
     Raft {
@@ -96,7 +97,7 @@ pub enum EventKind {
         /// `None` for a request; for a reply, its error, and the time since its request.
         reply: Option<(Option<String>, Option<Duration>)>,
     },
-    /// An entry of the raft log, from the `AppendEntries` event just before.
+    /// An entry of the Raft log, which belongs to the preceding `AppendEntries` event.
     RaftEntry {
         /// Index in the log.
         index: u64,
@@ -104,7 +105,7 @@ pub enum EventKind {
         term: u64,
         /// Raft's own type: `command`, `noop`, `barrier`, `configuration`.
         kind: Cow<'static, str>,
-        /// Consul's name of the type byte, for a command.
+        /// For a command, Consul's name for the message type in its first byte.
         name: Option<Cow<'static, str>>,
         /// The content, without the type byte.
         body: Body,
@@ -118,13 +119,13 @@ pub enum EventKind {
         /// Time since the request, for a reply.
         took: Option<Duration>,
     },
-    /// A snapshot's archive, a stream of bytes without messages, has ended.
+    /// The end of a snapshot's archive. An archive is a plain stream of bytes, so it has only this one event.
     Archive {
         /// Protocol that it is part of: `snapshot` or `raft snapshot`.
         of: &'static str,
         /// Number of bytes.
         bytes: u64,
-        /// Format by its first bytes; empty if unknown.
+        /// The format, as recognised from the first bytes. It is empty if that is unknown.
         form: &'static str,
     },
     /// An HTTP/2 frame.
@@ -142,7 +143,8 @@ pub enum EventKind {
         path: String,
         /// Its row in the table of methods, if it is known.
         row: Option<&'static GrpcRow>,
-        /// Metadata apart from the headers that every call has, names in lower case. Values of secrets are hidden.
+        /// The call's metadata without the headers that every call has. Names are in lower case, and secret values are
+        /// hidden.
         metadata: Vec<(String, String)>,
     },
     /// A message of a gRPC call.
@@ -248,7 +250,7 @@ pub enum Encoding {
 /// Call of raft's network transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RaftCall {
-    /// Entries for the log; a heartbeat without any.
+    /// Replicates log entries. Without entries, it is a heartbeat.
     AppendEntries,
     /// A candidate asks for a vote.
     RequestVote,
@@ -261,7 +263,7 @@ pub enum RaftCall {
 }
 
 impl RaftCall {
-    /// The call of a type byte.
+    /// Returns the call that a request's type byte selects.
     pub const fn of(byte: u8) -> Option<Self> {
         Some(match byte {
             0 => Self::AppendEntries,
@@ -335,7 +337,8 @@ pub enum GrpcOutcome {
 pub struct TlsRecord {
     /// Its type: `handshake`, `application data`, `alert` or `change cipher spec`.
     pub kind: &'static str,
-    /// Its readable part: types of handshake messages, names offered, and the parameters chosen.
+    /// A description of its unencrypted part: the types of handshake messages, the names offered, and the parameters
+    /// chosen.
     pub says: String,
     /// Length of its content.
     pub length: u16,

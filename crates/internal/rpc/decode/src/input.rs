@@ -1,6 +1,7 @@
-//! Recordings: detects their format, and converts them to bytes of connections.
+//! Reads recordings: detects a file's format, extracts the bytes of its connections, and decodes them.
 //!
-//! Every reader streams: it emits items at once, and buffers as little as possible.
+//! The readers of binary formats and cassettes emit items as they read, and buffer as little as possible. A text dump
+//! is read whole.
 
 mod capture; // pcap and pcapng
 mod cassette; // a line of JSON per chunk
@@ -30,7 +31,7 @@ use crate::{ConnId, Decoder, Direction, Event};
 pub struct Options {
     /// The server's ports, for captures.
     pub ports: Vec<u16>,
-    /// Direction of bytes whose recording does not tell it; `None`: it is guessed.
+    /// The direction of the bytes, for a recording that does not state it. With `None`, it is guessed.
     pub direction: Option<Direction>,
 }
 
@@ -55,7 +56,7 @@ pub enum InputError {
     /// Reading the source failed.
     #[error("the recording cannot be read")]
     Io(#[from] io::Error),
-    /// It is not of the format that it begins as, or has no traffic of a server port.
+    /// The recording is malformed, has an unsupported format, or contains no traffic of a server port.
     #[error("{0}")]
     Form(String),
 }
@@ -65,7 +66,7 @@ pub enum InputError {
 pub enum Form {
     /// Bytes as text.
     Hex,
-    /// A line of JSON per chunk.
+    /// A cassette, in which this project's tests record connections: one line of JSON for each chunk of bytes.
     Cassette,
     /// pcap or pcapng.
     Capture,
@@ -88,7 +89,8 @@ const GZIP: &[u8] = &[0x1f, 0x8b];
 const TLS: &str = "the recorded traffic is TLS, which is not decrypted: record where the port is plain, or let another tool decrypt \
                    it and decode the plain bytes";
 
-/// First bytes of files that are not read, each with its name and the command that converts it.
+/// The magic numbers of unsupported file formats, each with an error text that names the format and a command that
+/// handles it.
 const OTHERS: [(&[u8], &str); 10] = [
     (b"meta.json\0", "it is a snapshot: `proconsul snapshot inspect` shows what is in it"),
     (b"\x28\xb5\x2f\xfd", "it is compressed: `zstd -d` unpacks it"),
@@ -138,7 +140,8 @@ pub fn read(source: impl Read + Send, options: &Options, each: &mut dyn FnMut(It
     found.or(why).map_err(InputError::Form)
 }
 
-/// Reads a recording; returns the reason for an empty result.
+/// Reads a recording, and returns the explanation to give if it has produced no findings. If `packed` is set, gzip is
+/// unpacked.
 fn open(
     mut source: Box<dyn Read + Send + '_>,
     packed: bool,

@@ -24,10 +24,11 @@ pub(crate) use {
 
 use crate::{ConnId, Direction, Event, EventKind};
 
-/// Most streams of one connection that are open at once. Further ones only have events for their frames.
+/// The most streams of one connection that are decoded at once. For further streams, only the frames are reported.
 pub const STREAMS_MAX: usize = 16_384;
 
-/// Most requests of one stream that wait for replies. Older ones are dropped, and their replies have no time.
+/// The most unanswered requests that are remembered for one stream. Older ones are forgotten, so their replies are
+/// reported without a latency.
 pub const WAITING_MAX: usize = 16_384;
 
 /// Decoder of a connection, by its protocol.
@@ -123,12 +124,12 @@ impl Broken {
         self.0[direction.index()]
     }
 
-    /// Ends a direction whose reason was reported before.
+    /// Stops decoding a direction, without reporting a reason.
     pub(crate) fn set(&mut self, direction: Direction) {
         self.0[direction.index()] = true;
     }
 
-    /// Ends a direction, and reports the reason once.
+    /// Stops decoding a direction, and reports the reason unless it was already stopped.
     pub(crate) fn report(
         &mut self,
         out: &mut EventSink<'_>,

@@ -3,13 +3,14 @@
 use bytes::{Bytes, BytesMut};
 use proconsul_msgpack::{Scan, Scanner};
 
-/// Largest single message that is assembled: a net/rpc body, a raft message or a gRPC message. No real peer sends more: Consul does
-/// not limit replies, but a reply of this size would block its server.
+/// The largest message that is reassembled: a net/rpc body, a Raft message or a gRPC message.
+///
+/// No real peer sends more. Consul does not limit its replies, but a reply of this size would stall its server.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Buffer of one direction's undecoded bytes.
 ///
-/// It only grows by bytes of the recording; a declared length allocates nothing.
+/// It grows only by bytes that are really in the recording. A length that a message declares allocates nothing.
 #[derive(Debug, Default)]
 pub(crate) struct Values {
     held: BytesMut,
@@ -61,7 +62,7 @@ impl Values {
     /// Takes the next value, once it is complete.
     ///
     /// # Errors
-    /// The bytes are no msgpack value, or one that is too large.
+    /// The bytes are not valid msgpack, or the value is too large.
     pub(crate) fn value(&mut self) -> Result<Option<Bytes>, String> {
         let unseen = self.held.get(self.scanned..).unwrap_or_default();
         match self.scanner.feed(unseen) {

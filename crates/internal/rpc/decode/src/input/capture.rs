@@ -23,7 +23,7 @@ const LINK_TYPE: i32 = 0x03ff_ffff;
 #[derive(Clone, Copy, Debug)]
 struct Interface {
     link: i32,
-    /// Units of time in a second.
+    /// The number of timestamp units in one second.
     resolution: u64,
     /// Seconds to add to its times.
     offset: i64,
@@ -161,7 +161,7 @@ impl Interface {
     fn time(&self, units: u64) -> Duration {
         let seconds = (units / self.resolution).saturating_add_signed(self.offset);
         let part = u128::from(units % self.resolution) * 1_000_000_000 / u128::from(self.resolution);
-        // A part of a second is less than a second.
+        // `part` is less than a billion nanoseconds, so the cast loses nothing.
         Duration::new(seconds, part as u32)
     }
 }

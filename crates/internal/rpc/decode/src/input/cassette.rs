@@ -1,4 +1,7 @@
-//! Cassettes: one JSON object per line, a chunk of bytes or an end of a connection. `tests/golden/README.md` has the form.
+//! Reads cassettes, in which this project's tests record connections.
+//!
+//! Each line is a JSON object for a chunk of bytes, or for the start or end of a connection. `tests/golden/README.md`
+//! describes the format.
 
 use std::{
     collections::HashMap,
@@ -57,7 +60,7 @@ pub(super) fn read(source: impl Read, each: &mut dyn FnMut(Item)) -> Result<Empt
     ))
 }
 
-/// Reads one line. `ended`: the connections that have begun, with the directions that have ended.
+/// Reads one line. `ended` has an entry for each connection seen so far, which says which of its directions have ended.
 fn line(text: &[u8], decoder: &mut Decoder, ended: &mut HashMap<u64, [bool; 2]>) -> Result<(), String> {
     let line: Line = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     let at = Duration::try_from_secs_f64(line.ms / 1000.0).map_err(|_| format!("{} is no time", line.ms))?;

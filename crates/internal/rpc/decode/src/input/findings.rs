@@ -1,14 +1,14 @@
-//! Decides if a recording had anything of a server port in it, and gives the reason if not.
+//! Determines whether a recording contained any traffic of a server port, and explains why if it did not.
 
 use super::{Item, TLS};
 use crate::EventKind;
 
-/// A reader's explanation for a recording without findings.
+/// A reader's explanation, which is used if its recording has produced no frame, call or message.
 #[derive(Debug)]
 pub(super) enum EmptyReason {
-    /// The reason itself.
+    /// The explanation is always used.
     Certain(String),
-    /// A trouble event, if there was one, explains it better.
+    /// The explanation is used unless there was a `Trouble` event, whose reason is more specific.
     Fallback(String),
 }
 
@@ -39,10 +39,10 @@ impl Findings {
         }
     }
 
-    /// Checks that there were findings.
+    /// Checks that the recording has produced a frame, a call or a message.
     ///
     /// # Errors
-    /// There were none; the reason.
+    /// It has produced none. The error is the best explanation available.
     pub(super) fn or(self, why: EmptyReason) -> Result<(), String> {
         match (self, why) {
             (Self { any: true, .. }, _) => Ok(()),

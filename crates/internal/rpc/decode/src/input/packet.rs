@@ -15,7 +15,7 @@ pub(super) struct Segment<'p> {
     pub(super) fin: bool,
     pub(super) rst: bool,
     pub(super) payload: &'p [u8],
-    /// Bytes of the payload beyond the snapshot length.
+    /// The number of payload bytes that were not captured, because the packet exceeded the capture's snap length.
     pub(super) cut: usize,
 }
 
@@ -23,7 +23,7 @@ pub(super) struct Segment<'p> {
 #[derive(Clone, Debug)]
 pub(super) enum Packet<'p> {
     Tcp(Segment<'p>),
-    /// A TCP segment that was cut within its header.
+    /// A TCP segment that the capture has truncated within its header.
     Cut,
     /// IP, and not TCP.
     Ip,
@@ -31,7 +31,7 @@ pub(super) enum Packet<'p> {
     Other,
 }
 
-/// Known link layers, by tcpdump's numbers.
+/// The supported link types, with the numbers that pcap files use for them.
 const NULL: i32 = 0;
 const ETHERNET: i32 = 1;
 const RAW: [i32; 5] = [12, 14, 101, 228, 229];
@@ -39,7 +39,7 @@ const LOOP: i32 = 108;
 const LINUX_SLL: i32 = 113;
 const LINUX_SLL2: i32 = 276;
 
-/// Longest link-layer header that is searched, if the link layer is unknown or in a tunnel.
+/// If the link type is unknown or the packet is in a tunnel, the IP header is searched for within this many bytes.
 const LINK_BYTES_MAX: usize = 160;
 
 /// The longest padding of a short Ethernet frame.
@@ -68,7 +68,7 @@ fn of_type((kind, packet): (EtherType, &[u8])) -> LaxSlicedPacket<'_> {
     LaxSlicedPacket::from_ether_type(kind, packet)
 }
 
-/// Parses a packet of an unknown link layer: IP begins where a header fits what follows it.
+/// Parses a packet whose link type is unknown, by searching for the first offset with a plausible IP header.
 pub(super) fn find(packet: &[u8]) -> Packet<'_> {
     let places = 0..packet.len().min(LINK_BYTES_MAX);
     let found = places.map(|at| &packet[at..]).find(|ip| is_ip(ip));
@@ -83,8 +83,9 @@ fn is_ip(bytes: &[u8]) -> bool {
             let length = usize::from(u16::from_be_bytes([l0, l1]));
             let Some(words) = bytes.get(..header) else { return false };
             let sum: u32 = words.as_chunks().0.iter().map(|word| u32::from(u16::from_be_bytes(*word))).sum();
+            // The ones' complement sum of a header with a correct checksum is all ones (RFC 1071).
             let right = (sum & 0xffff) + (sum >> 16) == 0xffff;
-            // The checksum is still zero if the network card computes it.
+            // With checksum offloading, the checksum of a captured outgoing packet is still zero.
             let left_out = words[10..12] == [0, 0] && length == bytes.len();
             length >= header && length + PADDING_BYTES_MAX >= bytes.len() && (right || left_out)
         }

@@ -1,5 +1,7 @@
-//! Splits a stream that holds both directions, as Wireshark saves a whole conversation as Raw. The sender is derived from the bytes
-//! themselves; a stream of one direction is emitted unchanged.
+//! Separates the two directions of a byte stream that contains both, as when Wireshark saves a whole conversation as
+//! Raw.
+//!
+//! The sender of each message is inferred from its content. A stream that has only one direction is emitted unchanged.
 
 use std::collections::HashMap;
 
@@ -38,7 +40,7 @@ struct MessageSplitter {
     by: Direction,
     scanner: Scanner,
     within: bool,
-    /// The current value, or the last one, is a header.
+    /// True if the current value, or the last complete one, is a net/rpc header and not a body.
     header: bool,
 }
 
@@ -84,7 +86,7 @@ impl DirectionSplitter {
         self.held.drain(..done);
     }
 
-    /// Sender and length of the next bytes from `at` on.
+    /// Returns the sender and the length of the next run of bytes, which starts at offset `at` of the buffer.
     fn next(&mut self, at: usize, last: bool) -> Option<(Direction, usize)> {
         let rest = &self.held[at..];
         let next = match &mut self.protocol {
@@ -92,7 +94,8 @@ impl DirectionSplitter {
             Protocol::Unknown if rest.len() <= HEADER_BYTES && !last => return None,
             Protocol::Unknown => {
                 self.protocol = detect(rest);
-                // The first byte is the type byte, which is the client's.
+                // If the protocol was recognised only after the first byte, that byte is the type byte, which the
+                // client has sent.
                 let chooses = matches!(self.protocol, Protocol::Messages(_) | Protocol::Frames(_))
                     && detect_content(rest).is_none();
                 return if chooses { Some((Direction::ToServer, 1)) } else { self.next(at, last) };
@@ -129,11 +132,12 @@ fn detect_content(bytes: &[u8]) -> Option<Protocol> {
     looks_like::yamux(bytes).then(|| Protocol::Frames(FrameSplitter::default()))
 }
 
-/// Direction and length of the next bytes; `None` if more are needed; an error for invalid bytes, with their likely direction.
+/// The direction and length of the next run of bytes, or `None` if more bytes are needed. The error stands for invalid
+/// bytes, and has their likely direction.
 type Step = Result<Option<(Direction, usize)>, Direction>;
 
 impl MessageSplitter {
-    /// Direction and length of the current value, as far as it is there.
+    /// Returns the direction of the current msgpack value, and how many of `bytes` belong to it.
     fn next(&mut self, bytes: &[u8], last: bool) -> Step {
         if !self.within {
             self.header = !self.header;
@@ -190,7 +194,8 @@ impl FrameSplitter {
         Ok(Some((by, HEADER_BYTES)))
     }
 
-    /// The sender of a frame.
+    /// Infers the sender of a frame. In yamux, the client opens the streams with odd IDs, and the other side
+    /// acknowledges a stream.
     fn sender(&mut self, header: Header, content: &[u8]) -> Direction {
         let other = |direction| match direction {
             Direction::ToServer => Direction::ToClient,
@@ -214,7 +219,7 @@ impl FrameSplitter {
         } else if header.flags.intersects(Flags::ACK) {
             by_client(false)
         } else if header.kind == Kind::WindowUpdate && header.length > 0 {
-            // The receiver of the data grants the window.
+            // A window update comes from the side that has received the data.
             messages.map_or(Direction::ToServer, |messages| other(messages.by))
         } else {
             Direction::ToServer

@@ -1,4 +1,4 @@
-//! Reassembles streams from segments: restores their order, and handles repeated and missing ones.
+//! TCP reassembly: puts segments in order, drops retransmitted bytes, and reports missing ones.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -13,19 +13,21 @@ use super::{
 };
 use crate::{CONNECTIONS_MAX, ConnId, Decoder, Direction, layer::looks_like::sender};
 
-/// Most bytes of one direction that are held while earlier ones are missing. Beyond it, those are reported as lost.
+/// The most out-of-order bytes that are buffered for one direction. Beyond this, the missing bytes before them are
+/// reported as lost.
 pub const EARLY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Most segments of one direction that are held for the same reason.
+/// The most out-of-order segments that are buffered for one direction.
 pub const EARLY_SEGMENTS_MAX: usize = 4096;
 
-/// Greatest distance of a segment from the next byte; one further ahead does not belong to the connection.
+/// A segment that is further ahead of the next expected byte than this is ignored, because it cannot belong to the
+/// connection. This is TCP's largest window.
 const AHEAD_MAX: i64 = 1 << 30;
 
 /// Most other ports that are counted, to suggest one if the given port had no traffic.
 const OTHER_PORTS_MAX: usize = 1024;
 
-/// Most other ports that are named.
+/// The most other ports that the error message lists.
 const OTHER_PORTS_NAMED: usize = 5;
 
 /// Reassembler of all connections to the server's ports.
@@ -45,16 +47,17 @@ struct Endpoints(SocketAddr, SocketAddr);
 /// Counters of packets, which explain an empty result.
 #[derive(Debug, Default)]
 struct PacketStats {
-    /// Packets that are not IP; `no_tcp`: IP packets that are not TCP.
+    /// `no_ip` counts the packets that are not IP, and `no_tcp` the IP packets that are not TCP.
     no_ip: u64,
     no_tcp: u64,
-    /// Packets of the ports; `full`: those with data; `cut`: those that were cut.
+    /// `ours` counts the segments to or from the server's ports, and `full` those of them that carry data. `cut` counts
+    /// the packets that the capture has truncated.
     ours: u64,
     full: u64,
     cut: u64,
     /// Packets that begin with a TLS record of application data.
     tls: u64,
-    /// Packets to or from other ports, by the lower one of the two.
+    /// The number of segments between other ports, keyed by the lower of the two ports, which is probably the server's.
     others: HashMap<u16, u64>,
 }
 
@@ -72,10 +75,10 @@ struct Connection {
 struct Half {
     /// Position of the next byte: its sequence number, unwrapped to 64 bits. `None` before the first segment.
     next: Option<i64>,
-    /// Segments that arrived before earlier ones, by position.
+    /// The segments that have arrived out of order, by position.
     early: BTreeMap<i64, (Duration, Vec<u8>)>,
     early_bytes: usize,
-    /// Position of the end, by its FIN.
+    /// The position at which the stream ends, once its FIN has been seen.
     fin: Option<i64>,
     ended: bool,
 }
@@ -126,7 +129,8 @@ impl Tcp {
         }
     }
 
-    /// Direction of the first segment of a connection: by SYN, by payload, or by port.
+    /// Returns the direction of the first captured segment of a connection. It is taken from the SYN flag if that is
+    /// set, otherwise from the payload, and otherwise from the port.
     fn direction(&self, segment: &Segment<'_>) -> Direction {
         let by_port = || match self.ports.contains(&segment.to.port()) {
             true => Direction::ToServer,
@@ -146,8 +150,8 @@ impl Tcp {
         }
     }
 
-    /// Ends the recording: emits held segments, and adds notes on packets that were skipped or cut. Returns the reason to give if
-    /// there are no findings.
+    /// Ends the recording: emits the buffered segments, and adds notes about packets that were skipped or truncated.
+    /// Returns the explanation to give if nothing was found.
     pub(super) fn finish(mut self, decoder: &mut Decoder, note: &mut dyn FnMut(String)) -> EmptyReason {
         let mut left: Vec<_> = self.open.drain().map(|(_, connection)| connection).collect();
         left.sort_by_key(|connection| connection.id);
@@ -168,11 +172,11 @@ fn packets(count: u64) -> String {
     if count == 1 { "1 packet".to_owned() } else { format!("{count} packets") }
 }
 
-/// Remedy for packets that were cut.
+/// The advice for a capture with truncated packets.
 const WHOLE: &str = "`tcpdump -s 0` records them whole";
 
 impl PacketStats {
-    /// Counts a segment, and tells whether it is of one of the ports.
+    /// Counts a segment, and returns true if it is to or from one of `ports`.
     fn note(&mut self, ports: &[u16], segment: &Segment<'_>) -> bool {
         let (from, to) = (segment.from.port(), segment.to.port());
         if !ports.contains(&from) && !ports.contains(&to) {
@@ -216,7 +220,7 @@ impl PacketStats {
         })
     }
 
-    /// Names the other ports with the most packets, and returns the first of them.
+    /// Returns a list of the other ports with the most packets, as text, and the busiest of them.
     fn others(&self) -> (String, u16) {
         let mut others: Vec<_> = self.others.iter().map(|(port, packets)| (*port, *packets)).collect();
         others.sort_by_key(|(port, packets)| (std::cmp::Reverse(*packets), *port));
@@ -230,7 +234,7 @@ impl Connection {
         if segment.from == self.client { Direction::ToServer } else { Direction::ToClient }
     }
 
-    /// Tells whether the SYN belongs to a new connection between the same ends.
+    /// Returns true if a SYN starts a new connection between the same addresses, and is not a retransmission.
     fn is_another(&self, syn: &Segment<'_>) -> bool {
         let half = &self.halves[self.direction(syn).index()];
         half.next.is_none_or(|next| half.ended || near(next, syn.sequence.wrapping_add(1)) != next)
@@ -239,6 +243,7 @@ impl Connection {
     fn segment(&mut self, decoder: &mut Decoder, at: Duration, segment: &Segment<'_>) {
         let direction = self.direction(segment);
         let half = &mut self.halves[direction.index()];
+        // A SYN takes up one sequence number, so the data begins after it.
         let sequence = segment.sequence.wrapping_add(u32::from(segment.syn));
         let next = *half.next.get_or_insert(i64::from(sequence));
         let position = near(next, sequence);
@@ -251,13 +256,13 @@ impl Connection {
         if position > next {
             half.hold(position, at, segment.payload);
         } else {
-            // Bytes before the next one are repeated.
+            // Skip the bytes that were already delivered, which this segment retransmits.
             let seen = usize::try_from(next - position).unwrap_or(usize::MAX);
             if let Some(new) = segment.payload.get(seen..).filter(|new| !new.is_empty()) {
                 half.next = Some(next + new.len() as i64);
                 decoder.bytes(self.id, at, direction, new);
             }
-            // Bytes that were cut off will not come later.
+            // Bytes that the capture has truncated will never appear, so report them as lost now.
             let end = position + (segment.payload.len() + segment.cut) as i64;
             let missing = half.next.and_then(|next| u64::try_from(end - next).ok()).filter(|missing| *missing > 0);
             if let Some(missing) = missing.filter(|_| segment.cut > 0) {
@@ -329,7 +334,8 @@ impl Half {
     }
 }
 
-/// Position with this sequence number that is nearest to `next`.
+/// Unwraps a 32-bit sequence number to the 64-bit position that is nearest to `next` (serial number arithmetic, RFC
+/// 1982).
 fn near(next: i64, sequence: u32) -> i64 {
     // The truncation is intended: a sequence number is the low half of a position.
     next + i64::from(sequence.wrapping_sub(next as u32) as i32)

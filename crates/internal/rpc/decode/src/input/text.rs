@@ -1,7 +1,9 @@
-//! Bytes as text, as people copy them and programs print them. Each format has a parser; all return pieces of conversations, or
-//! packets.
+//! Reads bytes that are written as text, such as hex dumps and the output of packet tools.
+//!
+//! Each format has its own parser. All parsers return sections of pieces, where a piece is either a packet or a run of
+//! bytes from one side of a conversation.
 
-mod arrays; // arrays in C and its kin
+mod arrays; // array literals in C, Go or C#
 mod bare; // hex digits alone
 mod clock; // times before packets
 mod dump; // rows of an offset and bytes
@@ -31,13 +33,16 @@ pub(super) use tshark::is_of_tshark;
 /// Longest text that is read.
 pub const TEXT_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
-/// Recognises text. A dump's column of text may have invalid bytes, but a stream of msgpack begins with one.
+/// Returns true if a file's beginning looks like text.
+///
+/// Invalid UTF-8 is tolerated, because a dump's character column may contain it. It is not tolerated in the first
+/// character, which is how a binary msgpack stream begins.
 pub(super) fn is_text(text: &str) -> bool {
     let is_control = |byte: u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
     !text.bytes().any(is_control) && !text.trim_start().starts_with(char::REPLACEMENT_CHARACTER)
 }
 
-/// Names the control character that alone keeps some lines from being text.
+/// Returns an explanation if the bytes would be text except for zero bytes or a terminal's escape codes.
 pub(super) fn obstacle(bytes: &[u8]) -> Option<&'static str> {
     let rest = String::from_utf8_lossy(bytes).replace(['\0', '\x1b'], "");
     (is_text(&rest) && rest.trim().contains('\n')).then_some(match bytes.contains(&0) {
@@ -93,7 +98,8 @@ fn parse(text: &str) -> Result<Vec<Section>, String> {
     })
 }
 
-/// Marks of formats without bytes, each with the command that prints the bytes.
+/// Strings that identify tool output without packet bytes, each with an error text that names a command that prints the
+/// bytes.
 const OTHERS: [(&str, &str); 5] = [
     ("<pdml", "it is PDML, which is not read: `tshark -r CAPTURE -x` prints packets that can be"),
     ("<psml", "it lists packets without their bytes: `tshark -r CAPTURE -x` prints them"),
@@ -133,7 +139,7 @@ fn conversations(sections: &[Section], options: &Options, each: &mut dyn FnMut(I
     }
     decoder.finish();
     drain(&mut decoder, each);
-    // Protocols of printable characters lose nothing.
+    // A dump that shows only printable characters cannot be decoded, unless it is of a text protocol such as HTTP/1.
     let is_text = |piece: &Piece| ForeignProtocol::classify(&piece.bytes).is_some();
     if sections.iter().any(|section| section.lossy && !section.pieces.iter().any(is_text)) {
         let why = "its bytes are shown as letters, and as dots where they are none, which cannot be read: follow the stream as hex, \

@@ -1,4 +1,4 @@
-//! Msgpack values by themselves, for example copied out of a message.
+//! Decodes msgpack values that are not part of any protocol, such as a value that was copied out of a message.
 
 use crate::{
     Body, Direction, EventKind,

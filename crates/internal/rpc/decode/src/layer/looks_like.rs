@@ -1,4 +1,4 @@
-//! Recognises protocols by their content, for bytes that do not begin with their connection.
+//! Heuristics that recognise a protocol from its content, for a recording that lacks the beginning of a connection.
 
 use proconsul_yamux::internal::{Flags, HEADER_BYTES, Header, Kind};
 
@@ -7,10 +7,10 @@ use crate::Direction;
 /// Number of bytes with which any of the protocols can be recognised.
 pub(crate) const BYTES: usize = HEADER_BYTES;
 
-/// Number of bytes that show whether a net/rpc header begins, within a yamux frame or without.
+/// The number of bytes needed to recognise a net/rpc header, with or without a yamux frame header before it.
 pub(crate) const SOUGHT_BYTES: usize = HEADER_BYTES + 6;
 
-/// Largest data frame that is accepted as one by its header alone.
+/// A yamux data frame that declares more than this length is not believed to be a real frame.
 const FRAME_BYTES_BELIEVED: u32 = 16 * 1024 * 1024;
 
 /// Frames examined to find their sender.
@@ -26,7 +26,7 @@ const RPC: [(&[u8], Direction); 4] = [
 const RAFT: &[u8] = b"\xa4Addr";
 const HTTP2: &[u8] = b"PRI * HTTP/2";
 
-/// Tells whether fewer bytes than [`BYTES`] may still become a known protocol.
+/// Returns true if `bytes`, which are shorter than [`BYTES`], could be the beginning of a known protocol.
 pub(crate) fn may_become(bytes: &[u8]) -> bool {
     let begins = |pattern: &[u8]| pattern.iter().zip(bytes).all(|(wanted, byte)| wanted == byte);
     let first = |byte: &u8| matches!(byte, 0..=4 | 0x14..=0x17 | 0xa0);
@@ -43,12 +43,13 @@ pub(crate) fn find_rpc(bytes: &[u8]) -> Option<usize> {
     (0..bytes.len()).find(|at| matches!(bytes[*at], 0x82 | 0x83) && rpc(&bytes[*at..]).is_some())
 }
 
-/// Position of the yamux frame that holds a net/rpc header, if there is one before it.
+/// Returns the position of the yamux data frame whose payload begins at `header`, if there is one.
 pub(crate) fn frame_before(bytes: &[u8], header: usize) -> Option<usize> {
     header.checked_sub(HEADER_BYTES).filter(|frame| is_data(&bytes[*frame..]))
 }
 
-/// Recognises a raft message: a type and a map that begins with an address, or an error and such a map.
+/// Recognises a Raft message. A request is a type byte and a map whose first key is `Addr`. A reply is an empty error
+/// string and such a map.
 pub(crate) fn raft(bytes: &[u8], direction: Direction) -> bool {
     let first = match direction {
         Direction::ToServer => bytes.first().is_some_and(|byte| *byte <= 4),
@@ -74,10 +75,11 @@ pub(crate) fn yamux(bytes: &[u8]) -> bool {
     }
 }
 
-/// Number of bytes that confirm a frame; see [`is_misaligned`].
+/// The number of bytes that [`is_misaligned`] needs to confirm a frame.
 pub(crate) const FRAME_BYTES: usize = HEADER_BYTES - 1 + SOUGHT_BYTES;
 
-/// Recognises a false frame: the rest of a header, followed by a message or another frame.
+/// Returns true if the bytes only look like a frame header. That is the case if a net/rpc message, or a frame with one,
+/// begins within the supposed header, so the bytes are really the tail of an earlier header.
 pub(crate) fn is_misaligned(bytes: &[u8]) -> bool {
     (1..HEADER_BYTES).filter_map(|at| bytes.get(at..)).any(|rest| {
         let message = if is_data(rest) { &rest[HEADER_BYTES..] } else { rest };
@@ -121,7 +123,8 @@ pub(crate) fn has_type_byte(bytes: &[u8]) -> bool {
     }
 }
 
-/// Tells whether [`has_type_byte`] needs more bytes, for the type bytes that [`may_become`] does not wait after.
+/// Returns true if [`has_type_byte`] needs more bytes to decide. It covers the type bytes 7 to 9, which [`may_become`]
+/// does not wait for.
 pub(crate) fn may_have_type_byte(bytes: &[u8]) -> bool {
     match bytes {
         [7] | [7, 0x14..=0x17] | [7, 0x14..=0x17, 3] => true,
@@ -130,7 +133,8 @@ pub(crate) fn may_have_type_byte(bytes: &[u8]) -> bool {
     }
 }
 
-/// Direction of bytes, if they tell it: only clients choose a route, make requests and open streams with odd numbers.
+/// Infers the direction of bytes from their content, if possible. Only a client selects a route, sends requests, and
+/// opens streams with odd IDs.
 pub(crate) fn sender(bytes: &[u8]) -> Option<Direction> {
     let (to_server, to_client) = (Some(Direction::ToServer), Some(Direction::ToClient));
     match bytes {
@@ -145,7 +149,7 @@ pub(crate) fn sender(bytes: &[u8]) -> Option<Direction> {
     rpc(bytes).or_else(|| of_frames(bytes)).or_else(|| of_http2(bytes))
 }
 
-/// Direction of yamux frames, by the streams that they open or accept, or by the messages in them.
+/// Infers the direction of yamux frames from the streams that they open or acknowledge, or from the messages in them.
 fn of_frames(mut bytes: &[u8]) -> Option<Direction> {
     for _ in 0..FRAMES_MAX {
         let Some(Ok(header)) = bytes.first_chunk().map(Header::decode).filter(|_| yamux(bytes)) else { return None };
@@ -167,13 +171,15 @@ fn of_frames(mut bytes: &[u8]) -> Option<Direction> {
     None
 }
 
-/// Direction of HTTP/2 frames: a client's headers begin with a method, a server's with a status.
+/// Infers the direction of HTTP/2 frames from their headers: a client's begin with a request pseudo-header, and a
+/// server's with `:status`.
 fn of_http2(mut bytes: &[u8]) -> Option<Direction> {
     for _ in 0..FRAMES_MAX {
         let (&[l0, l1, l2, kind, ..], true) = (bytes, http2(bytes)) else { return None };
         let content = bytes.get(9..)?;
         match (kind, content.first()) {
-            // Names of HPACK's static table: `:method`, `:path` and `:scheme`, and `:status`.
+            // Indexed fields of HPACK's static table: 2 to 7 are `:method`, `:path` and `:scheme`, and 8 to 14 are
+            // `:status`.
             (1, Some(0x82..=0x87)) => return Some(Direction::ToServer),
             (1, Some(0x88..=0x8e)) => return Some(Direction::ToClient),
             _ => {}

@@ -19,7 +19,7 @@ impl Opaque {
         Self { of: Some(of), bytes: [0; 2], told: Broken::default() }
     }
 
-    /// Creates a counter without events, for a connection whose fault was reported before.
+    /// Creates a counter that emits no events, for a connection whose problem has already been reported.
     pub(crate) fn silent() -> Self {
         Self { of: None, bytes: [0; 2], told: Broken::default() }
     }

@@ -1,5 +1,7 @@
-//! Raft's network transport. A request is a type byte and a message, a reply an error and a message; replies are in the order of the
-//! requests.
+//! Decodes the network transport of hashicorp/raft.
+//!
+//! A request is a type byte followed by a message. A reply is an error string followed by a message. Replies come in
+//! the order of their requests.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -146,7 +148,7 @@ impl Raft {
     }
 }
 
-/// Guesses the call of a reply by the keys that only its reply has.
+/// Guesses which call a reply belongs to from its keys, for a reply whose request is not in the recording.
 fn kind_of_reply(value: &Bytes) -> Option<RaftCall> {
     let has = |key: &[u8]| value.windows(key.len()).any(|window| window == key);
     if has(b"\xa7LastLog") {

@@ -56,7 +56,7 @@ fn kind(kind: u64) -> Cow<'static, str> {
     })
 }
 
-/// Splits a command into Consul's name of its type and its content.
+/// Decodes a command. Returns Consul's name for its message type, and its content.
 fn command(mut data: Bytes) -> (Option<Cow<'static, str>>, Body) {
     if data.is_empty() {
         return (None, Body::NONE);

@@ -126,7 +126,7 @@ struct TimeoutNow {
     header: RpcHeader,
 }
 
-/// Message: its call, true for the reply, its name and its shape.
+/// A row of `MESSAGES`: the call, whether the message is its reply, the message's name, and its shape.
 type Row = (RaftCall, bool, &'static str, fn() -> Shape);
 
 /// Every message, with hashicorp/raft's names.

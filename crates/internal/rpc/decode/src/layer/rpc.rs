@@ -22,7 +22,8 @@ use crate::{
 pub(crate) struct Rpc {
     held: [Values; 2],
     broken: Broken,
-    /// Bytes skipped in the search for the next header; `None` without a search.
+    /// For each direction, the bytes skipped so far in the search for the next header, or `None` if no search is in
+    /// progress.
     resync: [Option<u64>; 2],
     /// The request whose body follows.
     request: Option<Message>,
@@ -31,7 +32,8 @@ pub(crate) struct Rpc {
     waiting: VecDeque<Waiting>,
     /// Some replies may be missing in the recording.
     replies_lost: bool,
-    /// The stream is guessed to be a whole connection. A yamux frame between messages would disprove that.
+    /// True if it is only a guess that the connection is plain net/rpc. A yamux frame between two messages disproves
+    /// the guess, and sets `framed`.
     guessed: bool,
     framed: bool,
 }
@@ -55,7 +57,8 @@ impl Rpc {
         Self { guessed: true, ..Self::midway() }
     }
 
-    /// Takes the buffered bytes of both directions, once they have turned out to be frames.
+    /// If the bytes have turned out to be yamux frames, takes the buffered bytes of both directions for the yamux
+    /// decoder.
     pub(crate) fn framed(&mut self) -> Option<[Bytes; 2]> {
         self.framed.then(|| self.held.each_mut().map(Values::give_up))
     }
@@ -105,13 +108,14 @@ impl Rpc {
         }
     }
 
-    /// Searches for the next header, if the stream was joined within a message; true once decoding can go on.
+    /// Searches for the next header if the recording has joined the stream in the middle of a message. Returns true
+    /// once decoding can continue.
     fn found(&mut self, out: &mut EventSink<'_>, direction: Direction) -> bool {
         let Some(passed) = &mut self.resync[direction.index()] else { return true };
         let held = &mut self.held[direction.index()];
         let header = looks_like::find_rpc(held.bytes());
         let frame = header.and_then(|at| looks_like::frame_before(held.bytes(), at)).filter(|_| self.guessed);
-        // The last bytes are kept, as a header, or a frame with one, may begin in them.
+        // If nothing was found, keep the last bytes, because a header or its frame may begin in them.
         let before = frame.or(header).unwrap_or(held.len().saturating_sub(looks_like::SOUGHT_BYTES - 1));
         *passed += held.up_to(before as u64).len() as u64;
         if header.is_none() {
@@ -204,7 +208,8 @@ impl Rpc {
         out.emit(Direction::ToClient, EventKind::Reply { message, error, took });
     }
 
-    /// Emits an incomplete message as far as it is there, and starts a search for the next header.
+    /// Handles a gap in the recording: emits the part of the current message that has arrived, and starts a search for
+    /// the next header.
     pub(crate) fn lost(&mut self, out: &mut EventSink<'_>, direction: Direction, _: u64) {
         self.replies_lost |= direction == Direction::ToClient;
         let held = self.held[direction.index()].give_up();
@@ -265,7 +270,8 @@ impl Rpc {
     }
 }
 
-/// Checks that a header has a key. The decoded values do not show it, as a missing key decodes to zero.
+/// Returns true if an encoded header contains a key. Decoding the header would not show that, because a missing key
+/// decodes to its zero value.
 fn has_key(header: &[u8], key: &[u8]) -> bool {
     header.windows(key.len()).any(|window| window == key)
 }

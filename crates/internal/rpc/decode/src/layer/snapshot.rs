@@ -1,4 +1,6 @@
-//! Snapshots over type byte 5. A request is followed by the archive to restore, a reply by the saved archive.
+//! Decodes a snapshot connection, which has the type byte 5.
+//!
+//! For a restore, the archive follows the request. For a save, it follows the reply.
 
 use std::time::Duration;
 
@@ -22,7 +24,7 @@ pub(crate) struct Snapshot {
     asked: Option<Duration>,
 }
 
-/// Counter of an archive's bytes, which also holds the first bytes.
+/// Counts the bytes of an archive, and keeps the first few to recognise its format.
 #[derive(Debug, Default)]
 pub(crate) struct Archive {
     bytes: u64,

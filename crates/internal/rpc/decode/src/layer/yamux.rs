@@ -32,12 +32,12 @@ struct Half {
     gaps: u64,
 }
 
-/// Search for the next frame, among bytes that begin within another.
+/// The search for the next frame header in bytes that begin in the middle of a frame.
 #[derive(Debug, Default)]
 struct Resync {
     held: Vec<u8>,
     passed: u64,
-    /// The first bytes were checked, and are no frame.
+    /// True once the very first bytes have been checked, and were not a frame header.
     underway: bool,
 }
 
@@ -47,7 +47,8 @@ struct Stream {
     rpc: Rpc,
     /// Directions that have ended.
     fin: [bool; 2],
-    /// Number of gaps in each direction that it has taken into account.
+    /// The value of `Half::gaps` in each direction when this stream last received data. A difference shows that it may
+    /// have missed some.
     gaps: [u64; 2],
 }
 
@@ -67,7 +68,7 @@ impl Yamux {
         }
     }
 
-    /// Ends the search for a frame: continues from this position in the buffer.
+    /// Ends the search for a frame, and resumes decoding at the offset `frame` of the search's buffer.
     fn join(&mut self, out: &mut EventSink<'_>, direction: Direction, frame: usize) {
         let half = &mut self.halves[direction.index()];
         let Some(Resync { held, passed, .. }) = half.resync.take() else { return };
@@ -176,7 +177,8 @@ impl Yamux {
         }
     }
 
-    /// Skips missing bytes: within one data frame they cost a message of its stream, otherwise all until the next frame.
+    /// Handles a gap in the recording. A gap within one data frame affects only that stream's current message. Any
+    /// other gap loses the framing, so bytes are skipped until the next frame is found.
     pub(crate) fn lost(&mut self, out: &mut EventSink<'_>, direction: Direction, bytes: u64) {
         let half = &mut self.halves[direction.index()];
         half.offset += bytes;
@@ -188,7 +190,7 @@ impl Yamux {
             half.resync.get_or_insert_default().give_up();
             return;
         };
-        let left = left - bytes as u32; // no more than it was
+        let left = left - bytes as u32; // `bytes` is at most `left`, so it fits
         half.data = (left > 0).then_some((stream, left));
         if let Some(state) = self.streams.get_mut(&stream) {
             state.rpc.lost(&mut out.of_stream(stream), direction, bytes);
@@ -224,8 +226,11 @@ impl Yamux {
 }
 
 impl Resync {
-    /// Position of the next frame in the buffer: its start, or the frame of the next net/rpc message. Bytes in which none can begin are
-    /// skipped. `last`: no more bytes will come.
+    /// Returns the position of the next frame in the buffer, and discards bytes in which no frame can begin. `last` is
+    /// true if no more bytes will arrive.
+    ///
+    /// The start of the buffer is accepted if it looks like a frame. Further in, a frame is recognised only by the
+    /// net/rpc header that follows it.
     fn frame(&mut self, last: bool) -> Option<usize> {
         if !self.underway {
             if self.held.len() < looks_like::FRAME_BYTES && !last {
@@ -238,7 +243,7 @@ impl Resync {
         }
         let mut from = 0;
         while let Some(at) = looks_like::find_rpc(&self.held[from..]) {
-            // A net/rpc header without a frame before it belongs to an incomplete frame.
+            // A net/rpc header without a frame header right before it belongs to a frame whose beginning was missed.
             let frame = looks_like::frame_before(&self.held, from + at);
             if frame.is_some() {
                 return frame;

@@ -97,7 +97,7 @@ fn when_nothing_is_of_the_port_the_others_are_named() {
     assert!(why.contains("8300 (1 packet)") && why.contains("--port 8300"), "{why}");
 }
 
-/// A yamux session of two calls, each with a header for its frame in a segment of its own, as Consul sends them.
+/// Returns a yamux session of two calls. As in Consul's traffic, each frame header is in a separate segment.
 fn framed() -> Vec<Vec<u8>> {
     let frame = |message: &[u8]| [&[0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, message.len() as u8][..]].concat();
     vec![frame(&CALL[1..]), CALL[1..].to_vec(), frame(&CALL[1..]), CALL[1..].to_vec()]
@@ -107,7 +107,7 @@ fn framed() -> Vec<Vec<u8>> {
 fn a_session_is_joined_wherever_the_recording_begins() {
     let all = framed().concat();
     for begin in 0..all.len() {
-        // In the original segments, and below in one piece.
+        // Try the bytes in their original segments, and further below as a single segment.
         let segments = framed().into_iter().scan(0, |at, segment| {
             let here = *at;
             *at += segment.len();

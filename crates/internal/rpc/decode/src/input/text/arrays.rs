@@ -11,7 +11,7 @@ pub(super) fn is(text: &str) -> bool {
 /// Reads all arrays; each is a piece.
 ///
 /// # Errors
-/// Names the line with a value that is no byte.
+/// A value is not a byte. The error names its line.
 pub(super) fn read(text: &str) -> Result<Vec<Section>, String> {
     let mut section = Section::default();
     let mut within = false;

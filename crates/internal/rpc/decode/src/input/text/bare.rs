@@ -1,4 +1,6 @@
-//! Hex digits alone, in any grouping. A line that begins with `>` holds bytes to the server, one with `<` bytes to the client; `#`
+//! Parses plain hex digits, in any grouping.
+//!
+//! A line that begins with `>` has bytes to the server, and one that begins with `<` has bytes to the client. `#`
 //! begins a comment.
 
 use super::section::{Origin, Piece, Section};
@@ -10,7 +12,7 @@ const WORD_CHARS: usize = 40;
 /// Reads all lines.
 ///
 /// # Errors
-/// Names the line that is no hex, or says that there is none.
+/// A line is not hex, or the text has no hex at all.
 pub(super) fn read(text: &str) -> Result<Vec<Section>, String> {
     let mut section = Section::default();
     for (number, line) in text.lines().enumerate() {

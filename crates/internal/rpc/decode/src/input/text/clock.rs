@@ -4,11 +4,13 @@ use std::time::Duration;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Most words before the time: a date, and the number of a packet.
+/// The most words that may precede the time: a date, and the packet's number.
 const WORDS_BEFORE_MAX: usize = 2;
 
-/// Parses the time in a line about a packet, in any notation: `12:34:56.789012 IP …` and `1797615672.761866 IP …` of tcpdump, with
-/// a date or a number before them; `  3   0.000139  10.0.0.1 → …` and `Epoch Time: …` of tshark; the formats that text2pcap accepts.
+/// Parses the timestamp in a line that describes a packet.
+///
+/// It accepts tcpdump's `12:34:56.789012 IP …` and `1797615672.761866 IP …`, optionally after a date or a number. It
+/// also accepts tshark's `3 0.000139 10.0.0.1 → …` and `Epoch Time: …`, and the formats that text2pcap accepts.
 pub(super) fn of(line: &str) -> Option<Duration> {
     let line = line.trim();
     if let Some(("Epoch Time" | "Epoch Arrival Time", time)) = line.split_once(": ") {
@@ -44,8 +46,11 @@ fn seconds(word: &str) -> Option<Duration> {
     if digits(whole) && digits(part) { Some(Duration::new(whole.parse().ok()?, nanos()?)) } else { None }
 }
 
-/// Converts times to those since the first. Times of day continue past midnight. Times that begin at zero and do not grow are taken as
-/// differences to the previous one. A missing time equals the previous one.
+/// Converts timestamps to the time since the first one.
+///
+/// A time of day that falls by more than half a day has passed midnight. Times that begin at zero and ever decrease are
+/// taken as differences from the previous packet, as `tcpdump -ttt` prints them. A missing time repeats the previous
+/// one.
 pub(super) fn since_first(times: impl Iterator<Item = Option<Duration>>) -> Vec<Duration> {
     let mut last = Duration::ZERO;
     let given: Vec<Duration> = times

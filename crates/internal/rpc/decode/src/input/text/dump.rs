@@ -1,5 +1,7 @@
-//! Dumps: rows of an offset and bytes, as `hexdump`, `od`, `xxd`, `tcpdump -X`, `tshark -x` and Wireshark print them, and text2pcap
-//! accepts them. Other lines are skipped, except times and the headers of tshark's followed streams.
+//! Parses hex dumps, whose rows have an offset and bytes.
+//!
+//! `hexdump`, `od`, `xxd`, `tcpdump -X`, `tshark -x` and Wireshark print them, and text2pcap accepts them. Other lines
+//! are skipped, except for timestamps and the headers that tshark prints when it follows a stream.
 
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use super::{
     section::{Origin, Piece, Section},
 };
 
-/// The most bytes that squeezed rows (`*`) may stand for.
+/// The most bytes that are filled in for repeated rows, which a dump abbreviates as `*`.
 const FILLED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Number bases of offsets, the most common first.
@@ -94,7 +96,7 @@ impl<'t> Dump<'t> {
         first.map_or(Ok(()), |(_, row)| self.row(row, said))
     }
 
-    /// Accepts an offset that begins a dump, or continues the row before.
+    /// Returns true if a row's offset starts a new dump or continues the previous row.
     fn suits(&self, row: &Row<'_>) -> bool {
         let begins = is_zero(row.offset) && !row.bytes.is_empty();
         begins || self.last.as_ref().is_some_and(|(last, _)| self.squeezed || step(last, row).is_some())
@@ -125,8 +127,10 @@ impl<'t> Dump<'t> {
         Ok(())
     }
 
-    /// Checks that a row continues the previous row. Squeezed rows between them are filled in; characters that were taken for bytes
-    /// are removed.
+    /// Returns true if a row continues the previous row.
+    ///
+    /// If so, it fills in the repeated rows that a `*` between them stands for. Or, if the offsets show that part of
+    /// the previous row's character column was mistaken for hex, it removes those bytes.
     fn goes_on(&mut self, row: &Row<'_>, by: Origin) -> Result<bool, String> {
         let Some((last, _)) = self.last.as_ref().filter(|(_, before)| *before == by) else { return Ok(false) };
         let Some(piece) = self.sections.last_mut().and_then(|section| section.pieces.last_mut()) else {
@@ -154,7 +158,7 @@ impl<'t> Dump<'t> {
         Ok(true)
     }
 
-    /// Reads a line that is no row: the header of a followed stream, an address, or a time.
+    /// Reads a line that is not a row: the header of a followed stream, an address, or a timestamp.
     fn about(&mut self, line: &str) {
         let said = line.trim();
         if let Some(form) = said.strip_prefix("Follow: ") {
@@ -205,8 +209,8 @@ fn distance(before: &Row<'_>, row: &Row<'_>, base: u32) -> Option<u64> {
     value(row)?.checked_sub(value(before)?)
 }
 
-/// Length of the row before a row by their offsets, with the number base. It is less than the bytes read where characters
-/// looked like hex.
+/// Returns the number base of the offsets, and the true length of the row `before` according to the offsets. That
+/// length is less than the number of parsed bytes if part of its character column looked like hex.
 fn step(before: &Row<'_>, row: &Row<'_>) -> Option<(u32, usize)> {
     BASES.into_iter().find_map(|base| {
         let real = usize::try_from(distance(before, row, base)?).ok()?;

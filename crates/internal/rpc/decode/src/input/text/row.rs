@@ -7,14 +7,15 @@ pub(super) struct Row<'t> {
     pub(super) indent: usize,
     /// Digits of its offset, in any base.
     pub(super) offset: &'t str,
-    /// The line is certainly a row of a dump. Otherwise, its first word is only an offset if it continues the previous rows.
+    /// True if the line is certainly a row of a dump. Otherwise its first word counts as an offset only if it fits the
+    /// previous rows.
     pub(super) sure: bool,
     /// Its bytes were printed as words.
     pub(super) words: bool,
     pub(super) bytes: Vec<u8>,
 }
 
-/// White space that separates bytes from characters, and never bytes from bytes.
+/// A gap of at least this many spaces ends the hex columns. No program puts so wide a gap between bytes.
 const WIDE: usize = 3;
 
 impl<'t> Row<'t> {
@@ -47,7 +48,7 @@ impl<'t> Row<'t> {
     }
 }
 
-/// Bytes at the beginning of a text, with the number of digits in their first group.
+/// Parses the hex bytes at the beginning of a text. Also returns the number of digits in their first group.
 fn bytes(text: &str) -> (Vec<u8>, usize) {
     let (mut bytes, mut width, mut at) = (Vec::new(), 0, 0);
     // Possible starts of the character column, each with the number of bytes before it.
@@ -67,7 +68,7 @@ fn bytes(text: &str) -> (Vec<u8>, usize) {
         bytes.extend(group);
         at = start + word.len();
     }
-    // Characters may look like hex digits, but the character column repeats the bytes before it.
+    // The character column may look like hex digits. It is recognised by showing the same bytes that precede it.
     let letters = splits.iter().find(|(count, start)| shows(&text[*start..], &bytes[..*count]));
     if let Some((count, _)) = letters {
         bytes.truncate(*count);
@@ -75,7 +76,7 @@ fn bytes(text: &str) -> (Vec<u8>, usize) {
     (bytes, width)
 }
 
-/// Recognises the character column of given bytes. Some programs show a space as a dot.
+/// Returns true if `text` is the character column for `bytes`. Some programs show a space as a dot.
 fn shows(text: &str, bytes: &[u8]) -> bool {
     let text = text.trim().trim_start_matches(['|', '>']).trim_end_matches(['|', '<']);
     let letters = text.bytes().filter(|letter| *letter != b' ');

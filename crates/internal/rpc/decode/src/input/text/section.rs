@@ -1,4 +1,4 @@
-//! Pieces of streams and their senders.
+//! The common result of the text parsers: runs of bytes, and what is known about their senders.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -11,13 +11,13 @@ use crate::{
 /// Bytes of each party examined to find the client.
 const FIRST_BYTES: usize = 4096;
 
-/// A conversation, or packets of many.
+/// A part of a text, which holds either one conversation or the packets of any number of connections.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Section {
     /// Addresses of its parties, if the text has them.
     pub(super) peers: [Option<SocketAddr>; 2],
     pub(super) pieces: Vec<Piece>,
-    /// The pieces are of a reassembled stream, and no packets.
+    /// True if the pieces are parts of a stream that the tool has already reassembled, and not packets.
     pub(super) followed: bool,
     /// Bytes that are not printable are shown as dots.
     pub(super) lossy: bool,
@@ -55,7 +55,8 @@ pub(super) struct Parties {
 }
 
 impl Section {
-    /// Determines the client by the bytes, by the ports, or as the side that sends first.
+    /// Determines which party is the client: from the content if possible, otherwise from the ports, and otherwise as
+    /// the side that sends first.
     pub(super) fn parties(&self, options: &Options) -> Parties {
         let mut indents: Vec<usize> = self.pieces.iter().filter_map(|piece| piece.by.indent()).collect();
         indents.sort_unstable();

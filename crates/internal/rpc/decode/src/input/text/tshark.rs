@@ -45,7 +45,7 @@ fn has(text: &[u8], key: &[u8]) -> bool {
 /// Reads all packets.
 ///
 /// # Errors
-/// The text is no JSON, or has packets without their bytes.
+/// The text is not valid JSON, or its packets lack their bytes.
 pub(super) fn read(text: &str) -> Result<Vec<Section>, String> {
     let mut pieces = Vec::new();
     let mut add = |packet: Packet| {

@@ -14,7 +14,8 @@ pub(super) fn describe(kind: u8, content: &[u8]) -> String {
     }
 }
 
-/// Describes the messages of a record. One that continues in the next record is only named.
+/// Describes the handshake messages in a record. For a message that continues in the next record, only the part in this
+/// record is read.
 fn handshake(mut content: &[u8]) -> String {
     let mut told = Vec::new();
     while let [kind, l0, l1, l2, rest @ ..] = content {
@@ -43,7 +44,8 @@ fn message(kind: u8, body: &[u8]) -> String {
     }
 }
 
-/// Skips version, random and session id, with which both hellos begin.
+/// Skips the version, the random and the session ID, with which both the client's and the server's hello begin (RFC
+/// 8446, 4.1).
 fn after_session(body: &[u8]) -> Option<&[u8]> {
     let rest = body.get(34..)?;
     let (length, rest) = rest.split_first()?;
@@ -59,6 +61,7 @@ fn client_hello(body: &[u8]) -> Option<String> {
     let mut says = String::new();
     for (kind, data) in each_extension(extensions) {
         match kind {
+            // The extensions 0 and 16 are SNI (RFC 6066) and ALPN (RFC 7301).
             0 => {
                 let name = vector16(data).and_then(|(list, _)| vector16(list.get(1..)?)).map(|(name, _)| name);
                 if let Some(name) = name {
@@ -81,6 +84,7 @@ fn server_hello(body: &[u8]) -> Option<String> {
     let mut chosen = String::new();
     for (kind, data) in each_extension(extensions) {
         match (kind, data) {
+            // TLS 1.3 puts its real version into the extension `supported_versions` (RFC 8446, 4.2.1).
             (43, [v0, v1]) => version = u16::from_be_bytes([*v0, *v1]),
             (16, data) => chosen = format!(" chose {}", protocols(data).join(" ")),
             _ => {}
@@ -117,7 +121,7 @@ fn each_extension(mut extensions: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     })
 }
 
-/// Splits off a vector with a length of two bytes, and returns the rest, too.
+/// Splits off a TLS vector that has a two-byte length prefix. Returns its content and the remaining bytes.
 fn vector16(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
