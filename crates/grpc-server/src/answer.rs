@@ -45,7 +45,9 @@ impl Outcome for Answer {
         if self.streams {
             let earlier = self.finish.take();
             self.finish = Some(Box::new(move |ok| {
-                earlier.into_iter().for_each(|earlier| earlier(ok));
+                if let Some(earlier) = earlier {
+                    earlier(ok);
+                }
                 finish(ok);
             }));
         } else {
@@ -92,7 +94,9 @@ impl StreamEnd {
             crate::long_status::shorten(trailers);
             fields::find(trailers, "grpc-status").is_some_and(|status| status == "0")
         });
-        self.finish.into_iter().for_each(|finish| finish(ok));
+        if let Some(finish) = self.finish {
+            finish(ok);
+        }
     }
 }
 

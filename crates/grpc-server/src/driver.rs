@@ -219,7 +219,7 @@ impl Driver {
                 // A new connection is waiting for this one's slot, so the `GOAWAY` gets one write attempt, whose result
                 // is ignored.
                 self.session.go_away_at_once("too_many_connections");
-                let _unsent = self.poll_write(io, cx);
+                let _ = self.poll_write(io, cx);
                 return Poll::Ready(Err(ConnectionError::Stopped));
             }
             if is_readable && self.backlog() < BACKLOG_BYTES_STOP_READING {
@@ -400,7 +400,9 @@ impl Driver {
         if self.closing.as_ref().is_some_and(|closing| !closing.is_shut_down) {
             ready!(self.poll_write(io, cx))?;
             ready!(Pin::new(&mut *io).poll_shutdown(cx))?;
-            self.closing.iter_mut().for_each(|closing| closing.is_shut_down = true);
+            if let Some(closing) = &mut self.closing {
+                closing.is_shut_down = true;
+            }
         }
         for _ in 0..ROUNDS_MAX {
             let mut buffer = ReadBuf::new(input);

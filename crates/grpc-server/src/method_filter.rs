@@ -12,7 +12,7 @@ pub trait MethodFilter: Send + Sync {
 
     /// Adds facts about the connection to the extensions of a request that was allowed. By default it adds nothing.
     fn annotate(&self, extensions: &mut Extensions) {
-        let _unchanged = extensions;
+        let _ = extensions;
     }
 }
 

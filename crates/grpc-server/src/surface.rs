@@ -433,7 +433,9 @@ impl SurfaceExt for Surface {
         };
         measured.head(&response);
         measured.end(None);
-        end.into_iter().for_each(|end| end.finish(None));
+        if let Some(end) = end {
+            end.finish(None);
+        }
         Mark::write(None, response.headers_mut());
         response
     }

@@ -365,7 +365,8 @@ impl Shared {
         if is_counted_as_stream(call.row) {
             self.surface.counts.streams_now.decrement(1.0);
         }
-        let _reported_by_the_hook = catch_unwind(AssertUnwindSafe(|| drop(call)));
+        // The panic hook has already reported a panic, so its payload is dropped.
+        let _ = catch_unwind(AssertUnwindSafe(|| drop(call)));
     }
 }
 

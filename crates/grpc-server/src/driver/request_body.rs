@@ -276,7 +276,9 @@ impl Drop for BodyReader {
         let unread = take(&mut pipe.bytes).len() - take(&mut pipe.credited);
         let (asked, _waker, writer) = (pipe.asked.take(), pipe.reader.take(), pipe.writer.take());
         drop(pipe);
-        writer.into_iter().for_each(Waker::wake);
+        if let Some(writer) = writer {
+            writer.wake();
+        }
         if unread > 0 {
             self.wakeups.report_read(self.stream, unread);
         }

@@ -55,7 +55,9 @@ impl ResponseBody {
     ) -> Option<Self> {
         if let Some(limit) = session.exceeded_header_limit(response.headers()) {
             response = Mark::Aborted.on(metadata_too_large(limit).into_http());
-            end.take().into_iter().for_each(|end| end.finish(Some(response.headers_mut())));
+            if let Some(end) = end.take() {
+                end.finish(Some(response.headers_mut()));
+            }
         }
         let mark = response.extensions().get().copied();
         if session.rules().marks_statuses {
@@ -65,7 +67,9 @@ impl ResponseBody {
         let ends_stream = response.body().is_end_stream();
         session.send_head(stream, response.status(), response.headers(), ends_stream);
         if ends_stream {
-            end.into_iter().for_each(|end| end.finish(None));
+            if let Some(end) = end {
+                end.finish(None);
+            }
             if mark.is_some() {
                 // The server has made this status in the handler's place, so no handler will read the rest of the
                 // request.
