@@ -214,7 +214,8 @@ impl Session {
         // Give the former holder the rest of the lock delay to stop its work. The servers enforce that delay against
         // other sessions, and this wait enforces it against the other tasks of this session.
         if end == End::Unconfirmed {
-            let _is_dropped = timeout(span / 2, held_until.closed()).await;
+            // The wait ends early if the holder drops its `Lock`. Either way, the claim is given up next.
+            let _ = timeout(span / 2, held_until.closed()).await;
         }
         if let Some(claim) = claim.upgrade() {
             claim.give_up();

@@ -170,7 +170,8 @@ impl Session {
 
     /// Waits until the session has ended, for whatever reason.
     pub async fn ended(&self) {
-        let _sender_is_here = self.0.ended.subscribe().wait_for(|ended| *ended).await.is_ok();
+        // This cannot fail, because `self` holds a sender.
+        let _ = self.0.ended.subscribe().wait_for(|ended| *ended).await.is_ok();
     }
 
     /// Destroys the session, for all of its clones.
@@ -262,7 +263,8 @@ impl Renewer {
         let mut result = self.destroy().await;
         self.ended.send_replace(true);
         if let Ok(reply) = reply {
-            let _caller_has_gone = reply.send(result.clone());
+            // This fails only if the caller of `close` has stopped waiting.
+            let _ = reply.send(result.clone());
         }
         while let Err(error) = result {
             tracing::debug!(error = %error.in_full(), "a session could not be destroyed");

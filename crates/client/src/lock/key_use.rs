@@ -86,7 +86,8 @@ async fn release(session: Session, entry: DirEntry, mut ticket: Ticket, report: 
         let result = write_in_turn(&session, KvOp::Unlock, &entry, ticket).await;
         session.locked_keys().end_write(&entry.key, ticket);
         if let Some(report) = report.take() {
-            let _lock_was_dropped = report.send(result.clone());
+            // Nobody waits for the result if the lock was dropped instead of released.
+            let _ = report.send(result.clone());
         }
         let Err(error) = result else { return };
         tracing::debug!(error = %error.in_full(), "a lock could not be released");
