@@ -60,9 +60,9 @@ const STEPS_MAX: usize = 1024;
 const LINGERING_CLOSE_MAX: Duration = Duration::from_secs(1);
 
 /// Byte stream of a connection. The driver is compiled once for all kinds.
-pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin {}
+pub(crate) trait ConnectionIo: AsyncRead + AsyncWrite + Unpin {}
 
-impl<IO: AsyncRead + AsyncWrite + Unpin> Transport for IO {}
+impl<IO: AsyncRead + AsyncWrite + Unpin> ConnectionIo for IO {}
 
 thread_local! {
     /// The thread's output buffer, which a connection borrows for the length of its turn.
@@ -138,7 +138,7 @@ impl Driver {
     /// Runs one turn. `begun` returns true once the client has sent its preface.
     pub(crate) fn poll(
         &mut self,
-        io: &mut dyn Transport,
+        io: &mut dyn ConnectionIo,
         begun: &dyn Fn() -> bool,
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), ConnectionError>> {
@@ -176,7 +176,7 @@ impl Driver {
 
     fn turn(
         &mut self,
-        io: &mut dyn Transport,
+        io: &mut dyn ConnectionIo,
         input: &mut [u8],
         begun: &dyn Fn() -> bool,
         cx: &mut Context<'_>,
@@ -207,7 +207,7 @@ impl Driver {
     /// Runs the rounds of one turn. Returns `Ready` when the connection should be closed.
     fn serve(
         &mut self,
-        io: &mut dyn Transport,
+        io: &mut dyn ConnectionIo,
         input: &mut [u8],
         begun: &dyn Fn() -> bool,
         cx: &mut Context<'_>,
@@ -336,7 +336,7 @@ impl Driver {
     /// the client has closed the connection.
     fn poll_receive(
         &mut self,
-        io: &mut dyn Transport,
+        io: &mut dyn ConnectionIo,
         input: &mut [u8],
         cx: &mut Context<'_>,
     ) -> Poll<Result<usize, ConnectionError>> {
@@ -368,7 +368,7 @@ impl Driver {
     }
 
     /// Writes and flushes the session's output.
-    fn poll_write(&mut self, io: &mut dyn Transport, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_write(&mut self, io: &mut dyn ConnectionIo, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let backlog = self.backlog();
         let polled = self.writer.poll_write(io, self.session.output(), cx);
         self.session.limit_data(self.writer.batch().output_limit());
@@ -381,7 +381,7 @@ impl Driver {
     }
 
     /// Drives the lingering close. Returns `Ready` when the socket may be dropped.
-    fn poll_close(&mut self, io: &mut dyn Transport, input: &mut [u8], cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_close(&mut self, io: &mut dyn ConnectionIo, input: &mut [u8], cx: &mut Context<'_>) -> Poll<()> {
         if self.poll_linger(io, input, cx).is_ready() || self.calls.connection().requested_stop() == Stop::Now {
             return Poll::Ready(());
         }
@@ -396,7 +396,12 @@ impl Driver {
         Poll::Pending
     }
 
-    fn poll_linger(&mut self, io: &mut dyn Transport, input: &mut [u8], cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_linger(
+        &mut self,
+        io: &mut dyn ConnectionIo,
+        input: &mut [u8],
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
         if self.closing.as_ref().is_some_and(|closing| !closing.is_shut_down) {
             ready!(self.poll_write(io, cx))?;
             ready!(Pin::new(&mut *io).poll_shutdown(cx))?;

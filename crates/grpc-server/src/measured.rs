@@ -33,12 +33,12 @@ use crate::{call::GrpcCall, mark::Mark};
 /// The default value measures nothing. It is used on Consul's ports, and for requests that are not gRPC calls.
 #[derive(Default)]
 pub(crate) struct Measured {
-    stage: Stage,
+    stage: LabelStage,
     span: Span,
 }
 
 #[derive(Default)]
-enum Stage {
+enum LabelStage {
     #[default]
     Off,
     Labelled(CallTimer),
@@ -59,17 +59,17 @@ impl Measured {
         let received = tokio::time::Instant::now().into_std();
         if let Some(method) = methods.get(uri.path()) {
             method.count_start();
-            return Self { stage: Stage::Labelled(CallTimer::new(method, received)), span: Span::default() };
+            return Self { stage: LabelStage::Labelled(CallTimer::new(method, received)), span: Span::default() };
         }
         let was_read = Arc::default();
         *body = Body::new(NotingReads { body: std::mem::take(body), was_read: Arc::clone(&was_read) });
         let call = Unlabelled { methods: Arc::clone(methods), uri: uri.clone(), received, was_read };
-        Self { stage: Stage::Unlabelled(Box::new(call)), span: Span::default() }
+        Self { stage: LabelStage::Unlabelled(Box::new(call)), span: Span::default() }
     }
 
     /// Begins the span of a measured call, within which its layers and its handler then run.
     pub(crate) fn begin_span(&mut self, call: &mut GrpcCall) {
-        if !matches!(self.stage, Stage::Off) {
+        if !matches!(self.stage, LabelStage::Off) {
             self.span = server_span(RpcType::Grpc, call);
             call.trace = self.span.context().cloned();
         }
@@ -77,7 +77,7 @@ impl Measured {
 
     /// Observes the head of the response. If the head already has the status, this finishes the measurement.
     pub(crate) fn head(&mut self, response: &Response<Body>) {
-        if matches!(self.stage, Stage::Off) {
+        if matches!(self.stage, LabelStage::Off) {
             return;
         }
         match code_in(response.headers()).or_else(|| code_of_page(response.status())) {
@@ -90,7 +90,7 @@ impl Measured {
     /// Observes the end of the response, and finishes the measurement. gRPC-Web has its trailers inside the body, so a
     /// response without trailers counts as `OK`.
     pub(crate) fn end(&mut self, trailers: Option<&HeaderMap>) {
-        if !matches!(self.stage, Stage::Off) {
+        if !matches!(self.stage, LabelStage::Off) {
             self.finish(trailers.map_or(Code::Ok, |trailers| code_in(trailers).unwrap_or(Code::Unknown)));
         }
     }
@@ -103,20 +103,20 @@ impl Measured {
     fn finish_as(&mut self, code: Code, is_refusal: bool) {
         self.decide_label(code);
         set_server_status(std::mem::take(&mut self.span).context(), code as usize, is_refusal);
-        if let Stage::Labelled(timer) = &mut self.stage {
+        if let LabelStage::Labelled(timer) = &mut self.stage {
             timer.finish(code as usize);
         }
     }
 
     fn decide_label(&mut self, code: Code) {
-        let Stage::Unlabelled(call) = &self.stage else { return };
+        let LabelStage::Unlabelled(call) = &self.stage else { return };
         let exists = code == Code::Ok || call.was_read.load(Relaxed) && code != Code::Unimplemented;
         if !exists {
             self.span.set_unknown_method();
         }
         let method = if exists { call.methods.add(call.uri.path()) } else { call.methods.other() };
         method.count_start();
-        self.stage = Stage::Labelled(CallTimer::new(method, call.received));
+        self.stage = LabelStage::Labelled(CallTimer::new(method, call.received));
     }
 }
 

@@ -98,7 +98,7 @@ pub(crate) fn in_own_task(
 ) -> TaskResponse {
     let outbox = Arc::<Mutex<Outbox>>::default();
     let sender = Sender { outbox: Arc::clone(&outbox), has_ended: false, _running: running };
-    let task = CallTask { stage: Stage::New(handler, request), sender, span: Span::current() };
+    let task = CallTask { stage: TaskStage::New(handler, request), sender, span: Span::current() };
     TaskResponse(Some(Receiver { outbox, task: tokio::spawn(standby.around(task)).abort_handle(), sending_bytes: 0 }))
 }
 
@@ -118,12 +118,12 @@ impl Future for TaskResponse {
 
 /// The future of a call's task. The runtime moves it several times, so it holds only pointers.
 struct CallTask {
-    stage: Stage,
+    stage: TaskStage,
     sender: Sender,
     span: Span,
 }
 
-enum Stage {
+enum TaskStage {
     New(Arc<dyn Handler>, Box<Request<Body>>),
     Handling(BoxFuture<Response<Body>, Infallible>),
     Responding(Body),
@@ -142,7 +142,7 @@ impl Future for CallTask {
                 Ok(Poll::Pending) => return Poll::Pending,
                 // Drop the handler and the body here, before this task polls the connection. Their destructors are the
                 // user's code, and may panic too.
-                polled => polled.and(catch_unwind(AssertUnwindSafe(|| drop(replace(stage, Stage::Done))))),
+                polled => polled.and(catch_unwind(AssertUnwindSafe(|| drop(replace(stage, TaskStage::Done))))),
             }
         };
         sender.end(&mut turn, result);
@@ -151,7 +151,7 @@ impl Future for CallTask {
     }
 }
 
-impl Stage {
+impl TaskStage {
     /// Drives the handler and then its body, and returns `Ready` at the end of the response. Each part is published to
     /// the connection before the user's code is polled again, because that code may block.
     fn advance(&mut self, sender: &Sender, turn: &mut HeldTurn, cx: &mut Context<'_>) -> Poll<()> {

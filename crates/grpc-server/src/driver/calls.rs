@@ -21,7 +21,7 @@ use tower_service::Service;
 
 use super::{
     request_body::{self, BodyWriter, WholeBody},
-    response::{Progress, ResponseBody},
+    response::{CallReadiness, ResponseBody},
     wakeups::{CallWaker, Wakeups},
 };
 use crate::{
@@ -48,7 +48,7 @@ pub(super) struct Calls {
     /// The connection's clone of the surface's layers.
     layers: Layers,
     /// The calls that have been polled and are not finished, by stream ID.
-    pending: HashMap<u32, Box<Call>>,
+    pending: HashMap<u32, Box<ActiveCall>>,
     /// The stream IDs of the calls that are ready to be polled, in polling order.
     runnable: VecDeque<u32>,
     /// How many handler tasks the last turn spawned, and when it spawned the last one.
@@ -74,11 +74,11 @@ struct Shared {
     is_stopping: bool,
 }
 
-struct Call {
+struct ActiveCall {
     stream: u32,
     row: &'static GrpcRow,
     received: Instant,
-    stage: Stage,
+    stage: CallStage,
     /// `Some` while the client may send more of the request.
     request: Option<BodyWriter>,
     /// True if the handler is waiting for a large message that was still incomplete when `pace_messages` last looked at
@@ -97,7 +97,7 @@ struct Call {
     measured: Measured,
 }
 
-enum Stage {
+enum CallStage {
     Handling(<Layers as Service<GrpcCall>>::Future),
     Responding(ResponseBody),
     /// The response has ended, and the handler may still read the request.
@@ -160,7 +160,7 @@ impl Calls {
                 }
                 if is_last {
                     call.request = None;
-                    if matches!(call.stage, Stage::Answered) {
+                    if matches!(call.stage, CallStage::Answered) {
                         self.remove(stream);
                     }
                 }
@@ -258,10 +258,10 @@ impl Calls {
         let stream = request.stream;
         let Some(Some(mut call)) = isolated(stream, session, |session| self.begin(request, session)) else { return };
         let progress = call.step(&self.shared, session);
-        if progress == Progress::Done {
+        if progress == CallReadiness::Done {
             return self.shared.retire(call);
         }
-        if progress == Progress::Yields && call.wake.mark_queued() {
+        if progress == CallReadiness::Yields && call.wake.mark_queued() {
             self.runnable.push_back(stream);
         }
         call.listed = Some(self.shared.connection.list_call(call.row, call.received, call.streams));
@@ -270,7 +270,7 @@ impl Calls {
 
     /// Passes a request to the layers and returns its call. Returns `None` if the request was rejected before it
     /// reached the layers; the response has then been sent. The request and the call are boxed because they are large.
-    fn begin(&mut self, request: Box<NewRequest>, session: &mut Session) -> Option<Box<Call>> {
+    fn begin(&mut self, request: Box<NewRequest>, session: &mut Session) -> Option<Box<ActiveCall>> {
         let NewRequest { stream, head, body, is_complete, header_bytes } = *{ request };
         let Shared { connection, surface, wakeups, .. } = &self.shared;
         connection.count_call();
@@ -305,12 +305,12 @@ impl Calls {
         if call.own_task.is_some() {
             self.started_tasks = Some((self.started_tasks.map_or(0, |(count, _)| count) + 1, received));
         }
-        let (stage, waker) = (Stage::Handling(self.layers.call(call)), Waker::from(Arc::clone(&wake)));
+        let (stage, waker) = (CallStage::Handling(self.layers.call(call)), Waker::from(Arc::clone(&wake)));
         if is_counted_as_stream(row) {
             surface.counts.streams.increment(1);
             surface.counts.streams_now.increment(1.0);
         }
-        Some(Box::new(Call {
+        Some(Box::new(ActiveCall {
             stream,
             row,
             received,
@@ -332,9 +332,9 @@ impl Calls {
             call.wake.mark_dequeued();
         }
         match call.step(&self.shared, session) {
-            Progress::Done => self.remove(stream),
-            Progress::Yields if call.wake.mark_queued() => self.runnable.push_back(stream),
-            Progress::Yields | Progress::Waits => {}
+            CallReadiness::Done => self.remove(stream),
+            CallReadiness::Yields if call.wake.mark_queued() => self.runnable.push_back(stream),
+            CallReadiness::Yields | CallReadiness::Waits => {}
         }
     }
 
@@ -358,7 +358,7 @@ impl Drop for Calls {
 impl Shared {
     /// Removes a call from the connection's list and from the gauge of open streams, and drops it. A panic in one of
     /// its destructors is caught, so that it does not affect the connection.
-    fn retire(&self, call: Box<Call>) {
+    fn retire(&self, call: Box<ActiveCall>) {
         if let Some(key) = call.listed {
             self.connection.unlist_call(key);
         }
@@ -370,39 +370,39 @@ impl Shared {
     }
 }
 
-impl Call {
-    fn step(&mut self, shared: &Shared, session: &mut Session) -> Progress {
+impl ActiveCall {
+    fn step(&mut self, shared: &Shared, session: &mut Session) -> CallReadiness {
         isolated(self.stream, session, |session| self.advance(shared, session)).unwrap_or_else(|| {
             match &mut self.stage {
-                Stage::Responding(body) => body.measured.finish(Code::Internal),
+                CallStage::Responding(body) => body.measured.finish(Code::Internal),
                 _ => self.measured.finish(Code::Internal),
             }
-            Progress::Done
+            CallReadiness::Done
         })
     }
 
-    fn advance(&mut self, shared: &Shared, session: &mut Session) -> Progress {
+    fn advance(&mut self, shared: &Shared, session: &mut Session) -> CallReadiness {
         let mut cx = Context::from_waker(&self.waker);
         let must_end = shared.is_stopping && shared.surface.ends_at_a_stop(self.row);
         loop {
             let (response, end) = match &mut self.stage {
-                Stage::Answered => {
+                CallStage::Answered => {
                     let request = self.request.as_ref().filter(|_| session.is_open(self.stream));
                     if request.is_some_and(|request| request.poll_abandoned(&mut cx).is_pending()) {
-                        return Progress::Waits;
+                        return CallReadiness::Waits;
                     }
                     session.close_answered(self.stream);
-                    return Progress::Done;
+                    return CallReadiness::Done;
                 }
-                Stage::Responding(body) => match body.step(self.stream, session, must_end, &mut cx) {
-                    Progress::Done => {
-                        self.stage = Stage::Answered;
+                CallStage::Responding(body) => match body.step(self.stream, session, must_end, &mut cx) {
+                    CallReadiness::Done => {
+                        self.stage = CallStage::Answered;
                         continue;
                     }
                     progress => return progress,
                 },
-                Stage::Handling(future) => match Pin::new(future).poll(&mut cx) {
-                    Poll::Pending => return Progress::Waits,
+                CallStage::Handling(future) => match Pin::new(future).poll(&mut cx) {
+                    Poll::Pending => return CallReadiness::Waits,
                     Poll::Ready(Ok(answer)) => answer.into_parts(),
                     Poll::Ready(Err(refusal)) => {
                         shared.connection.count_refusal();
@@ -416,7 +416,7 @@ impl Call {
             }
             let measured = std::mem::take(&mut self.measured);
             let body = ResponseBody::begin(response, end, measured, self.understands_marks, self.stream, session);
-            self.stage = body.map_or(Stage::Answered, Stage::Responding);
+            self.stage = body.map_or(CallStage::Answered, CallStage::Responding);
         }
     }
 }

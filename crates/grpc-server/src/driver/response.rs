@@ -23,7 +23,7 @@ const PIECE_BYTES_MIN: usize = 64;
 
 /// State of a call after a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Progress {
+pub(super) enum CallReadiness {
     /// The call waits for its waker, or for the client's windows.
     Waits,
     /// The call can continue at once, but lets the connection's other calls run first.
@@ -88,7 +88,7 @@ impl ResponseBody {
         session: &mut Session,
         is_stopping: bool,
         cx: &mut Context<'_>,
-    ) -> Progress {
+    ) -> CallReadiness {
         if let Some(status) = self.end.as_ref().and_then(StreamEnd::expired) {
             return self.abort(&status, stream, session);
         }
@@ -103,7 +103,7 @@ impl ResponseBody {
                 self.unsent = Bytes::new();
             }
             if taken >= STEP_BYTES {
-                return Progress::Yields;
+                return CallReadiness::Yields;
             }
             match Pin::new(&mut self.body).poll_frame(cx) {
                 Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
@@ -121,16 +121,16 @@ impl ResponseBody {
     }
 
     /// Waits for the body or for the client's windows, unless the stream has to end.
-    fn wait(&mut self, stream: u32, session: &mut Session, is_stopping: bool, cx: &mut Context<'_>) -> Progress {
+    fn wait(&mut self, stream: u32, session: &mut Session, is_stopping: bool, cx: &mut Context<'_>) -> CallReadiness {
         match self.end.as_mut().and_then(|end| end.poll_early(is_stopping, cx)) {
             Some(status) => self.abort(&status, stream, session),
-            None => Progress::Waits,
+            None => CallReadiness::Waits,
         }
     }
 
     /// Ends the stream early with `status`. Trailers are not subject to flow control, so this works even if the client
     /// has granted no window.
-    fn abort(&mut self, status: &Status, stream: u32, session: &mut Session) -> Progress {
+    fn abort(&mut self, status: &Status, stream: u32, session: &mut Session) -> CallReadiness {
         let mut trailers = HeaderMap::new();
         match status.add_header(&mut trailers) {
             Ok(()) => self.finish(Some(trailers), Some(Mark::Aborted), stream, session),
@@ -144,7 +144,7 @@ impl ResponseBody {
         mark: Option<Mark>,
         stream: u32,
         session: &mut Session,
-    ) -> Progress {
+    ) -> CallReadiness {
         if let Some(trailers) = trailers.as_mut().filter(|_| session.rules().marks_statuses) {
             Mark::write(mark, trailers);
         }
@@ -160,13 +160,13 @@ impl ResponseBody {
         if mark.is_some() {
             session.close_answered(stream);
         }
-        Progress::Done
+        CallReadiness::Done
     }
 
-    fn reset(&mut self, stream: u32, session: &mut Session) -> Progress {
+    fn reset(&mut self, stream: u32, session: &mut Session) -> CallReadiness {
         self.measured.finish(Code::Internal);
         session.send_reset(stream, ErrorCode::Internal);
-        Progress::Done
+        CallReadiness::Done
     }
 }
 

@@ -15,7 +15,7 @@ use tonic::{Status, body::Body};
 use super::{
     is_oversized,
     isolated::Isolated,
-    measured::{Interruption, RequestTimer},
+    measured::{AbortReason, RequestTimer},
 };
 
 pub(super) struct CheckedBody {
@@ -66,7 +66,7 @@ impl http_body::Body for CheckedBody {
         };
         if let Err(status) = &frame {
             tracing::debug!(cause = status.message(), "an HTTP response is aborted");
-            self.timer.finish(Some(Interruption::BodyFailed));
+            self.timer.finish(Some(AbortReason::BodyFailed));
         }
         Poll::Ready(frame.transpose())
     }

@@ -48,7 +48,7 @@ struct SeriesKey {
 
 /// The reason why a response was not sent to its end.
 #[derive(Clone, Copy)]
-pub(super) enum Interruption {
+pub(super) enum AbortReason {
     BodyFailed,
     Cancelled,
 }
@@ -121,13 +121,13 @@ impl RequestTimer {
     }
 
     /// Records the request. Only the first call counts.
-    pub(super) fn finish(&mut self, interruption: Option<Interruption>) {
+    pub(super) fn finish(&mut self, interruption: Option<AbortReason>) {
         let Some(metrics) = self.metrics.take() else { return };
         let of_status = self.status.filter(StatusCode::is_server_error).map(|status| http_error_type(status.as_u16()));
         let (error_type, fault) = match interruption {
-            Some(Interruption::BodyFailed) => (Some("body"), Some("body")),
+            Some(AbortReason::BodyFailed) => (Some("body"), Some("body")),
             // A client that leaves is no fault of the server.
-            Some(Interruption::Cancelled) => (Some("cancelled"), of_status),
+            Some(AbortReason::Cancelled) => (Some("cancelled"), of_status),
             None => (of_status, of_status),
         };
         let key = SeriesKey { method: self.method, route: self.route.get(), status: self.status, error_type };
@@ -148,6 +148,6 @@ impl RequestTimer {
 
 impl Drop for RequestTimer {
     fn drop(&mut self) {
-        self.finish(Some(Interruption::Cancelled));
+        self.finish(Some(AbortReason::Cancelled));
     }
 }

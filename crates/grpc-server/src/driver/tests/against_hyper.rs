@@ -33,7 +33,7 @@ struct Call {
 
 /// What a client receives for one call.
 #[derive(Debug, PartialEq)]
-struct Outcome {
+struct ReceivedResponse {
     status: StatusCode,
     headers: HeaderMap,
     body: Vec<u8>,
@@ -81,7 +81,7 @@ fn hyper(io: DuplexStream) {
     tokio::spawn(builder.serve_connection(TokioIo::new(io), service));
 }
 
-async fn make_call(client: SendRequest<Bytes>, call: Call) -> Result<Outcome, h2::Error> {
+async fn make_call(client: SendRequest<Bytes>, call: Call) -> Result<ReceivedResponse, h2::Error> {
     let mut request = Request::post(format!("http://x/t.T/{}", call.method)).header("content-type", "application/grpc");
     for (name, text, repetitions) in &call.metadata {
         request = request.header(*name, text.repeat(*repetitions));
@@ -94,7 +94,7 @@ async fn make_call(client: SendRequest<Bytes>, call: Call) -> Result<Outcome, h2
     }
     sender.send_data(Bytes::new(), true)?;
     let (head, mut stream) = response.await?.into_parts();
-    let mut outcome = Outcome { status: head.status, headers: head.headers, body: Vec::new(), trailers: None };
+    let mut outcome = ReceivedResponse { status: head.status, headers: head.headers, body: Vec::new(), trailers: None };
     if call.cancels {
         sender.send_reset(h2::Reason::CANCEL);
         return Ok(outcome);
@@ -108,7 +108,7 @@ async fn make_call(client: SendRequest<Bytes>, call: Call) -> Result<Outcome, h2
 }
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]
-async fn run(script: &Script, serve: fn(DuplexStream)) -> Vec<Outcome> {
+async fn run(script: &Script, serve: fn(DuplexStream)) -> Vec<ReceivedResponse> {
     let (here, there) = tokio::io::duplex(script.pipe_bytes);
     serve(there);
     let mut builder = Builder::new();
