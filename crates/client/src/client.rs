@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     CallError, CallOptions, Cause, ConnectError, Dialler, Options, Transport, Watch, WatchOptions,
-    cluster::{Found, HERE},
+    cluster::{DiscoveredServers, HERE},
     gate::Gates,
     lifetime::lifetime,
     operations::persistence_of,
@@ -45,7 +45,7 @@ enum Way {
     /// It uses the servers that it was given, one at a time.
     Given(Servers),
     /// It uses all servers that a [`Cluster`](crate::Cluster) has discovered.
-    Found(Found),
+    Found(DiscoveredServers),
 }
 
 impl Client {
@@ -83,7 +83,7 @@ impl Client {
     }
 
     /// Creates the client of a discovered cluster.
-    pub(crate) fn of(cluster: Found, options: Options) -> Self {
+    pub(crate) fn of(cluster: DiscoveredServers, options: Options) -> Self {
         Self(Arc::new(Inner {
             way: Way::Found(cluster),
             gates: Gates::new(&options),

@@ -7,7 +7,7 @@ use proconsul_router::{
     CONNECT_TIMEOUT, ConnectByName, Directory, Order, PoolOptions, Router, RouterOptions, ServerView,
 };
 
-use self::follow::{Follower, Source};
+use self::follow::{AddressSource, ServerTracker};
 use crate::{Client, ConnectError, Dialler, Options, task::Task};
 
 /// The default interval at which a [`Cluster`] refreshes its list of servers.
@@ -47,12 +47,12 @@ impl Default for ClusterOptions {
 #[derive(Clone)]
 pub struct Cluster {
     client: Client,
-    found: Found,
+    found: DiscoveredServers,
 }
 
 /// The router of the discovered servers, and the task that keeps its list up to date.
 #[derive(Clone)]
-pub(crate) struct Found {
+pub(crate) struct DiscoveredServers {
     pub(crate) router: Router,
     /// The name that errors give for the cluster if no server had been chosen yet.
     pub(crate) name: Arc<str>,
@@ -73,7 +73,7 @@ impl Cluster {
         options: ClusterOptions,
     ) -> Result<Self, Arc<ConnectError>> {
         let seeds: Vec<String> = addresses.into_iter().map(Into::into).collect();
-        Self::start(seeds.join(", ").into(), Source::Seeds(seeds), dialler, options).await
+        Self::start(seeds.join(", ").into(), AddressSource::Seeds(seeds), dialler, options).await
     }
 
     /// Takes the servers from the list that a cluster streams to its data planes (`WatchServers`).
@@ -92,22 +92,22 @@ impl Cluster {
         let mut lists = watch.lists();
         // Ignore a timeout here. Without a list there are no servers, and `start` reports that as its error.
         drop(tokio::time::timeout(options.client.dial_timeout, lists.wait_for(|list| !list.is_empty())).await);
-        let source = Source::Lists { lists, server_port, _watch: watch.clone() };
+        let source = AddressSource::Lists { lists, server_port, _watch: watch.clone() };
         Self::start("the servers of WatchServers".into(), source, dialler, options).await
     }
 
     async fn start(
         name: Arc<str>,
-        source: Source,
+        source: AddressSource,
         dialler: impl Dialler,
         options: ClusterOptions,
     ) -> Result<Self, Arc<ConnectError>> {
         let directory = Directory::new(HERE, "", options.order, (options.client.random)()).with_leader_checks();
         let router = Router::new(directory, connect_by_name(dialler, &options.client), router_options(&options.client));
-        let mut follower = Follower::new(router.clone(), source, options.refresh);
-        follower.refresh().await?;
-        let task = Arc::new(Task(tokio::spawn(follower.run())));
-        let found = Found { router, name, _task: task };
+        let mut tracker = ServerTracker::new(router.clone(), source, options.refresh);
+        tracker.refresh().await?;
+        let task = Arc::new(Task(tokio::spawn(tracker.run())));
+        let found = DiscoveredServers { router, name, _task: task };
         Ok(Self { client: Client::of(found.clone(), options.client), found })
     }
 

@@ -20,7 +20,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 const NO_FIELDS: &[u8] = &[0x80];
 
 /// Source of the servers' addresses.
-pub(super) enum Source {
+pub(super) enum AddressSource {
     /// Seed names and addresses, whose servers are asked for the other servers.
     Seeds(Vec<String>),
     /// The lists that the cluster streams through `WatchServers`.
@@ -34,14 +34,14 @@ pub(super) enum Source {
 }
 
 /// Keeps the router's servers up to date.
-pub(super) struct Follower {
+pub(super) struct ServerTracker {
     router: Router,
-    source: Source,
+    source: AddressSource,
     refresh: Duration,
     known: BTreeSet<SocketAddr>,
 }
 
-impl Source {
+impl AddressSource {
     /// Returns the names and addresses that are known without asking a server.
     fn names(&self) -> Vec<String> {
         match self {
@@ -66,8 +66,8 @@ impl Source {
     }
 }
 
-impl Follower {
-    pub(super) fn new(router: Router, source: Source, refresh: Duration) -> Self {
+impl ServerTracker {
+    pub(super) fn new(router: Router, source: AddressSource, refresh: Duration) -> Self {
         Self { router, source, refresh, known: BTreeSet::new() }
     }
 
@@ -132,7 +132,7 @@ impl Follower {
             ..Outgoing::default()
         };
         match self.router.call(Destination::Datacenter(HERE), question).await {
-            Ok(answer) if matches!(self.source, Source::Seeds(_)) => {
+            Ok(answer) if matches!(self.source, AddressSource::Seeds(_)) => {
                 let peers: Vec<GoStr> = from_slice(&answer).unwrap_or_default();
                 Ok(peers.iter().filter_map(|peer| peer.to_str_lossy().parse().ok()).collect())
             }

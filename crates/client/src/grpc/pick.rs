@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 /// The known servers, each with the number of the attempt in which it was last tried.
 #[derive(Debug, Default)]
-pub(super) struct Servers {
-    known: Vec<Known>,
+pub(super) struct ServerRotation {
+    known: Vec<KnownServer>,
     turn: u64,
 }
 
 #[derive(Debug)]
-struct Known {
+struct KnownServer {
     name: Arc<str>,
     /// The number of the attempt in which the server was last tried, or 0 if it never was.
     tried: u64,
@@ -18,17 +18,17 @@ struct Known {
     is_fresh: bool,
 }
 
-impl Servers {
+impl ServerRotation {
     /// Replaces the list of servers by the first `max` of `names`.
     pub(super) fn set(&mut self, names: impl IntoIterator<Item = String>, max: usize) {
-        let mut known: Vec<Known> = Vec::new();
+        let mut known: Vec<KnownServer> = Vec::new();
         for name in names {
             if known.len() == max {
                 break;
             }
             if known.iter().all(|other| *other.name != *name) {
                 let tried = self.known.iter().find(|old| *old.name == *name).map_or(0, |old| old.tried);
-                known.push(Known { name: name.into(), tried, is_fresh: true });
+                known.push(KnownServer { name: name.into(), tried, is_fresh: true });
             }
         }
         self.known = known;
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn each_is_tried_once_until_they_are_told_of_again() {
-        let mut servers = Servers::default();
+        let mut servers = ServerRotation::default();
         assert_eq!(servers.next(0), None);
         servers.set(names(&["a", "b", "a", "c", "d"]), 3);
         let mut tried: Vec<_> = (0..3).map(|turn| servers.next(turn * 7 + 1).expect("one")).collect();
@@ -76,7 +76,7 @@ mod tests {
     #[test]
     fn chance_decides_among_those_that_were_never_tried() {
         let first = |random| {
-            let mut servers = Servers::default();
+            let mut servers = ServerRotation::default();
             servers.set(names(&["a", "b"]), 9);
             servers.next(random).expect("one")
         };

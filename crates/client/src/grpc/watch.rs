@@ -28,7 +28,7 @@ use tokio::{
 use tonic::{Extensions, Status, body::Body, metadata::MetadataMap};
 use tower_service::Service;
 
-use super::{AnswerBody, GrpcChannel, GrpcOptions, GrpcPort, TOKEN_KEY, pick::Servers};
+use super::{AnswerBody, GrpcChannel, GrpcOptions, GrpcPort, TOKEN_KEY, pick::ServerRotation};
 use crate::{Backoff, task::Task};
 
 /// The default backoff between the failure of one server and the attempt on the next.
@@ -139,7 +139,7 @@ impl ServerWatch {
         // The watch's own calls are not retried, because their failure should move it to another server.
         let own = GrpcChannel::new("", options.port.clone(), GrpcOptions { retries: false, ..options.channel });
         let calls = own.gated(&options.channel, in_use, NOBODY_WAIT_MAX);
-        let servers = Servers::default();
+        let servers = ServerRotation::default();
         let runner =
             Runner { names, options, token: token.clone(), channel: own, tell, tell_calls, tell_list, servers };
         let task = Arc::new(Task(tokio::spawn(runner.run())));
@@ -189,7 +189,7 @@ struct Runner {
     tell: Sender<Option<Current>>,
     tell_calls: Sender<Option<Overload>>,
     tell_list: Sender<Arc<[String]>>,
-    servers: Servers,
+    servers: ServerRotation,
 }
 
 impl Runner {

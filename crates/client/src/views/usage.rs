@@ -15,7 +15,7 @@ use tokio::{
 
 /// Counts the handles of a view.
 #[derive(Debug)]
-pub(super) struct Usage {
+pub(super) struct HandleCount {
     handles: watch::Sender<usize>,
     /// Time at which the last handle was dropped.
     idle_since: Mutex<Instant>,
@@ -25,9 +25,9 @@ pub(super) struct Usage {
 
 /// Handle of a view; the view is in use while there is one.
 #[derive(Debug)]
-pub(super) struct Handle(Arc<Usage>);
+pub(super) struct Handle(Arc<HandleCount>);
 
-impl Usage {
+impl HandleCount {
     pub(super) fn new(stays: bool) -> Arc<Self> {
         let idle_since = Mutex::new(Instant::now());
         Arc::new(Self { handles: watch::Sender::new(0), idle_since, stays: AtomicBool::new(stays) })
@@ -87,7 +87,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_view_is_idle_when_it_had_no_handle_for_its_time() {
-        let usage = Usage::new(true);
+        let usage = HandleCount::new(true);
         let handle = usage.handle();
         let began = Instant::now();
         let uses = async {
@@ -105,7 +105,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_view_that_does_not_stay_ends_with_its_last_handle() {
-        let usage = Usage::new(true);
+        let usage = HandleCount::new(true);
         let began = Instant::now();
         let ends = async {
             tokio::time::sleep(TTL / 2).await;

@@ -16,7 +16,7 @@ use super::{
     error::{ViewError, is_passing, is_refusal},
     source::Source,
     update::Update,
-    usage::{Handle, Usage},
+    usage::{Handle, HandleCount},
 };
 use crate::Backoff;
 
@@ -87,7 +87,7 @@ pub(super) struct Shared<T: Topic> {
     core: Mutex<Core<T::Fold>>,
     /// Notifies readers. It is set to `None` for every new state, and to `Some` for a failure that readers should see.
     told: watch::Sender<Option<ViewError>>,
-    pub(super) usage: Arc<Usage>,
+    pub(super) usage: Arc<HandleCount>,
 }
 
 impl<T: Topic> View<T> {
@@ -183,7 +183,7 @@ impl<T: Topic> View<T> {
 impl<T: Topic> Shared<T> {
     pub(super) fn new(topic: T, stays: bool) -> Result<Arc<Self>, FilterError> {
         let core = Mutex::new(Core::new(topic.fold()?));
-        Ok(Arc::new(Self { topic, core, told: watch::Sender::new(None), usage: Usage::new(stays) }))
+        Ok(Arc::new(Self { topic, core, told: watch::Sender::new(None), usage: HandleCount::new(stays) }))
     }
 
     pub(super) fn topic(&self) -> &T {
