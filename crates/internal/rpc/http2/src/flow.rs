@@ -66,12 +66,12 @@ pub struct SendWindow {
     /// The bytes that may be sent. This can be negative after the peer has reduced its initial window (RFC 9113,
     /// 6.9.2).
     bytes: i64,
-    sender: Sender,
+    sender: SendState,
 }
 
 /// What a stream's unsent data waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sender {
+enum SendState {
     Idle,
     /// The stream's own window is used up.
     Blocked,
@@ -83,7 +83,7 @@ impl SendWindow {
     /// Returns true if the stream is marked as blocked although its window has room, so it should be in the queue of
     /// senders. [`SendFlow`] never leaves a stream in this state.
     pub fn is_blocked_with_room(&self) -> bool {
-        self.sender == Sender::Blocked && self.has_room()
+        self.sender == SendState::Blocked && self.has_room()
     }
 
     /// Returns true if the stream's own window allows it to send. The connection's window may still be used up.
@@ -93,7 +93,7 @@ impl SendWindow {
 
     /// Notes that the stream has left the queue of senders.
     pub fn begin_turn(&mut self) {
-        self.sender = Sender::Idle;
+        self.sender = SendState::Idle;
     }
 }
 
@@ -116,7 +116,7 @@ impl Default for SendFlow {
 impl SendFlow {
     /// Returns the window of a new stream.
     pub fn open(&self) -> SendWindow {
-        SendWindow { bytes: self.initial_window.into(), sender: Sender::Idle }
+        SendWindow { bytes: self.initial_window.into(), sender: SendState::Idle }
     }
 
     /// Returns true if a stream waits for its turn, and the connection's window has room.
@@ -134,8 +134,8 @@ impl SendFlow {
         let count = wanted.min(turn_bytes).min(stream.bytes.clamp(0, self.window.into()) as usize);
         stream.bytes -= count as i64;
         self.window -= count as u32;
-        if count < wanted && stream.sender != Sender::Queued {
-            stream.sender = Sender::Blocked;
+        if count < wanted && stream.sender != SendState::Queued {
+            stream.sender = SendState::Blocked;
             self.unblock(id, stream);
         }
         count
@@ -191,7 +191,7 @@ impl SendFlow {
     /// Queues a blocked stream if its own window has room.
     fn unblock(&mut self, id: u32, stream: &mut SendWindow) {
         if stream.is_blocked_with_room() {
-            stream.sender = Sender::Queued;
+            stream.sender = SendState::Queued;
             self.senders.push_back(id);
         }
     }

@@ -134,11 +134,11 @@ fn detect_content(bytes: &[u8]) -> Option<Protocol> {
 
 /// The direction and length of the next run of bytes, or `None` if more bytes are needed. The error stands for invalid
 /// bytes, and has their likely direction.
-type Step = Result<Option<(Direction, usize)>, Direction>;
+type NextRun = Result<Option<(Direction, usize)>, Direction>;
 
 impl MessageSplitter {
     /// Returns the direction of the current msgpack value, and how many of `bytes` belong to it.
-    fn next(&mut self, bytes: &[u8], last: bool) -> Step {
+    fn next(&mut self, bytes: &[u8], last: bool) -> NextRun {
         if !self.within {
             self.header = !self.header;
             if self.header {
@@ -162,7 +162,7 @@ impl MessageSplitter {
 }
 
 impl FrameSplitter {
-    fn next(&mut self, bytes: &[u8], last: bool) -> Step {
+    fn next(&mut self, bytes: &[u8], last: bool) -> NextRun {
         if let Some((stream, left)) = self.data {
             let content = &bytes[..bytes.len().min(left)];
             let whole = last || content.len() == left;
