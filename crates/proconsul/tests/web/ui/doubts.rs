@@ -2,7 +2,7 @@
 use serde_json::{Value, json};
 
 use super::{
-    agent::{Agent, DENY},
+    agent::{Agent, DENY, MANAGEMENT},
     user::{Network, User},
 };
 use crate::browser::Browser;
@@ -12,6 +12,15 @@ const COLLECT_ROWS: &str = "window.rows = new Set();
     new MutationObserver(() => {
         for (const row of document.querySelectorAll('tbody tr')) window.rows.add(row.innerText.replace(/\\s+/g, ' ').trim());
     }).observe(document.body, { subtree: true, childList: true, characterData: true })";
+
+/// Returns a script that tells whether the page has labels that match the selector, and none of them is cut.
+fn is_whole(selector: &str) -> String {
+    format!(
+        "{{ const labels = [...document.querySelectorAll('{selector}')];
+            labels.length > 0 && labels.every((it) => it.scrollWidth <= it.clientWidth + 1
+                && it.getBoundingClientRect().right <= it.parentElement.getBoundingClientRect().right + 1) }}"
+    )
+}
 
 fn node(name: &str) -> Value {
     json!({"Node": {"Verb": "set", "Node": {"Node": name, "Address": "192.0.2.1"}}})
@@ -122,6 +131,10 @@ fn a_hidden_proxy_makes_the_health_of_its_instance_unknown() {
             user.see(note);
             user.see(if path == "services/web" { "web 2 unknown" } else { "web unknown" });
         }
+        user.visit("services?status=unknown");
+        user.see("Unknown 2 Passing 0");
+        user.visit("nodes");
+        user.see("hide some checks. The health here covers only a node's own checks");
     };
     is_unknown_everywhere(user);
     user.visit("services/plain/instances/worker/plain");
@@ -138,45 +151,76 @@ fn a_hidden_proxy_makes_the_health_of_its_instance_unknown() {
     user.visit("services");
     user.see("plain passing");
     user.see("web 1 critical");
+    user.visit("nodes");
+    user.see("worker 1 service failing");
+    user.see_no("hide some checks");
 }
 
 #[test]
 #[ignore = "needs Chromium"]
-fn a_failing_proxy_without_an_instance_is_on_the_page_of_its_service() {
+fn a_failing_proxy_without_an_instance_counts_towards_its_service() {
     let mut browser = Browser::start();
     let server = Agent::alone("one", &[]);
     apply(&server, &[node("worker"), service("worker", "web"), node("spare"), sidecar("spare", "web")]);
     apply(&server, &[check("spare", "web-sidecar-proxy", "critical")]);
+    apply(&server, &[sidecar("spare", "lone"), check("spare", "lone-sidecar-proxy", "critical")]);
     let user = &mut User::open(&mut browser, &server, "ui/dc1/services");
     user.see("web 1 critical");
+    user.see("lone 1 critical");
+    user.see("Critical 2");
     user.click("web");
     user.see("Critical 1");
-    user.see("proxy without an instance Probe critical spare");
+    user.see("web-sidecar-proxy no instance Probe critical spare");
     user.see("web passing worker");
 
     user.page.resize(360);
     user.see("on spare · Probe critical");
     user.see("web on worker passing");
+    assert_eq!(user.page.eval(&is_whole(".first > .tag")), true);
 }
 
 #[test]
 #[ignore = "needs Chromium"]
-fn the_map_shows_no_caller_as_healthy_whose_check_is_unusual_or_whose_proxy_is_hidden() {
+fn the_map_shows_no_caller_as_healthy_that_fails_or_may_fail() {
     let mut browser = Browser::start();
     let server = Agent::alone("one", &["--hcl", DENY]);
     apply(&server, &[node("home"), service("home", "db"), sidecar("home", "db")]);
-    for (name, checked, status) in [("odd", "odd", "purple"), ("web", "web-sidecar-proxy", "critical")] {
+    let explicit = ("Upstreams", json!([{"DestinationName": "db", "LocalBindPort": 82}]));
+    let transparent = ("Mode", json!("transparent"));
+    for (name, (field, value), checked, status) in [
+        ("odd", &explicit, "odd", "purple"),
+        ("side", &explicit, "side-sidecar-proxy", "unknown"),
+        ("web", &explicit, "web-sidecar-proxy", "critical"),
+        ("fine", &explicit, "fine", "passing"),
+        ("sick", &transparent, "sick-sidecar-proxy", "critical"),
+        ("calm", &transparent, "calm", "passing"),
+    ] {
         // A transaction takes no upstreams.
         let mut proxy = sidecar(name, name)["Service"]["Service"].take();
-        proxy["Proxy"]["Upstreams"] = json!([{"DestinationName": "db", "LocalBindPort": 82}]);
+        proxy["Proxy"][*field] = value.clone();
         server.call("PUT /v1/catalog/register", &json!({"Node": name, "Address": "192.0.2.1", "Service": proxy}));
         apply(&server, &[service(name, name), check(name, checked, status)]);
     }
+    apply(&server, &[service("fine", "other"), check("fine", "other", "purple")]);
+    let sources = ["sick", "calm", "ghost"].map(|name| json!({"Name": name, "Action": "deny"}));
+    server.call("PUT /v1/config", &json!({"Kind": "service-intentions", "Name": "db", "Sources": sources}));
     let rules = r#"node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }
         service "web-sidecar-proxy" { policy = "deny" }"#;
     let secret = server.token("team", rules, json!({}));
     let user = &mut User::open(&mut browser, &server, "ui/dc1/services/db/topology");
     user.log_in(&secret);
     user.see("odd 1 instance · critical");
+    user.see("side 1 instance · critical");
     user.see("web 1 instance · unknown");
+    user.see("sick by intention · critical");
+    user.see("calm by intention · unknown");
+
+    user.click("Log out");
+    user.log_in(MANAGEMENT);
+    user.see("fine 1 instance deny");
+    user.see("calm by intention deny");
+    user.see("ghost by intention · unknown");
+    user.page.resize(1000);
+    assert_eq!(user.page.eval(&is_whole(".box .failing")), true);
+    user.check_requests_and_errors();
 }

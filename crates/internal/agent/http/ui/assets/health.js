@@ -1,6 +1,6 @@
 // Health checks: their order, the failing checks of a datacenter, and how checks are shown.
 import { h, printable } from "./dom.js";
-import { badge, compare, named, notice } from "./widgets.js";
+import { badge, compare, mayBeFiltered, named, notice } from "./widgets.js";
 
 /** A short doubt must not move a row, so `unknown` ranks like `passing`. */
 const RANKS = { critical: 0, warning: 1, passing: 2, unknown: 2 };
@@ -30,11 +30,22 @@ export const hiddenProxyNotice = (feed) => notice("warning",
   "An instance fails with its proxy, so its health is unknown without ", h("code", "service:read"), " on the proxy and ",
   h("code", "node:read"), " on the proxy's node.");
 
+/**
+ * Tells that a list lacks the checks that ACLs hide.
+ * @param {Feed<unknown>} failing @param {boolean | undefined} isHidden Undefined until it is known. @param {string} consequence
+ */
+export const hiddenChecksNotice = (failing, isHidden, consequence) => (isHidden
+  ? notice("warning", h("b", failing.isFiltered ? "ACLs hide some checks. " : "ACLs may hide some checks. "), consequence,
+    " This list needs ", h("code", "service:read"), " and ", h("code", "node:read"), " on all names.")
+  : isHidden === false && mayBeFiltered(failing)
+    && h("p.note", "Without a token, the agent does not report whether an ACL rule for a single name hides a proxy or a node."));
+
 /** Filters of a list whose rows have a health. @type {[string, string, (row: {health: Health}) => boolean][]} */
 export const HEALTH_FILTERS = [
   ["", "All", () => true],
   ["critical", "Critical", (row) => row.health === "critical"],
   ["warning", "Warning", (row) => row.health === "warning"],
+  ["unknown", "Unknown", (row) => row.health === "unknown"],
   ["passing", "Passing", (row) => row.health === "passing"],
 ];
 

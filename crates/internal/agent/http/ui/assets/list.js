@@ -107,5 +107,5 @@ export class List {
 /** Starts a second line with the most important fact of a column that phones hide. @param {Child} fact @param {Child} rest */
 export const onPhones = (fact, rest) => [h("span.phone-only", fact, Boolean(rest) && " · "), rest];
 
-/** A cell of two lines. @param {Child} first @param {Child} second */
+/** A cell of one or two lines. @param {Child} first @param {Child} [second] */
 export const lines = (first, second) => [h("div.first", first), Boolean(second) && h("div.more", second)];

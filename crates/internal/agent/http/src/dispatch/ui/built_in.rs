@@ -45,6 +45,7 @@ static ASSETS: &[(&str, &str)] = assets![
     "pages/service.js",
     "pages/services.js",
     "pages/token-usage.js",
+    "service-health.js",
     "tables.js",
     "token.js",
     "widgets.js",

@@ -1,7 +1,10 @@
 // The list of nodes, joined from the nodes without their services, the failing checks and the gossip members.
 import { agent, here } from "../address.js";
-import { followArrivals } from "../doubts.js";
-import { HEALTH_FILTERS, assess, byHealth, catalogKey, followFailing, groupBy, ifSure, summary } from "../health.js";
+import { h, patch } from "../dom.js";
+import { followArrivals, followHiding } from "../doubts.js";
+import {
+  HEALTH_FILTERS, assess, byHealth, catalogKey, followFailing, groupBy, hiddenChecksNotice, ifSure, summary,
+} from "../health.js";
 import { List, lines } from "../list.js";
 import { badge, blank, command, count, heading, hiddenByAcls, named, nodeLink, pending, tags } from "../widgets.js";
 import { programOf } from "../words.js";
@@ -20,7 +23,7 @@ export default function open(page) {
   /** @type {Feed<Api.Node[]>} */
   const nodes = page.follow("catalog/nodes");
   const failing = followFailing(page);
-  const arrivals = followArrivals(page, [failing]);
+  const [hides, arrivals] = [followHiding(page), followArrivals(page, [failing])];
   /** The agent knows only the members of its own datacenter. @type {Feed<Api.ListedMember[]> | undefined} */
   const members = here.peer || here.dc !== agent.datacenter ? undefined
     : page.follow("agent/members", { every: MEMBERS_INTERVAL_MS, after: nodes, optional: true });
@@ -39,7 +42,8 @@ export default function open(page) {
       ["Metadata", "l wide-only", (row) => tags(ownMeta(row.node))],
     ],
   });
-  page.element.append(heading("Nodes"), list.element);
+  const remarks = h("div.stack");
+  page.element.append(heading("Nodes"), remarks, list.element);
 
   page.draw = () => {
     const known = arrivals(nodes.data?.map((node) => node.Node));
@@ -58,5 +62,7 @@ export default function open(page) {
         ?? blank("No nodes yet", "A node appears here when its agent joins the datacenter.",
           command("proconsul agent -data-dir DIR -retry-join SERVER")),
     nodes.isFiltered);
+    patch(remarks, Boolean(rows?.length) && hiddenChecksNotice(failing, hides(failing),
+      "The health here covers only a node's own checks, so a passing node may have failing services that are not shown."));
   };
 }

@@ -2,12 +2,14 @@
 import { here, href } from "../address.js";
 import { segment } from "../api.js";
 import { h, patch } from "../dom.js";
-import { catalogKey, followFailing, groupBy, healthOf } from "../health.js";
+import { followFailing, healthOf } from "../health.js";
+import { followServiceHealth } from "../service-health.js";
 import { blank, command, compare, count, explain, named, pending, serviceLink } from "../widgets.js";
 import { effect } from "../words.js";
 import { decidingRule, isRespelled, isSameDestination, readMatches } from "./intention-rules.js";
 
 /** @typedef {{inbound: Api.Intention[] | null, outbound: Api.Intention[] | null}} Matches Null if ACLs hide them. */
+/** @typedef {(it: Api.Neighbour) => Health | undefined} Assess */
 
 /** Distance between two boxes, and the gap that is a part of it, as in app.css. */
 const [PITCH_PX, GAP_PX] = [72, 12];
@@ -15,7 +17,7 @@ const [PITCH_PX, GAP_PX] = [72, 12];
 /** Most boxes on a side. Denied and failing neighbours come first. */
 const BOXES_MAX = 50;
 
-/** Interval at which intentions and checks are read while the topology stays the same. The page has no blocking query left for them. */
+/** Interval at which intentions and health are read while the topology stays the same. The page has no blocking query left for them. */
 const POLL_MS = 5000;
 
 /**
@@ -30,6 +32,8 @@ export function mapView(page, name, kindOf) {
   let matches;
   /** @type {Feed<Api.Check[]> | undefined} */
   let failing;
+  /** @type {ReturnType<typeof followServiceHealth> | undefined} */
+  let assessServices;
   /** @param {FeedReader} read */
   const readBoth = async (read) =>
     ({ inbound: await readMatches(read, "destination", name), outbound: await readMatches(read, "source", name) });
@@ -44,9 +48,11 @@ export function mapView(page, name, kindOf) {
       feed ??= page.follow(`internal/ui/service-topology/${segment(name)}`, { params });
       matches ??= page.follow(readBoth, { every: POLL_MS, after: feed, optional: true });
       failing ??= followFailing(page, { every: POLL_MS, after: feed, optional: true });
+      assessServices ??= followServiceHealth(page, page.follow("catalog/services", { every: POLL_MS, after: feed }), failing);
     }
-    patch(element, !feed?.data || !matches?.isSettled || !failing?.isSettled ? pending(feed ?? {}, "service:read") : [
-      drawing(name, withHealth(feed.data, failing.data), matches.data),
+    const services = assessServices?.();
+    patch(element, !feed?.data || !matches?.isSettled || !services?.isSettled ? pending(feed ?? {}, "service:read") : [
+      drawing(name, feed.data, matches.data, assessor(feed.data, failing?.data, services)),
       feed.data.FilteredByACLs
         && h("p.note", "ACLs hide some of the callers, upstreams or their proxies, so a service without a visible failure may still fail."),
       !matches.data?.inbound && h("p.note", "Denied callers and upstreams may be missing. ",
@@ -57,24 +63,21 @@ export function mapView(page, name, kindOf) {
 }
 
 /**
- * Gives each neighbour its health. A topology counts no check with an unusual status, so those are found among the failing checks.
- * @param {Api.Topology} topology @param {Api.Check[] | undefined} failing @returns {Api.Topology}
+ * Returns a function that gives a neighbour its health. A topology counts no check with an unusual status, and lacks the neighbours
+ * that only an intention names. The health of all services fills both gaps.
+ * @param {Api.Topology} topology @param {Api.Check[] | undefined} failing
+ * @param {ReturnType<ReturnType<typeof followServiceHealth>>} services @returns {Assess}
  */
-function withHealth(topology, failing) {
-  const uncounted = groupBy((failing ?? []).filter((check) => check.Status !== healthOf(check)), (check) => catalogKey(check.Node));
-  /** @param {Api.Neighbour} it @returns {Health} */
-  const health = (it) => {
-    const isHere = !it.PeerName && it.Datacenter === here.dc;
-    const onItsNodes = (isHere && it.Nodes || []).flatMap((node) => uncounted.get(catalogKey(node)) ?? []);
-    const isOwn = (/** @type {Api.Check} */ check) => !check.ServiceID || catalogKey(check.ServiceName) === catalogKey(it.Name);
-    if (it.ChecksCritical || onItsNodes.some(isOwn)) return "critical";
+function assessor(topology, failing, services) {
+  const isAllCounted = services.isTraced || failing?.every((check) => check.Status === healthOf(check));
+  return (it) => {
+    if (it.Name === "*") return undefined;
+    const health = it.PeerName || isElsewhere(it) ? undefined : services.of(it.Name).health;
+    if (isOnlyDenied(it)) return health;
+    if (it.ChecksCritical || health === "critical") return "critical";
     if (it.ChecksWarning) return "warning";
-    // Any other service on its nodes may be its proxy.
-    return it.InstanceCount && (onItsNodes.length || topology.FilteredByACLs || !failing) ? "unknown" : "passing";
+    return isRouted(it) || (isAllCounted && !topology.FilteredByACLs) ? "passing" : "unknown";
   };
-  const [Downstreams, Upstreams] = [topology.Downstreams, topology.Upstreams]
-    .map((side) => (side ?? []).map((it) => ({ ...it, health: health(it) })));
-  return { ...topology, Downstreams, Upstreams };
 }
 
 /**
@@ -95,7 +98,7 @@ function withDenied(listed, intentions, names, pairOf) {
   const denied = [...new Set(names)].sort(compare)
     .filter((other) => !drawn.has(other.toLowerCase()) && decidingRule(intentions, pairOf(other))?.Action === "deny")
     .map((Name) => ({ ...DENIED, Name }));
-  return [...(listed ?? []).map(enforced), ...denied].sort((a, b) => concern(b) - concern(a));
+  return [...(listed ?? []).map(enforced), ...denied];
 }
 
 /** A neighbour that only an intention names. */
@@ -104,8 +107,8 @@ const DENIED = {
   Datacenter: "", InstanceCount: 0, ChecksWarning: 0, ChecksCritical: 0,
 };
 
-/** @param {string} name @param {Api.Topology} topology @param {Matches | undefined} matches */
-function drawing(name, { Downstreams, Upstreams, Protocol, TransparentProxy }, matches) {
+/** @param {string} name @param {Api.Topology} topology @param {Matches | undefined} matches @param {Assess} assess */
+function drawing(name, { Downstreams, Upstreams, Protocol, TransparentProxy }, matches, assess) {
   const [inbound, outbound] = [matches?.inbound ?? [], matches?.outbound ?? []];
   /** @type {((other: string) => Api.Pair)[]} */
   const [from, to] = [(source) => ({ source, destination: name }), (destination) => ({ source: name, destination })];
@@ -113,7 +116,8 @@ function drawing(name, { Downstreams, Upstreams, Protocol, TransparentProxy }, m
   // An intention for all sources says nothing about the upstreams of a service that must list them.
   const destinations = outbound.filter((it) => TransparentProxy || it.SourceName === name).map((it) => it.DestinationName)
     .filter((other) => !isSameDestination(other, name));
-  const [callers, upstreams] = [withDenied(Downstreams, inbound, sources, from), withDenied(Upstreams, outbound, destinations, to)];
+  const [callers, upstreams] = [withDenied(Downstreams, inbound, sources, from), withDenied(Upstreams, outbound, destinations, to)]
+    .map((side) => side.map((it) => ({ ...it, health: assess(it) })).sort((a, b) => concern(b) - concern(a)));
   if (callers.length + upstreams.length === 0) {
     return blank("No callers or upstreams",
       "The map omits the connections that only the default policy denies. It shows intentions, and the upstreams in the definitions "
@@ -130,6 +134,8 @@ function drawing(name, { Downstreams, Upstreams, Protocol, TransparentProxy }, m
       h("h3", "Callers"), boxes(left, "Callers", from), wires(left, true),
       h("div.box.self", h("div", named(name), h("span.note", Protocol))),
       wires(right, false), h("h3", "Upstreams"), boxes(right, "Upstreams", to)),
+    [...left, ...right].some((it) => isOnlyDenied(it) && it.health === "unknown")
+      && h("p.note", "A service that only an intention names is unknown if it is not registered, or if ACLs may hide it or its checks."),
     cut > 0 && h("p.note", `${count(cut, "more service is", "more services are")} not drawn.`),
   ];
 }
@@ -143,20 +149,23 @@ const tone = (it) => (isRouted(it) || it.Intention.HasPermissions ? "info" : it.
 /** @param {Api.Neighbour} it */
 const isOnlyDenied = (it) => it.Source === DENIED.Source;
 
+/** @param {Api.Neighbour} it */
+const isElsewhere = (it) => Boolean(it.Datacenter) && it.Datacenter !== here.dc && !it.PeerName;
+
 /** Many denied names must not displace a real connection that is in trouble. @param {Api.Neighbour} it */
-const concern = (it) => (isOnlyDenied(it) ? 0.5 : Number(tone(it) === "critical") * 2 + Number(it.health === "critical"));
+const concern = (it) => (Number(tone(it) === "critical") * 2 + Number(it.health === "critical")) / (isOnlyDenied(it) ? 4 : 1);
 
 /** @param {Api.Neighbour} it @param {Api.Pair} pair */
 function box(it, pair) {
-  const isElsewhere = Boolean(it.Datacenter) && it.Datacenter !== here.dc && !it.PeerName;
-  const place = it.PeerName ? ` at ${it.PeerName}` : isElsewhere ? ` in ${it.Datacenter}` : "";
+  const place = it.PeerName ? ` at ${it.PeerName}` : isElsewhere(it) ? ` in ${it.Datacenter}` : "";
   const health = it.health !== "passing" && it.health;
   return h("li.box",
     h("div",
       it.Name === "*" ? h("span", "All services (*)")
-        : serviceLink(it.Name, { peer: it.PeerName, dc: isElsewhere ? it.Datacenter : here.dc }),
-      h("span.note", isRouted(it) ? "routing only" : isOnlyDenied(it) ? "by intention" : count(it.InstanceCount, "instance"), place,
-        health && [" · ", h("span.failing", { class: health }, health)])),
+        : serviceLink(it.Name, { peer: it.PeerName, dc: isElsewhere(it) ? it.Datacenter : here.dc }),
+      h("span.note",
+        h("span", isRouted(it) ? "routing only" : isOnlyDenied(it) ? "by intention" : count(it.InstanceCount, "instance"), place),
+        health && h("span.failing", { class: health }, "· ", health))),
     !isRouted(it) && h("a", { href: href(["intentions"], pair), title: "Show the rule that decides" },
       effect(it.Intention.Allowed, it.Intention.HasPermissions)));
 }

@@ -100,7 +100,8 @@ const instanceList = (page, noun, last) => /** @type {List<Row>} */ (new List(pa
   filters: HEALTH_FILTERS,
   columns: [
     ["Instance", "", ({ Node, Service, failing, isStray }) => lines(
-      [instanceLink(Service.Service, Node.Node, Service.ID), isStray && h("span.tag", "proxy without an instance")],
+      [instanceLink(Service.Service, Node.Node, Service.ID),
+        isStray && h("span.tag", { title: "This proxy has no instance of the service on its node." }, "no instance")],
       onPhones(["on ", nodeLink(Node.Node)], summary(failing)))],
     ["Health", "s", (row) => badge(row.health)],
     ["Node and address", "m minor", ({ Node, Service }) => lines(nodeLink(Node.Node), named(addressOf(Node, Service)))],
