@@ -101,11 +101,19 @@ class _Datacenter:
         self.interrupted = 0
 
     def _await_health(self) -> set[str]:
-        """Waits until three voters are healthy, and returns their IDs."""
+        """Waits until three voters are healthy, and returns their IDs.
+
+        Consul's autopilot keeps the last statistics of a server that does not answer, so a server that has just restarted can seem
+        healthy. Only statistics with an index that the cluster had reached when this wait began are new.
+        """
+
+        def servers() -> list[Json]:
+            return list(self.servers[0].api("GET", "operator/autopilot/health")["Servers"])
+
+        index = max(server["LastIndex"] for server in wait_for("autopilot's view", servers, 120, pause=0.5))
 
         def voters() -> set[str] | None:
-            health = self.servers[0].api("GET", "operator/autopilot/health")
-            found = {server["ID"] for server in health["Servers"] if server["Voter"] and server["Healthy"]}
+            found = {it["ID"] for it in servers() if it["Voter"] and it["Healthy"] and it["LastIndex"] >= index}
             return found if len(found) == 3 else None
 
         return wait_for("three healthy voters", voters, 120, pause=0.5)

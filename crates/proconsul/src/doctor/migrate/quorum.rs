@@ -131,7 +131,9 @@ impl Voters {
 fn why_unready(status: &VoterStatus, leader: &str, last_term: Option<u64>) -> Option<&'static str> {
     if status.leader != leader {
         Some("it does not follow the leader")
-    } else if status.last_contact.is_none_or(|since| since > CONTACT_AGE_MAX) {
+    } else if status.last_contact.is_none() {
+        Some("it has not caught up with the leader since its start")
+    } else if status.last_contact > Some(CONTACT_AGE_MAX) {
         Some("it has lost contact with the leader")
     } else if Some(status.last_term) != last_term {
         Some("its log is behind")
