@@ -181,6 +181,17 @@ impl Raft {
         Ok(self.0.propose(Entry::proposed(Entry::BARRIER)).await?.0)
     }
 
+    /// Waits until this server's state machine has applied the entry at `index`. It works on leaders and followers alike.
+    ///
+    /// Use it to read your own write on a follower: pass the index that [`propose`](Self::propose) returned on the leader. The wait has
+    /// no time limit, so wrap it in a timeout if this server may be cut off from its cluster.
+    ///
+    /// # Errors
+    /// [`Error::Shutdown`] if this server has stopped, or stops during the wait.
+    pub async fn wait_applied(&self, index: u64) -> Result<(), Error> {
+        self.0.wait_for(|state| state.has_applied(index)).await
+    }
+
     /// Has a quorum confirm this leader. A read of the state machine after it shows every command that was acknowledged before
     /// it, whatever clocks do. All callers between two heartbeats share one round.
     ///

@@ -283,6 +283,14 @@ impl State {
         self.visible.index != self.applied.index && !self.is_restoring
     }
 
+    /// True if the state machine reflects the committed log up to `index`.
+    pub(crate) fn has_applied(&self, index: u64) -> bool {
+        // A server loads its newest snapshot at startup. Until a leader confirms it, that snapshot may come from a restore that the
+        // cluster never committed, and then its index says nothing about the cluster's log.
+        let is_unconfirmed = self.catch_up_to.is_none() && self.may_roll_back();
+        self.visible.index >= index && !is_unconfirmed
+    }
+
     /// Latest term that this server has entered or overheard.
     fn known_term(&self) -> u64 {
         self.vote.term.max(self.overheard_term)

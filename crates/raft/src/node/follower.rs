@@ -147,8 +147,10 @@ impl Node {
         if let Some(commit) = commit.filter(|commit| outcome == Outcome::Success && commit.term == request.term) {
             self.release_up_to(commit.index).await;
         }
-        if let (Outcome::Success, Some(commit)) = (&outcome, whole) {
-            self.state().catch_up_to.get_or_insert(commit.index);
+        if let (Outcome::Success, Some(commit)) = (&outcome, whole)
+            && self.state().catch_up_to.is_none()
+        {
+            self.update(|state| state.catch_up_to = Some(commit.index));
         }
         if !is_empty {
             self.metrics.append_time.record(elapsed_ms(began));

@@ -223,3 +223,20 @@ async fn a_leader_that_committed_nothing_catches_up_with_a_shorter_log() {
     lab.accept(append(4, (2, 2), commands(4, 3..=4), 3)).await;
     assert!(lab.raft.has_caught_up());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_for_an_index_ends_when_it_is_applied_or_the_server_stops() {
+    let lab = Lab::follower(log(5), 3).await;
+    assert_eq!(lab.raft.wait_applied(3).now_or_never(), Some(Ok(())));
+
+    let (mut fifth, mut sixth) = (pin!(lab.raft.wait_applied(5)), pin!(lab.raft.wait_applied(6)));
+    lab.accept(append(2, (2, 5), Vec::new(), 4)).await;
+    timeout(TICK, &mut fifth).await.expect_err("the entry is stored, but not committed");
+    lab.accept(append(2, (2, 5), Vec::new(), 5)).await;
+    soon(fifth).await.unwrap();
+    assert_eq!(lab.state().last().unwrap(), "2/5");
+
+    timeout(TICK, &mut sixth).await.expect_err("there is no such entry");
+    soon(lab.raft.shutdown()).await;
+    assert_eq!(soon(sixth).await, Err(Error::Shutdown));
+}

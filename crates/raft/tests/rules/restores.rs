@@ -7,7 +7,7 @@ use proconsul_raft::{
     storage::FileSystem,
     wire::{InstallSnapshotResponse, Request, VoteResponse},
 };
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     lab::{Lab, TICK, TIMEOUT, soon, until},
@@ -34,6 +34,16 @@ async fn a_restored_state_shows_only_once_an_entry_after_it_is_committed() {
     assert_eq!(lab.state(), BEFORE);
     lab.accept(append(4, (4, 10), Vec::new(), 10)).await;
     assert_eq!(lab.state(), ["restored"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_uncommitted_restore_does_not_count_as_applied() {
+    let mut lab = restoring().await;
+    timeout(TICK, lab.raft.wait_applied(9)).await.expect_err("the snapshot is held back");
+    lab.restart().await.unwrap();
+    timeout(TICK, lab.raft.wait_applied(9)).await.expect_err("no leader has confirmed the snapshot");
+    lab.accept(append(4, (2, 9), vec![noop(4, 10)], 10)).await;
+    soon(lab.raft.wait_applied(9)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
