@@ -15,6 +15,8 @@ mod error; // errors of requests
 pub mod internal; // for the other crates of this workspace
 #[cfg(feature = "engine")]
 mod latch; // an event that happens once
+#[cfg(feature = "engine")]
+mod leaderless; // why a server has no leader
 mod machine; // the replicated state
 #[cfg(feature = "engine")]
 mod node; // tasks of a running server

@@ -10,12 +10,15 @@ pub type Output = Box<dyn Any + Send>;
 pub trait StateMachine: Send + Sync + 'static {
     /// Applies committed entries of every kind, in the log's order, and returns one output for each.
     ///
+    /// Entries that are not commands need an output too, for example `Box::new(())`. If this method panics or returns another number of
+    /// outputs, the server stops with a [`failure`](crate::View::failure).
+    ///
     /// # Errors
     /// An entry cannot be applied; the text names it. The server stops.
     fn apply(&self, entries: &[Entry]) -> Result<Vec<Output>, String>;
 
     /// As [`apply`](Self::apply), but only the entries for which `awaited` is true have a proposer on this server. The outputs of
-    /// the others are dropped unread, so they need not be kept, nor made.
+    /// the others are dropped unread, so a placeholder such as `Box::new(())` is enough for each of them.
     ///
     /// # Errors
     /// As [`apply`](Self::apply).

@@ -3,8 +3,9 @@ mod applying; // entries and snapshots on their way into the state machine
 mod elections; // timeouts, pre-votes, steps down
 mod follower; // requests of other servers
 mod heartbeats; // a leader's heartbeats
-mod leader; // changes of servers, transfers
+mod leader; // confirmation of reads, and leadership transfer
 mod log_io; // the log's writer and its reads
+mod membership; // adding, promoting and removing servers
 mod metrics; // handles of metrics
 mod peer; // requests to another server
 mod pipeline; // requests in flight to a follower

@@ -162,6 +162,9 @@ impl Raft {
     /// Appends a command. It is queued by this call, so commands keep the order of their calls. The future is ready when the command
     /// is on a quorum's disks and applied here.
     ///
+    /// A newly elected leader keeps commands in the queue until it has applied all entries of earlier terms. So the state machine may
+    /// still be behind at the time of this call. If you build a command from the current state, check [`serves`](Self::serves) first.
+    ///
     /// # Errors
     /// After [`Error::LeadershipLost`] the command may take effect; after any other it does not.
     pub fn propose(
@@ -204,10 +207,15 @@ impl Raft {
         self.0.confirm_term(self.0.serving_term().await?).await
     }
 
-    /// Changes one server, after all earlier changes are committed, and waits until this one is.
+    /// Adds, promotes, demotes or removes one server, and waits until that is committed. Changes are committed one at a time.
+    ///
+    /// A server gets a vote only after its log has caught up with the leader's commit index at the time of the request. So a new voter
+    /// must be running. The leader adds it as a non-voter, waits for at most five heartbeat timeouts, and then promotes it. Other changes
+    /// and transfers go ahead during that wait. A server that is a voter already is not checked.
     ///
     /// # Errors
-    /// As [`propose`](Self::propose); also if the result fails [`Configuration::check`].
+    /// As [`propose`](Self::propose). [`Error::Refused`] if the new configuration fails [`Configuration::check`], or if a new voter did
+    /// not catch up. A server whose promotion has failed stays a non-voter and goes on receiving the log: repeat the change, or remove it.
     pub async fn change(&self, change: Change) -> Result<(), Error> {
         self.0.detach(Arc::clone(&self.0).change(change)).await
     }

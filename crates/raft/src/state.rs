@@ -5,6 +5,7 @@ use tokio::time::Instant;
 
 use crate::{
     Configuration, Entry, Position, Role, Server, View,
+    leaderless::Leaderless,
     storage::{SnapshotMeta, Vote, promises::Floor},
     tail::Tail,
     tenure::{Follower, Stamp, Tenure},
@@ -65,6 +66,8 @@ pub(crate) struct State {
     pub(crate) campaign_at: Instant,
     /// Elections that this server began since it last had a leader.
     pub(crate) elections: u32,
+    /// `Some` while the election timer keeps firing without a leader being found.
+    pub(crate) leaderless: Option<Leaderless>,
     /// Term in which the leader asked this server to campaign, to transfer leadership.
     pub(crate) invited: u64,
     pub(crate) reluctant: bool,
@@ -108,6 +111,7 @@ impl State {
             granted_lease: Duration::ZERO,
             campaign_at: now,
             elections: 0,
+            leaderless: None,
             invited: 0,
             reluctant: false,
             catch_up_to: None,
@@ -219,6 +223,7 @@ impl State {
     /// Schedules the first campaign after a start. A pre-vote cannot depose a healthy leader, so it need not wait for a
     /// timeout.
     pub(crate) fn campaign_soon(&mut self, pre_vote: bool) {
+        self.leaderless = None;
         let wait = if pre_vote { self.timing.step * 2 } else { self.timing.timeout };
         if self.is_alone() {
             self.campaign_at = self.inherited_lease.max(self.now);
@@ -241,7 +246,7 @@ impl State {
             self.contact = Some(confirmed.at);
         }
         if has_won {
-            (self.tenure, self.elections) = (Some(Tenure::new(self.now)), 0);
+            (self.tenure, self.elections, self.leaderless) = (Some(Tenure::new(self.now)), 0, None);
         } else if self.vote.candidate != self.own.id {
             self.campaign_in(self.timing.lease, self.timing.lease);
         }
@@ -257,7 +262,7 @@ impl State {
         if self.leader.as_ref() != Some(from) || self.overheard_term > 0 {
             (self.leader, self.overheard_term, self.view_changed) = (Some(from.clone()), 0, true);
         }
-        (self.contact, self.elections) = (Some(self.now), 0);
+        (self.contact, self.elections, self.leaderless) = (Some(self.now), 0, None);
         self.campaign_in(self.timing.timeout, self.timing.timeout / 4);
         true
     }
@@ -266,7 +271,7 @@ impl State {
     pub(crate) fn overheard(&mut self, term: u64, from: &Header) {
         if self.tenure.is_none() && term >= self.known_term() {
             self.view_changed |= self.leader.as_ref() != Some(from) || self.overheard_term != term;
-            (self.leader, self.overheard_term) = (Some(from.clone()), term);
+            (self.leader, self.overheard_term, self.leaderless) = (Some(from.clone()), term, None);
             self.campaign_in(self.timing.timeout, self.timing.timeout / 4);
         }
     }
@@ -443,6 +448,11 @@ impl State {
         // Not at the election: a later leader may cut this log below the tenure's first entry.
         if self.is_serving() {
             self.catch_up_to.get_or_insert(applied.index);
+        }
+        if let Some(tenure) = &self.tenure
+            && applied.term == self.vote.term
+        {
+            tenure.established.set();
         }
         let done = self.unapplied_servers.partition_point(|servers| servers.at.index <= applied.index);
         if let Some(servers) = self.unapplied_servers.drain(..done).next_back() {

@@ -76,6 +76,8 @@ pub(crate) struct Tenure {
     pub(crate) budget: Arc<Semaphore>,
     /// Tells proposers that the outcome of their entries is unknown.
     pub(crate) lost: Latch,
+    /// Set once this leader has applied an entry of its own term. Until then, proposals stay in the queue.
+    pub(crate) established: Latch,
     /// Newest request that a quorum has answered.
     pub(crate) confirmed: Option<Stamp>,
     /// End of the time in which a quorum votes for no other server. A server that is the only voter needs none.
@@ -95,6 +97,7 @@ impl Tenure {
             has_sent_timeout_now: false,
             budget: Arc::new(Semaphore::new(PROPOSED_BYTES_MAX)),
             lost: Latch::default(),
+            established: Latch::default(),
             confirmed: None,
             lease_end: None,
             sent: 0,

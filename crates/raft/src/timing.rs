@@ -21,6 +21,10 @@ pub(crate) struct Timing {
     pub(crate) step: Duration,
     /// Time without a leader after which a reluctant server campaigns. Go's servers have had two tries by then.
     pub(crate) reluctance: Duration,
+    /// Longest time that a membership change waits for a new voter's log to catch up.
+    pub(crate) catch_up: Duration,
+    /// Time for which elections may fail before the server logs why.
+    pub(crate) leaderless_warning: Duration,
 }
 
 impl Timing {
@@ -32,6 +36,8 @@ impl Timing {
             promise: timeout * 3 / 4,
             step: (timeout / 10).min(Duration::from_millis(100)),
             reluctance: timeout * 6,
+            catch_up: timeout * 5,
+            leaderless_warning: timeout * 3,
         }
     }
 

@@ -3,7 +3,12 @@
 //! A restore's snapshot travels like any other, but it is not committed until an entry after it is. So the content of a received
 //! snapshot is held back until the leader has shown that it is committed, and the server counts as behind its leader
 //! meanwhile.
-use std::{io, sync::Arc};
+use std::{
+    any::Any,
+    io,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
 
 use tokio::time::Instant;
 
@@ -19,8 +24,8 @@ use crate::{
 pub(super) type HeldBack = Option<Arc<dyn Image>>;
 
 impl Node {
-    /// Applies committed entries, and calls `respond` on the same thread with their outputs. An entry that cannot be applied stops the
-    /// server.
+    /// Applies committed entries, and calls `respond` on the same thread with their outputs. An error or a panic of the state machine
+    /// stops the server.
     ///
     /// Light entries at the end of the log are applied on Raft's thread, which has nothing else to do then. All others are applied where the
     /// state machine schedules them, in parallel with the sync of the next entries.
@@ -33,18 +38,32 @@ impl Node {
         let Some(last) = entries.last() else { return Ok(()) };
         let mut held = Arc::clone(&self.applying).lock_owned().await;
         let ends_log = self.state().tail.last() == last.position();
-        let inline =
-            self.inline_jobs.as_ref().filter(|_| ends_log && held.is_none() && self.machine.are_light(&entries));
+        let last_index = last.index;
+        let inline = self.stop_on_panic(last_index, || {
+            Ok(self.inline_jobs.as_ref().filter(|_| ends_log && held.is_none() && self.machine.are_light(&entries)))
+        })?;
         let node = Arc::clone(self);
         let job = move || {
             let _runtime = node.runtime.enter();
-            let outputs = node.apply_now(&mut held, &entries, &awaited);
+            let outputs = node.stop_on_panic(last_index, || node.apply_now(&mut held, &entries, &awaited));
             drop(held);
             outputs.map(respond)
         };
-        let result = dispatch(inline, JobKind::Apply, job, |job| self.machine.schedule(job));
+        let schedule = |job| self.machine.schedule(job);
+        let result = self.stop_on_panic(last_index, || Ok(dispatch(inline, JobKind::Apply, job, schedule)))?;
         let lost = "the state machine did not finish applying entries; start the server again";
         result.await.unwrap_or_else(|_| Err(self.fail(io::Error::other(lost))))
+    }
+
+    /// Calls into the state machine for the entries up to `last_index`, and stops the server if that panics. The call may run in a task of
+    /// openraft, whose death would go unnoticed: the server would go on leading with a state that no longer changes.
+    fn stop_on_panic<T>(&self, last_index: u64, call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
+            Err(self.fail(io::Error::other(format!(
+                "the state machine panicked while applying the entries up to index {last_index}: {}; fix it, and start the server again",
+                panic_message(&*panic)
+            ))))
+        })
     }
 
     fn apply_now(&self, held: &mut HeldBack, entries: &[Entry], awaited: &[bool]) -> io::Result<Vec<Output>> {
@@ -65,6 +84,16 @@ impl Node {
             None => self.machine.apply_awaited(new, &awaited[repeated.len()..]),
         };
         let mut outputs = applied.map_err(|reason| self.fail(io::Error::other(reason)))?;
+        // Outputs reach their proposers by position, so one that is missing would give the later proposers another command's output.
+        if outputs.len() != new.len() {
+            return Err(self.fail(io::Error::other(format!(
+                "the state machine returned {} outputs for the {} entries up to index {}; `apply` must return one output for each \
+                 entry, also for those that are not commands",
+                outputs.len(),
+                new.len(),
+                last.index
+            ))));
+        }
         outputs.splice(..0, repeated.iter().map(|_| Box::new(()) as Output));
         self.update(|state| {
             state.visible = new.last().map_or(visible, Entry::position);
@@ -127,4 +156,9 @@ impl Node {
             self.disk.offload(Box::new(move || drop(image)));
         }
     }
+}
+
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message")
 }

@@ -40,6 +40,7 @@ use super::{Node, Peer};
 use crate::{
     Error, Position,
     engine::{Vote, log_id},
+    leaderless::Leaderless,
     state::State,
     wire::COUNTER_MAX,
 };
@@ -130,11 +131,36 @@ impl Node {
         state.campaign_in(timing.step / 2, timing.step * 2);
         // A reluctant server leaves the election to the others, unless they have failed to elect a leader for a long time.
         let yields = state.reluctant && !state.is_long_without_leader();
-        if state.is_eligible() && state.disk_error.is_none() && (!yields || state.is_alone()) {
+        if yields && !state.is_alone() {
+            return Due::Nothing { until: state.campaign_at };
+        }
+        self.warn_if_leaderless(state);
+        if state.is_eligible() && state.disk_error.is_none() {
             Due::Campaign
         } else {
             Due::Nothing { until: state.campaign_at }
         }
+    }
+
+    /// Logs why this server has no leader, once in each period without one, and only after an ordinary election would have ended.
+    fn warn_if_leaderless(&self, state: &mut State) {
+        let mut period = state.leaderless.take().unwrap_or_else(|| Leaderless::new(state.now));
+        if !period.is_logged && state.now >= period.since + self.timing.leaderless_warning {
+            period.is_logged = true;
+            let cause = match &state.disk_error {
+                Some(error) => format!("its log cannot be written: {error}"),
+                None if state.is_eligible() => period.explain_campaigns(&self.header.id, state.configuration()),
+                None if state.tail.last() < state.floor.position() => {
+                    "it has rolled a snapshot back, and needs the log from a leader first".to_owned()
+                }
+                None if state.configuration().servers.is_empty() => {
+                    "it belongs to no cluster yet; bootstrap one, or add this server to one".to_owned()
+                }
+                None => "it is not a voter of its cluster".to_owned(),
+            };
+            tracing::warn!(cause, "this server has no leader, and cannot be elected");
+        }
+        state.leaderless = Some(period);
     }
 
     /// Starts an election, if the pre-vote shows that a quorum would vote for this server.

@@ -1,19 +1,10 @@
-//! A leader's confirmations, changes of servers, and transfers.
-use std::{io, sync::Arc};
+//! A leader's confirmations and transfers.
+use std::sync::Arc;
 
-use openraft::Precondition;
 use tokio::time::timeout;
 
-use super::{
-    Node, Peer,
-    proposals::{not_leading, refusal},
-    replica::{Common, search},
-};
-use crate::{
-    Change, Entry, Error, PROPOSED_BYTES_MAX, Position,
-    engine::{Payload, log_id, membership},
-    state::State,
-};
+use super::{Node, Peer, proposals::not_leading};
+use crate::{Error, PROPOSED_BYTES_MAX, state::State};
 
 /// Guard of a leader that serves nothing. Dropping it lets the leader go on, if it still is one.
 pub(super) struct Pause<'n> {
@@ -51,40 +42,6 @@ impl Node {
         }
         let mut state = self.state();
         state.tenure_of(term).map(drop).ok_or_else(|| not_leading(&state))
-    }
-
-    /// Changes one server by one entry, and waits until that is committed.
-    pub(crate) async fn change(self: Arc<Self>, change: Change) -> Result<(), Error> {
-        let _administration = self.administration.lock().await;
-        let term = self.serving_term().await?;
-        self.check_disk()?;
-        let (current, lost) = {
-            let mut state = self.state();
-            (Arc::clone(state.configuration()), state.tenure_of(term).ok_or(Error::NotLeader)?.lost.clone())
-        };
-        // A leader that has lost its vote only hands over. openraft panics at a change by a removed one.
-        if !current.is_voter(&self.header.id) {
-            return Err(Error::NotLeader);
-        }
-        let next = current.changed(&change);
-        next.check().map_err(Error::Refused)?;
-        if next == *current {
-            return Ok(());
-        }
-        let removed = if let Change::Remove(id) = &change { Some(Peer::new(Arc::clone(&self), id)) } else { None };
-        let (engine, entry) = (self.engine()?, Entry { data: next.encode(), ..Entry::proposed(Entry::CONFIGURATION) });
-        let leader =
-            Precondition::CommittedLeaderId { committed_leader_id: log_id(Position { term, index: 0 }).leader_id };
-        let appended = lost.until(engine.append_membership(membership(&next), Payload(entry), [leader])).await;
-        let appended = appended.ok_or(Error::LeadershipLost)?;
-        let index =
-            appended.map_err(|error| error.into_api_error().map_or(Error::LeadershipLost, refusal))?.log_id.index;
-        tracing::info!(?change, index, "changed the cluster's servers");
-        if let Some(removed) = removed.filter(|removed| removed.id != self.header.id) {
-            let told = timeout(self.timing.timeout, tell_removal(removed, term, index));
-            self.spawn(async move { drop(told.await) });
-        }
-        Ok(())
     }
 
     /// Stops serving, and waits until every proposal so far is applied. The caller holds the administration.
@@ -146,15 +103,4 @@ impl Node {
             )
         })
     }
-}
-
-/// Sends a removed server the log up to its removal at `index`, which a Consul server that leaves waits for.
-async fn tell_removal(mut peer: Peer, term: u64, index: u64) -> io::Result<()> {
-    let Common::At(mut previous) = search(&mut peer, term).await? else { return Ok(()) };
-    let (node, mut missing) = (Arc::clone(&peer.node), previous.index + 1..index + 1);
-    while let Some(batch) = node.next_batch(&mut missing).await? {
-        let last = batch.last().map_or(previous, Entry::position);
-        peer.append(term, std::mem::replace(&mut previous, last), batch, index).await?;
-    }
-    Ok(())
 }

@@ -233,7 +233,16 @@ impl Peer {
         }
     }
 
+    /// Sends a vote or pre-vote request, and records its result for the warning of a server that finds no leader.
     async fn ask(&mut self, term: u64, request: Request) -> io::Result<bool> {
+        let granted = self.request_vote(term, request).await;
+        if let Some(period) = &mut self.node.state().leaderless {
+            period.record(&self.id, &granted);
+        }
+        granted
+    }
+
+    async fn request_vote(&mut self, term: u64, request: Request) -> io::Result<bool> {
         let request = Addressed { voter_id: self.id.clone(), ..request.into() };
         let response: VoteResponse = self.call(request, self.patience(0)).await?;
         self.check(term, &response.header, response.term).await?;

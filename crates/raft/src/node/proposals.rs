@@ -1,5 +1,5 @@
 //! Entries on their way into the log.
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use openraft::{errors::ClientWriteError, raft::ClientWriteResult};
 use tokio::{
@@ -13,6 +13,7 @@ use crate::{
     engine::{Payload, Responder, Types, position},
     latch::Latch,
     state::State,
+    tenure::Tenure,
 };
 
 /// Bytes of the largest entry. With a whole batch before it, it fits a message.
@@ -24,6 +25,36 @@ pub(super) struct Proposal {
     term: u64,
     entry: Entry,
     responder: Responder<ClientWriteResult<Types>>,
+    /// `Some` if the leader was not established yet when it took the proposal.
+    early: Option<EarlyProposal>,
+}
+
+/// Decides whether a proposal to a newly elected leader is appended. The proposer and the queue each have a clone.
+#[derive(Clone)]
+struct EarlyProposal {
+    established: Latch,
+    lost: Latch,
+    /// Both clones must come to the same decision. A full disk sets `lost` too, and the leader may still become established after that.
+    is_released: Arc<OnceLock<bool>>,
+}
+
+impl EarlyProposal {
+    fn new(tenure: &Tenure) -> Self {
+        Self { established: tenure.established.clone(), lost: tenure.lost.clone(), is_released: Arc::default() }
+    }
+
+    /// Waits until the leader is established or gives up its proposals. Returns true if the proposal may be appended.
+    async fn is_released(&self) -> bool {
+        self.lost.until(self.established.wait()).await;
+        *self.is_released.get_or_init(|| self.established.is_set())
+    }
+}
+
+/// A proposer's record of its queued proposal.
+struct Receipt {
+    queued_at: Instant,
+    lost: Latch,
+    early: Option<EarlyProposal>,
 }
 
 impl Node {
@@ -32,19 +63,25 @@ impl Node {
         let (to, outcome) = oneshot::channel();
         let (queued, commit_time) = (self.queue(entry, to), self.metrics.commit_time.clone());
         async move {
-            let (began, lost) = queued?;
+            let Receipt { queued_at, lost, early } = queued?;
+            if let Some(early) = early
+                && !early.is_released().await
+            {
+                // The entry never reached the log, so the proposer may safely try another server.
+                return Err(Error::NotLeader);
+            }
             let outcome = tokio::select! {
                 biased;
                 outcome = outcome => outcome.map_err(|_| Error::LeadershipLost)?,
                 () = lost.wait() => return Err(Error::LeadershipLost),
             };
             let applied = outcome.map_err(refusal)?;
-            commit_time.record(elapsed_ms(began));
+            commit_time.record(elapsed_ms(queued_at));
             Ok((position(applied.log_id), applied.data.into_inner()))
         }
     }
 
-    fn queue(&self, entry: Entry, to: oneshot::Sender<ClientWriteResult<Types>>) -> Result<(Instant, Latch), Error> {
+    fn queue(&self, entry: Entry, to: oneshot::Sender<ClientWriteResult<Types>>) -> Result<Receipt, Error> {
         if entry.size() > ENTRY_BYTES_MAX {
             return Err(Error::Refused(format!("a log entry has more than {ENTRY_BYTES_MAX} bytes")));
         }
@@ -52,15 +89,17 @@ impl Node {
         if state.is_read_only() {
             self.check_backlog(&state)?;
         }
-        let tenure = state.tenure.as_ref().filter(|_| self.serves()).ok_or_else(|| not_leading(&state))?;
+        let is_early = state.applied.term < state.vote.term;
+        let tenure = state.tenure.as_ref().filter(|_| is_early || self.serves()).ok_or_else(|| not_leading(&state))?;
         self.check_backlog(&state)?;
         let cost = entry.size().max(PROPOSED_BYTES_MAX / PROPOSALS_MAX) as u32;
         let share = Arc::clone(&tenure.budget).try_acquire_many_owned(cost).map_err(|_| Error::Overloaded)?;
         self.metrics.proposals.increment(u64::from(entry.kind == Entry::COMMAND));
-        let (term, queued) = (state.vote.term, (state.now, tenure.lost.clone()));
+        let (term, early) = (state.vote.term, is_early.then(|| EarlyProposal::new(tenure)));
+        let receipt = Receipt { queued_at: state.now, lost: tenure.lost.clone(), early: early.clone() };
         drop(state);
-        let proposal = Proposal { term, entry, responder: Responder { to, _share: share } };
-        self.proposals.try_send(proposal).map(|()| queued).map_err(|_| Error::Overloaded)
+        let proposal = Proposal { term, entry, responder: Responder { to, _share: share }, early };
+        self.proposals.try_send(proposal).map(|()| receipt).map_err(|_| Error::Overloaded)
     }
 
     /// Checks that the disk keeps up with the log.
@@ -87,7 +126,12 @@ pub(super) async fn run(node: Arc<Node>, mut proposals: mpsc::Receiver<Proposal>
         let _stopped = node.wait_for(|state| !gathers_proposals(state, term)).await;
         let (engine, waiting) = (node.engine(), proposals.len());
         let others = std::iter::from_fn(|| proposals.try_recv().ok()).take(waiting);
-        for Proposal { term, entry, responder } in std::iter::once(first).chain(others) {
+        for Proposal { term, entry, responder, early } in std::iter::once(first).chain(others) {
+            if let Some(early) = early
+                && !early.is_released().await
+            {
+                continue;
+            }
             // Without an engine the responder is dropped, which fails the proposal.
             if let Ok(engine) = &engine {
                 let _ended = engine.write(Payload(entry)).with_leader(term).responder(responder).await;

@@ -1,6 +1,6 @@
 //! Deposed leaders, old snapshots, and entries that cannot be applied.
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use proconsul_raft::{
     Entry, Error, Role,
     wire::{AppendEntriesResponse, InstallSnapshotResponse, Request},
@@ -8,9 +8,9 @@ use proconsul_raft::{
 use tokio::time::sleep;
 
 use crate::{
-    lab::{Lab, TICK, soon, until},
+    lab::{Lab, TICK, TIMEOUT, soon, until},
     link::{append, commands, encoded, founders, heartbeat, log, noop, snapshot},
-    machine::{PANICS, UNKNOWN},
+    machine::{NO_OUTPUT, PANICS, PANICS_IN_APPLY, TWO_OUTPUTS, UNKNOWN},
     peer::Script,
 };
 
@@ -133,4 +133,68 @@ async fn a_task_that_panics_stops_the_server() {
     soon(lab.raft.snapshot()).await.unwrap_err();
     until(|| lab.raft.view().failure.is_some_and(|failure| failure.contains("panicked"))).await;
     assert!(!lab.raft.leads());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_in_apply_or_a_wrong_number_of_outputs_stops_the_server() {
+    for (command, cause) in [
+        (PANICS_IN_APPLY, "up to index 6: a bug in apply"),
+        (NO_OUTPUT, "1 outputs for the 2 entries"),
+        (TWO_OUTPUTS, "3 outputs for the 2 entries"),
+    ] {
+        let lab = Lab::leader().await;
+        let writes = [command, "next"].map(|command| lab.raft.propose(command.into(), Bytes::new()));
+        for outcome in soon(join_all(writes)).await {
+            assert_eq!(outcome.unwrap_err(), Error::LeadershipLost, "{command}");
+        }
+        let failure = lab.raft.view().failure.expect(command);
+        assert!(failure.contains(cause), "{failure}");
+        assert!(!lab.raft.serves());
+    }
+}
+
+/// Returns a leader whose first entry no follower stores.
+async fn newly_elected() -> Lab {
+    let lab = Lab::follower(log(3), 3).await;
+    lab.script(&Script::StallDisk);
+    lab.win().await;
+    lab
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_queues_commands_in_their_order_until_it_serves() {
+    let lab = newly_elected().await;
+    let writes = ["first", "second"].map(|command| lab.raft.propose(command.into(), Bytes::new()));
+    sleep(TIMEOUT / 2).await;
+    assert_eq!((lab.raft.serves(), lab.raft.progress().last.index), (false, 4));
+    lab.script(&Script::Follow);
+    let indexes: Vec<_> = soon(join_all(writes)).await.into_iter().map(|outcome| outcome.unwrap().0.index).collect();
+    assert_eq!(indexes, [5, 6]);
+    assert_eq!(lab.state(), ["2/2", "2/3", "first", "second"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_deposed_before_it_serves_refuses_its_queued_commands() {
+    let lab = newly_elected().await;
+    let write = lab.raft.propose("queued".into(), Bytes::new());
+    sleep(TICK).await;
+    lab.accept(heartbeat(4)).await;
+    assert_eq!(soon(write).await.unwrap_err(), Error::NotLeader);
+    lab.script(&Script::Follow);
+    lab.elect().await;
+    lab.write("later").await;
+    assert_eq!(lab.state(), ["2/2", "2/3", "later"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_and_a_leader_without_a_lease_queue_no_command() {
+    let follower = Lab::follower(log(3), 3).await;
+    let leader = Lab::leader().await;
+    leader.script(&Script::Pause);
+    until(|| !leader.raft.serves()).await;
+    assert_eq!(leader.raft.view().role, Role::Leader);
+    for lab in [follower, leader] {
+        let refused = lab.raft.propose("write".into(), Bytes::new()).now_or_never();
+        assert_eq!(refused.unwrap().unwrap_err(), Error::NotLeader);
+    }
 }

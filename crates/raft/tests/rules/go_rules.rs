@@ -100,7 +100,7 @@ async fn extensions_without_content_travel_as_nil() {
 async fn a_change_is_one_entry_and_waits_until_the_last_is_committed() {
     let lab = Lab::leader().await;
     lab.script(&Script::StallDisk);
-    let (add, remove) = (Change::Add(voter("c")), Change::Remove("a".to_owned()));
+    let (add, remove) = (Change::Add(Server { voter: false, ..voter("c") }), Change::Remove("a".to_owned()));
     let mut changes = pin!(try_join(lab.raft.change(add.clone()), lab.raft.change(remove.clone())));
     timeout(TIMEOUT, &mut changes).await.expect_err("no quorum has the first");
     assert_eq!(lab.raft.progress().last.index, 5);

@@ -10,6 +10,15 @@ pub(crate) const UNKNOWN: &str = "FutureRequestType";
 /// Command after which the machine panics when it is asked for an image.
 pub(crate) const PANICS: &str = "panics";
 
+/// Command at which `apply` panics.
+pub(crate) const PANICS_IN_APPLY: &str = "panics in apply";
+
+/// Command for which `apply` returns no output.
+pub(crate) const NO_OUTPUT: &str = "no output";
+
+/// Command for which `apply` returns two outputs.
+pub(crate) const TWO_OUTPUTS: &str = "two outputs";
+
 #[derive(Default)]
 pub(crate) struct Machine(pub(crate) Mutex<Vec<String>>);
 
@@ -21,9 +30,12 @@ impl StateMachine for Machine {
             if entry.data == UNKNOWN {
                 return Err(format!("{UNKNOWN} at index {}", entry.index));
             }
+            assert!(entry.data != PANICS_IN_APPLY, "a bug in apply");
             self.0.lock().push(String::from_utf8(entry.data.to_vec()).unwrap());
         }
-        Ok(entries.iter().map(|_| Box::new(()) as Output).collect())
+        let with_output = entries.iter().filter(|entry| entry.data != NO_OUTPUT);
+        let with_second = entries.iter().filter(|entry| entry.data == TWO_OUTPUTS);
+        Ok(with_output.chain(with_second).map(|_| Box::new(()) as Output).collect())
     }
 
     fn image(&self) -> Arc<dyn Image> {

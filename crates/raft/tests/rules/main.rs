@@ -8,10 +8,12 @@ mod durability; // deposed leaders, old snapshots, entries that cannot be applie
 mod economy; // messages, syncs and waits that a server does without
 mod go_rules; // expectations of hashicorp/raft's servers
 mod lab; // the server under test
+mod leaderless; // the warning of a server that finds no leader
 mod leases; // no second leader during a lease
 mod light_entries; // entries that are applied on Raft's own thread
 mod link; // a peer's end of a connection, and its messages
 mod machine; // a list of commands
+mod membership; // new voters catch up before they vote
 mod peer; // a follower that behaves as Go's
 mod peers_file; // recovery by peers.json
 mod pipelining; // round trips of writes, and several requests in flight

@@ -180,3 +180,22 @@ async fn a_follower_that_returns_behind_the_log_catches_up_within_the_bound_of_t
         cluster.hosts.iter().for_each(|host| host.lock().life.end());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_voter_that_is_cut_off_gets_its_vote_only_after_it_has_caught_up() {
+    let (cluster, leader) = quiet_cluster().await;
+    let (Process { raft, .. }, spare) = (cluster.process(leader).unwrap(), cluster.hosts.len() - 1);
+    let server = cluster.server(spare, true);
+    cluster.network.lock().cut.extend(cluster.all().flat_map(|other| [(spare, other), (other, spare)]));
+    let refused = raft.change(Change::Add(server.clone())).await;
+    assert!(matches!(&refused, Err(Error::Refused(text)) if text.contains("did not catch up")), "{refused:?}");
+    assert!(!raft.view().configuration.is_voter(&server.id));
+
+    write(&raft, 1).await.unwrap();
+    let committed = raft.progress().committed;
+    cluster.network.lock().change(|network| network.cut.clear());
+    raft.change(Change::Add(server.clone())).await.unwrap();
+    assert!(raft.view().configuration.is_voter(&server.id));
+    assert!(cluster.process(spare).unwrap().raft.progress().last.index >= committed);
+    assert_eq!(cluster.oracle().violation, None);
+}

@@ -30,6 +30,7 @@ pub(crate) const COVERED: &[&str] = &[
     "leader rejects packets",
     "log compared",
     "multipliers unequal",
+    "new voter did not catch up",
     "operator AddNonVoter",
     "operator AddVoter",
     "operator Demote",

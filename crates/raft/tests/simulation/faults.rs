@@ -1,7 +1,7 @@
 //! Faults, and the acts of an operator who does not wait for them to pass.
 use std::sync::Arc;
 
-use proconsul_raft::Change;
+use proconsul_raft::{Change, Error};
 use tokio::{sync::RwLock, task::JoinSet, time::sleep};
 
 use crate::{
@@ -274,6 +274,10 @@ async fn operate(cluster: &Cluster, Process { raft, .. }: &Process, act: Act, mu
         Act::Restore => recovery::restore(cluster, raft).await,
     };
     cluster.oracle().note(format!("{act:?} of {id} at {}: {result:?}", raft.id()));
+    if matches!(act, Act::AddVoter) && matches!(&result, Err(Error::Refused(text)) if text.contains("did not catch up"))
+    {
+        count("new voter did not catch up");
+    }
     if result.is_ok()
         && (matches!(act, Act::Transfer | Act::Snapshot | Act::Restore) || raft.view().configuration != before)
     {

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use proconsul_raft::{Change, Server};
+use proconsul_raft::{Change, Error, Server};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep, timeout},
@@ -138,7 +138,25 @@ pub(crate) async fn converge(cluster: &Arc<Cluster>) {
 
 async fn gather(cluster: &Arc<Cluster>) {
     for host in cluster.all() {
-        insist(cluster, async |leader| leader.raft.change(Change::Add(cluster.server(host, true))).await).await;
+        insist(cluster, async |leader| add_voter(cluster, leader, host).await).await;
     }
     converge(cluster).await;
+}
+
+/// Tries to make a host a voter. A server that knows none of today's voters takes the leader for another cluster's, and never catches up.
+/// The operator then replaces it, as its log asks.
+async fn add_voter(cluster: &Cluster, Process { raft, .. }: &Process, host: usize) -> Result<(), Error> {
+    let server = cluster.server(host, true);
+    let added = raft.change(Change::Add(server.clone())).await;
+    let is_obsolete = |process: Process| {
+        let (known, current) = (process.raft.view().configuration, raft.view().configuration);
+        let had_cluster = !known.servers.is_empty() || cluster.hosts[host].lock().drive.has("/raft/floor");
+        had_cluster && !known.voters().any(|voter| current.is_voter(&voter.id))
+    };
+    if matches!(added, Err(Error::Refused(_))) && cluster.process(host).is_some_and(is_obsolete) {
+        raft.change(Change::Remove(server.id)).await?;
+        count("obsolete server replaced");
+        cluster.hosts[host].lock().replace(0);
+    }
+    added
 }

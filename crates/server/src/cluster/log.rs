@@ -44,6 +44,11 @@ impl Log for RaftLog {
     }
 
     fn propose(&self, entry: Entry) -> Attempt<Outcome> {
+        // Raft would queue the entry at a newly elected leader. But permissions and virtual IPs are checked against the state store,
+        // which may still lack committed entries then.
+        if !self.raft.serves() {
+            return Attempt::failed(Failure::NOT_LEADER);
+        }
         let command = match encode(&entry) {
             Ok(command) => command,
             Err(fault) => return Attempt::failed(fault),
