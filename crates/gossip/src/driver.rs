@@ -23,12 +23,13 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_mux::internal::listen;
 use tokio::{
-    net::UdpSocket,
     sync::{Notify, mpsc, oneshot, watch},
     time::{interval, sleep_until},
 };
 
-use self::{commands::Collecting, servers::CachedServers, snapshot_file::SnapshotFile, streams::Streams};
+use self::{
+    commands::Collecting, servers::CachedServers, snapshot_file::SnapshotFile, sockets::Sockets, streams::Streams,
+};
 pub use self::{
     commands::{JoinError, QueryAnswers},
     streams::{STREAM_BYTES_TOTAL_MAX, STREAMS_MAX, STREAMS_PER_PEER_MAX},
@@ -58,7 +59,7 @@ const PACKET_BYTES: usize = 65_536;
 pub struct PoolOptions {
     /// Address for UDP and TCP; port 0: the operating system chooses. An unspecified address listens on IPv4 and IPv6.
     pub bind: SocketAddr,
-    /// Address that others reach the member at; `None`: the bind address.
+    /// Address at which other members reach this one. `None` means the address in `bind`, which then must not be unspecified.
     pub advertise: Option<IpAddr>,
     /// Keeps the members that are there, to rejoin them at the next start; `None`: nothing is kept.
     pub snapshot: Option<PathBuf>,
@@ -81,6 +82,9 @@ pub enum PoolError {
         #[source]
         source: io::Error,
     },
+    /// It would advertise an unspecified address, at which no other member can reach it.
+    #[error("cannot advertise {0} for gossip: set `advertise` to the address at which other members reach this one")]
+    UnspecifiedAddress(IpAddr),
     /// Its tags are too long.
     #[error(transparent)]
     Tags(#[from] TagsTooLong),
@@ -89,16 +93,16 @@ pub enum PoolError {
 /// A running member of a pool. Clones are the same member. It ends, without a leave, when [`shut_down`](Self::shut_down) is called or
 /// all clones are gone.
 #[derive(Clone)]
-pub struct Pool(Arc<Running>);
+pub struct Pool(Arc<ShutdownGuard>);
 
-/// Ends the tasks of a member when the last [`Pool`] is dropped.
-struct Running {
+/// Shuts the member down when it is dropped. The clones of a [`Pool`] share one, and the driver's task holds another.
+struct ShutdownGuard {
     shared: Arc<Shared>,
 }
 
-impl Drop for Running {
+impl Drop for ShutdownGuard {
     fn drop(&mut self) {
-        self.shared.stop.send_replace(true);
+        self.shared.shut_down();
     }
 }
 
@@ -106,7 +110,9 @@ impl Drop for Running {
 struct Shared {
     serf: Mutex<Serf>,
     servers: Mutex<Option<CachedServers>>,
-    waiting: Mutex<Waiting>,
+    /// `None` once the member is shut down.
+    waiting: Mutex<Option<Waiting>>,
+    sockets: Sockets,
     /// Address that others reach the member at.
     address: SocketAddr,
     label: &'static str,
@@ -121,6 +127,27 @@ struct Shared {
 }
 
 impl Shared {
+    /// Signals the member's tasks to end, frees its port, and fails the waiting commands by dropping their senders.
+    fn shut_down(&self) {
+        self.stop.send_replace(true);
+        self.sockets.close();
+        *self.waiting.lock() = None;
+    }
+
+    fn is_shut_down(&self) -> bool {
+        *self.stop.borrow()
+    }
+
+    /// Runs `work` until the member is shut down. Returns `None` if that comes first.
+    async fn until_shutdown<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut stop = self.stop.subscribe();
+        tokio::select! {
+            biased;
+            _ = stop.wait_for(|stopped| *stopped) => None,
+            done = work => Some(done),
+        }
+    }
+
     /// Other way to the member with this name; `None`: it is reached directly.
     fn transport_to<'a>(&'a self, name: Option<&'a Arc<str>>) -> Option<(&'a Arc<dyn Transport>, &'a Arc<str>)> {
         let (transport, name) = (self.transport.as_ref()?, name?);
@@ -170,10 +197,13 @@ impl Pool {
         options: PoolOptions,
         transport: Option<Arc<dyn Transport>>,
     ) -> Result<(Self, mpsc::Receiver<Event>), PoolError> {
-        let (udp, tcp) =
-            sockets::bind(options.bind).map_err(|source| PoolError::Bind { address: options.bind, source })?;
-        let bound = udp.local_addr().map_err(|source| PoolError::Bind { address: options.bind, source })?;
-        let address = SocketAddr::new(options.advertise.unwrap_or(options.bind.ip()), bound.port());
+        let advertised = options.advertise.unwrap_or(options.bind.ip());
+        if advertised.to_canonical().is_unspecified() {
+            return Err(PoolError::UnspecifiedAddress(advertised));
+        }
+        let sockets =
+            Sockets::bind(options.bind).map_err(|source| PoolError::Bind { address: options.bind, source })?;
+        let address = SocketAddr::new(advertised, sockets.port());
         let snapshot = options.snapshot.map(|path| SnapshotFile::open(&path, options.rejoin_after_leave));
 
         let stream_timeout = config.memberlist.stream_timeout;
@@ -185,7 +215,8 @@ impl Pool {
         let shared = Arc::new(Shared {
             serf: Mutex::new(serf),
             servers: Mutex::default(),
-            waiting: Mutex::default(),
+            waiting: Mutex::new(Some(Waiting::default())),
+            sockets,
             address,
             label: options.label,
             wake: Notify::new(),
@@ -196,31 +227,36 @@ impl Pool {
             stop: watch::Sender::new(false),
         });
         let (events, receiver) = mpsc::channel(EVENTS_QUEUED_MAX);
-        let driving = Driver { shared: Arc::clone(&shared), udp, bound, events, snapshot }.run();
-        let accepting = streams::accept(Arc::clone(&shared), tcp);
-        // One task for both, so that a panic of either closes the events, by which the pool's owner learns of the panic.
-        tokio::spawn(async move { tokio::join!(driving, accepting) });
-        let pool = Self(Arc::new(Running { shared }));
+        let driver = Driver { shared: Arc::clone(&shared), events, snapshot };
+        tokio::spawn(driver.run(ShutdownGuard { shared: Arc::clone(&shared) }));
         if !previous.alive.is_empty() {
-            tokio::spawn(pool.clone().rejoin(previous));
+            tokio::spawn(Arc::clone(&shared).rejoin(previous));
         }
-        Ok((pool, receiver))
+        Ok((Self(Arc::new(ShutdownGuard { shared })), receiver))
     }
 }
 
-/// Task that owns the UDP socket.
+/// The task that feeds packets and timeouts to [`Serf`], and carries out what it asks for.
 struct Driver {
     shared: Arc<Shared>,
-    udp: UdpSocket,
-    /// Address of `udp`, which is `::` if it has both families.
-    bound: SocketAddr,
     events: mpsc::Sender<Event>,
     snapshot: Option<SnapshotFile>,
 }
 
 impl Driver {
-    async fn run(mut self) {
-        let mut stopped = self.shared.stop.subscribe();
+    /// Runs the member until it is shut down.
+    ///
+    /// Packets and streams share one task. If either part panics, `guard` shuts the member down, and the pool's owner notices that the
+    /// event channel closes.
+    async fn run(mut self, guard: ShutdownGuard) {
+        let shared = &guard.shared;
+        shared.until_shutdown(async { tokio::join!(self.drive(), streams::accept(shared)) }).await;
+        if let Some(file) = self.snapshot.take() {
+            file.close();
+        }
+    }
+
+    async fn drive(&mut self) {
         let mut packet = vec![0; PACKET_BYTES];
         let mut reports = interval(REPORT_INTERVAL);
         let mut timers_began = Instant::now();
@@ -229,8 +265,7 @@ impl Driver {
             self.collect_samples(timers_began.elapsed());
             let next = next.unwrap_or_else(|| Instant::now() + REPORT_INTERVAL);
             tokio::select! {
-                _ = stopped.wait_for(|stopped| *stopped) => break,
-                received = self.udp.recv_from(&mut packet) => self.receive(received, &mut packet),
+                received = self.shared.sockets.receive(&mut packet) => self.receive(received, &mut packet),
                 () = sleep_until(next.into()) => {
                     timers_began = Instant::now();
                     self.shared.serf.lock().handle_timeout(timers_began);
@@ -238,9 +273,6 @@ impl Driver {
                 () = self.shared.wake.notified() => {}
                 _ = reports.tick() => self.report(),
             }
-        }
-        if let Some(file) = self.snapshot.take() {
-            file.close();
         }
     }
 
@@ -257,7 +289,7 @@ impl Driver {
                 // An earlier packet met a closed port.
                 Err(error) => return tracing::trace!(%error, "no packet"),
             }
-            received = self.udp.try_recv_from(packet);
+            received = self.shared.sockets.try_receive(packet);
         }
     }
 
@@ -276,7 +308,7 @@ impl Driver {
                     self.shared.counters.udp_sent_bytes.fetch_add(bytes.len() as u64, Relaxed);
                     if let Some((transport, name)) = self.shared.transport_to(name.as_ref()) {
                         transport.send(name, bytes);
-                    } else if let Err(error) = self.udp.send_to(&bytes, listen::destination(self.bound, to)).await {
+                    } else if let Err(error) = self.shared.sockets.send(&bytes, to).await {
                         tracing::debug!(%to, %error, pool = self.shared.label, "a gossip packet was not sent");
                     }
                 }
@@ -302,10 +334,7 @@ impl Driver {
     }
 
     fn deliver(&self, event: Event) {
-        let event = match self.shared.waiting.lock().take(event) {
-            Some(event) => event,
-            None => return,
-        };
+        let Some(event) = self.shared.waiting.lock().as_mut().and_then(|waiting| waiting.claim(event)) else { return };
         if let Err(mpsc::error::TrySendError::Full(event)) = self.events.try_send(event) {
             tracing::warn!(
                 pool = self.shared.label,

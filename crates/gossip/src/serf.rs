@@ -34,7 +34,7 @@ pub(crate) use self::roster::Unread;
 pub(crate) use self::snapshot::SNAPSHOT_BYTES_MIN;
 pub use self::{
     config::{AllowAll, KeyStore, Rules, SerfConfig},
-    events::{EVENT_BYTES_PER_TIME_MAX, EventTooLong},
+    events::{EVENT_BYTES_PER_TIME_MAX, EventError},
     facts::Stats,
     keys::{KeyOperation, KeySummary},
     members::{Member, Status, TAGS_BYTES_MAX, Tags, encode_tags},
@@ -132,7 +132,8 @@ impl Serf {
         timers.set(now + QUEUES_INTERVAL, Timer::CheckQueues);
         let list_config = config.memberlist.clone();
         let state = State::new(config, Arc::clone(&identity.name), meta.into(), seed, now);
-        let list = Memberlist::new(identity, list_config, state, seed.rotate_left(17), now);
+        let mut list = Memberlist::new(identity, list_config, state, seed.rotate_left(17), now);
+        list.delegate.broadcast_bytes_max = list.delegate_broadcast_bytes_max();
         Ok(Self { list, timers, leaving: Leaving::No })
     }
 

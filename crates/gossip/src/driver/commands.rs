@@ -15,14 +15,17 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Counters, Pool, Waiting, resolve::resolve, staggered::staggered, streams};
+use super::{Counters, Pool, Shared, Waiting, resolve::resolve, staggered::staggered, streams};
 use crate::{
-    Coordinate, Event, EventTooLong, FailedProbe, KeyOperation, KeySummary, Member, Query, QueryError, QueryId,
+    Coordinate, Event, EventError, FailedProbe, KeyOperation, KeySummary, Member, Query, QueryError, QueryId,
     QueryOptions, Snapshot, Stats, Tags, TagsTooLong, Trouble, serf::Unread,
 };
 
 /// Time after which a member counts as left, whoever knows it.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// Reason in a [`JoinError`] after [`Pool::shut_down`].
+const SHUT_DOWN: &str = "this member is shut down";
 
 /// No address could be joined.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +57,7 @@ pub(super) struct Collecting {
 
 impl Waiting {
     /// Gives an event to the command that waits for it, or returns it.
-    pub(super) fn take(&mut self, event: Event) -> Option<Event> {
+    pub(super) fn claim(&mut self, event: Event) -> Option<Event> {
         match event {
             Event::Keys(id, summary) => {
                 let _gone = self.keys.remove(&id)?.send(summary);
@@ -81,6 +84,35 @@ impl Waiting {
             event => return Some(event),
         }
         None
+    }
+}
+
+impl Shared {
+    async fn join_one(&self, to: SocketAddr, name: Option<Arc<str>>, ignore_old: bool) -> Result<(), String> {
+        let (done, result) = oneshot::channel();
+        {
+            let (mut serf, mut waiting) = (self.serf.lock(), self.waiting.lock());
+            let waiting = waiting.as_mut().ok_or(SHUT_DOWN)?;
+            let id = serf.join(to, name, ignore_old, Instant::now()).ok_or("this member leaves, and joins nobody")?;
+            waiting.joins.insert(id, done);
+        }
+        self.wake.notify_one();
+        result.await.map_err(|_| SHUT_DOWN)?
+    }
+
+    /// Joins one of the members that were alive when this member last ran.
+    pub(super) async fn rejoin(self: Arc<Self>, previous: Snapshot) {
+        let own = self.serf.lock().own().map(|own| own.name);
+        let others = previous.alive.into_iter().filter(|(name, _)| own.as_deref() != Some(name));
+        let attempt = |(name, address): (String, SocketAddr)| {
+            self.join_one(address, Some(name.as_str().into()), false).map_ok(move |()| (name, address))
+        };
+        let attempts = others.map(attempt).collect();
+        let pool = self.label;
+        match staggered(attempts, Result::is_ok).await.pop() {
+            Some(Ok((name, address))) => tracing::info!(pool, name, %address, "rejoined a member of the last run"),
+            _ => tracing::info!(pool, "no member of the last run was reached"),
+        }
     }
 }
 
@@ -164,53 +196,34 @@ impl Pool {
 
     /// Joins every address of a host. An error has the address and the reason.
     async fn join_host(&self, address: &str, ignore_old: bool) -> Vec<Result<(), (String, String)>> {
-        let (name, resolved) = match resolve(address, self.address().port()).await {
-            Ok(resolved) => resolved,
-            Err(error) => return vec![Err((address.to_owned(), error))],
-        };
-        let attempt = |to| self.join_one(to, name.clone(), ignore_old).map_err(move |error| (to.to_string(), error));
-        staggered(resolved.into_iter().map(attempt).collect(), |_| false).await
-    }
-
-    async fn join_one(&self, to: SocketAddr, name: Option<Arc<str>>, ignore_old: bool) -> Result<(), String> {
         let shared = &self.0.shared;
-        let (done, result) = oneshot::channel();
-        {
-            let mut serf = shared.serf.lock();
-            let id = serf.join(to, name, ignore_old, Instant::now()).ok_or("this member leaves, and joins nobody")?;
-            shared.waiting.lock().joins.insert(id, done);
-        }
-        shared.wake.notify_one();
-        result.await.map_err(|_| "this member stops".to_owned())?
-    }
-
-    /// Joins a member of an earlier run.
-    pub(super) async fn rejoin(self, previous: Snapshot) {
-        let own = self.0.shared.serf.lock().own().map(|own| own.name);
-        let others = previous.alive.into_iter().filter(|(name, _)| own.as_deref() != Some(name));
-        let attempt = |(name, address): (String, SocketAddr)| {
-            self.join_one(address, Some(name.as_str().into()), false).map_ok(move |()| (name, address))
+        let (name, resolved) = match shared.until_shutdown(resolve(address, self.address().port())).await {
+            Some(Ok(resolved)) => resolved,
+            Some(Err(error)) => return vec![Err((address.to_owned(), error))],
+            None => return vec![Err((address.to_owned(), SHUT_DOWN.to_owned()))],
         };
-        let attempts = others.map(attempt).collect();
-        let pool = self.0.shared.label;
-        match staggered(attempts, Result::is_ok).await.pop() {
-            Some(Ok((name, address))) => tracing::info!(pool, name, %address, "rejoined a member of the last run"),
-            _ => tracing::info!(pool, "no member of the last run was reached"),
-        }
+        let attempt = |to| shared.join_one(to, name.clone(), ignore_old).map_err(move |error| (to.to_string(), error));
+        staggered(resolved.into_iter().map(attempt).collect(), |_| false).await
     }
 
     /// Leaves the pool, and waits until others know it.
     pub async fn leave(&self) {
         let (done, left) = oneshot::channel();
-        self.0.shared.waiting.lock().left.push(done);
+        match &mut *self.0.shared.waiting.lock() {
+            Some(waiting) => waiting.left.push(done),
+            None => return,
+        }
         self.0.shared.serf.lock().leave(Instant::now());
         self.0.shared.wake.notify_one();
         let _in_any_case = timeout(LEAVE_TIME_MAX, left).await;
     }
 
-    /// Ends this member at once. Others will notice that it fails, unless it left before.
+    /// Stops this member at once. The other members will mark it as failed, unless it has [left](Self::leave) before.
+    ///
+    /// When this returns, the member's ports are free. Commands that are waiting end, and later joins, queries and user events fail. The
+    /// event channel closes shortly afterwards, once the snapshot file is written.
     pub fn shut_down(&self) {
-        self.0.shared.stop.send_replace(true);
+        self.0.shared.shut_down();
     }
 
     /// Declares that a failed member has left. `prune`: it is forgotten at once.
@@ -232,8 +245,11 @@ impl Pool {
     /// Sends a user event to all members.
     ///
     /// # Errors
-    /// It is too long.
-    pub fn fire_event(&self, name: &str, payload: &[u8], coalesce: bool) -> Result<(), EventTooLong> {
+    /// The event is too long, or this member is shut down.
+    pub fn fire_event(&self, name: &str, payload: &[u8], coalesce: bool) -> Result<(), EventError> {
+        if self.0.shared.is_shut_down() {
+            return Err(EventError::ShutDown);
+        }
         let fired = self.0.shared.serf.lock().fire_event(name, payload, coalesce, Instant::now());
         self.0.shared.wake.notify_one();
         fired
@@ -242,14 +258,14 @@ impl Pool {
     /// Asks members, and waits until the time for their answers is over.
     ///
     /// # Errors
-    /// The query was not sent.
+    /// The query was not sent, or this member was shut down while it waited.
     pub async fn ask(&self, name: &str, payload: &[u8], options: &QueryOptions) -> Result<QueryAnswers, QueryError> {
         let answers = self.wait_for(|serf, waiting, done| {
             let id = serf.ask(name, payload, options, Instant::now())?;
             waiting.queries.insert(id, Collecting { answers: QueryAnswers::default(), done });
             Ok(id)
         })?;
-        Ok(answers.await.unwrap_or_default())
+        answers.await.map_err(|_| QueryError::ShutDown)
     }
 
     /// Answers a query.
@@ -257,6 +273,9 @@ impl Pool {
     /// # Errors
     /// See [`QueryError`].
     pub fn respond(&self, query: &Query, payload: &[u8]) -> Result<(), QueryError> {
+        if self.0.shared.is_shut_down() {
+            return Err(QueryError::ShutDown);
+        }
         let answered = self.0.shared.serf.lock().respond(query, payload, Instant::now());
         self.0.shared.wake.notify_one();
         answered
@@ -265,7 +284,7 @@ impl Pool {
     /// Changes or lists the keys of all members. `relay_factor`: number of other members that pass each answer on, too.
     ///
     /// # Errors
-    /// The members were not asked.
+    /// The members were not asked, or this member was shut down while it waited. In the second case the keys may have changed.
     pub async fn change_keys(
         &self,
         operation: KeyOperation,
@@ -277,7 +296,7 @@ impl Pool {
             waiting.keys.insert(id, done);
             Ok(id)
         })?;
-        Ok(summary.await.unwrap_or_default())
+        summary.await.map_err(|_| QueryError::ShutDown)
     }
 
     /// Begins a query and registers who waits for it, before its first answer can be delivered.
@@ -287,7 +306,7 @@ impl Pool {
     ) -> Result<oneshot::Receiver<T>, QueryError> {
         let (done, result) = oneshot::channel();
         let mut serf = self.0.shared.serf.lock();
-        begin(&mut serf, &mut self.0.shared.waiting.lock(), done)?;
+        begin(&mut serf, self.0.shared.waiting.lock().as_mut().ok_or(QueryError::ShutDown)?, done)?;
         drop(serf);
         self.0.shared.wake.notify_one();
         Ok(result)

@@ -1,12 +1,18 @@
 //! UDP and TCP on one port.
 use std::{
+    future::poll_fn,
     io,
     net::{IpAddr, SocketAddr},
+    task::{Context, Poll},
 };
 
+use parking_lot::Mutex;
 use proconsul_mux::internal::listen;
 use socket2::SockRef;
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
+use tokio::{
+    io::ReadBuf,
+    net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
+};
 
 /// Receive buffer of the UDP socket, in bytes: packets of a large pool come in bursts.
 const RECEIVE_BYTES: usize = 2 * 1024 * 1024;
@@ -17,8 +23,62 @@ const ATTEMPTS: usize = 10;
 /// Connections that wait to be accepted.
 const BACKLOG: i32 = 128;
 
+/// A member's UDP socket and TCP listener.
+///
+/// Tasks borrow them for one poll at a time and own neither, so that [`close`](Self::close) frees the port before it returns.
+pub(super) struct Sockets {
+    open: Mutex<Option<(UdpSocket, TcpListener)>>,
+    /// Local address of the UDP socket. It is `::` if the socket serves both IPv4 and IPv6.
+    bound: SocketAddr,
+}
+
+impl Sockets {
+    pub(super) fn bind(address: SocketAddr) -> io::Result<Self> {
+        let (udp, tcp) = bind(address)?;
+        Ok(Self { bound: udp.local_addr()?, open: Mutex::new(Some((udp, tcp))) })
+    }
+
+    pub(super) fn port(&self) -> u16 {
+        self.bound.port()
+    }
+
+    /// Closes both sockets. This wakes no task that waits for them: the member's stop signal does that.
+    pub(super) fn close(&self) {
+        *self.open.lock() = None;
+    }
+
+    /// Receives a packet, and returns its length and its sender.
+    pub(super) async fn receive(&self, packet: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        let mut packet = ReadBuf::new(packet);
+        let from = self.poll_while_open(|(udp, _), context| udp.poll_recv_from(context, &mut packet)).await?;
+        Ok((packet.filled().len(), from))
+    }
+
+    /// As [`receive`](Self::receive), but fails with `WouldBlock` if no packet is waiting.
+    pub(super) fn try_receive(&self, packet: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        self.open.lock().as_ref().ok_or(io::ErrorKind::WouldBlock)?.0.try_recv_from(packet)
+    }
+
+    pub(super) async fn send(&self, packet: &[u8], to: SocketAddr) -> io::Result<usize> {
+        let to = listen::destination(self.bound, to);
+        self.poll_while_open(|(udp, _), context| udp.poll_send_to(context, packet, to)).await
+    }
+
+    pub(super) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        self.poll_while_open(|(_, tcp), context| tcp.poll_accept(context)).await
+    }
+
+    /// Polls a socket until it is ready. Once the sockets are closed, the future stays pending.
+    async fn poll_while_open<T>(
+        &self,
+        mut poll: impl FnMut(&(UdpSocket, TcpListener), &mut Context<'_>) -> Poll<T>,
+    ) -> T {
+        poll_fn(|context| self.open.lock().as_ref().map_or(Poll::Pending, |sockets| poll(sockets, context))).await
+    }
+}
+
 /// Binds both protocols to one port.
-pub(super) fn bind(address: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> {
+fn bind(address: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> {
     let mut attempt = 1;
     loop {
         let tcp = TcpListener::from_std(listen::tcp(address, BACKLOG)?)?;

@@ -13,7 +13,6 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpListener,
     time::{sleep, timeout, timeout_at},
 };
 
@@ -85,17 +84,12 @@ impl Drop for StreamPermit {
     }
 }
 
-/// Accepts streams until the member stops.
-pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
-    let mut stopped = shared.stop.subscribe();
+/// Accepts streams until the future is dropped.
+pub(super) async fn accept(shared: &Arc<Shared>) {
     loop {
-        let accepted = tokio::select! {
-            _ = stopped.wait_for(|stopped| *stopped) => return,
-            accepted = listener.accept() => accepted,
-        };
-        match accepted {
+        match shared.sockets.accept().await {
             Ok((stream, from)) => {
-                drop(tokio::spawn(serve(Arc::clone(&shared), stream, proconsul_mux::internal::listen::canonical(from))))
+                drop(tokio::spawn(serve(Arc::clone(shared), stream, proconsul_mux::internal::listen::canonical(from))))
             }
             Err(error) => {
                 tracing::debug!(%error, pool = shared.label, "no gossip stream was accepted");
@@ -105,9 +99,13 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
     }
 }
 
-/// Answers the message of a stream.
-pub(super) async fn serve<IO: AsyncRead + AsyncWrite + Unpin>(shared: Arc<Shared>, mut stream: IO, from: SocketAddr) {
-    let Some(mut permit) = StreamPermit::take(&shared, from.ip()) else { return };
+/// Answers the message of a stream, unless the member is shut down first.
+pub(super) async fn serve<IO: AsyncRead + AsyncWrite + Unpin>(shared: Arc<Shared>, stream: IO, from: SocketAddr) {
+    shared.until_shutdown(answer(&shared, stream, from)).await;
+}
+
+async fn answer<IO: AsyncRead + AsyncWrite + Unpin>(shared: &Arc<Shared>, mut stream: IO, from: SocketAddr) {
+    let Some(mut permit) = StreamPermit::take(shared, from.ip()) else { return };
     shared.counters.tcp_accepted.fetch_add(1, Relaxed);
     let limit = shared.streams.timeout;
     let read = timeout(limit, read(&mut stream, |bytes| permit.hold(bytes))).await;
@@ -145,12 +143,13 @@ pub(super) async fn connect(
         stream.flush().await.map_err(ReadError::Ended)?;
         read(&mut stream, |_| true).await
     };
-    let result = match timeout_at(deadline.into(), exchange).await {
+    let Some(exchanged) = shared.until_shutdown(timeout_at(deadline.into(), exchange)).await else { return };
+    let result = match exchanged {
         Ok(result) => result.map_err(|error| error.to_string()),
         Err(_) => Err("it did not answer in time".to_owned()),
     };
     let ended = shared.serf.lock().stream_ended(id, result, Instant::now());
-    if let Some(waiting) = shared.waiting.lock().joins.remove(&id) {
+    if let Some(waiting) = shared.waiting.lock().as_mut().and_then(|waiting| waiting.joins.remove(&id)) {
         let _gone = waiting.send(ended);
     }
     shared.wake.notify_one();

@@ -16,6 +16,9 @@ use crate::{
 /// Most packets and streams that wait to be sent. Further packets are dropped, as a network may drop them.
 pub const TRANSMITS_MAX: usize = 4096;
 
+/// Bytes that a message of the delegate takes in a packet besides its content: its length and its type byte.
+const DELEGATE_ENTRY_BYTES: usize = COMPOUND_ENTRY_BYTES + 1;
+
 impl<D: Delegate> Memberlist<D> {
     /// Sends queued messages to a few random members.
     pub(super) fn gossip(&mut self, now: Instant) {
@@ -86,15 +89,19 @@ impl<D: Delegate> Memberlist<D> {
         self.config.packet_bytes_max.saturating_sub(COMPOUND_HEADER_BYTES + sealing)
     }
 
+    /// Returns the length of the longest message of the delegate that fits a gossip packet.
+    pub(crate) fn delegate_broadcast_bytes_max(&self) -> usize {
+        self.packet_room().saturating_sub(DELEGATE_ENTRY_BYTES)
+    }
+
     /// Takes messages to gossip: first those about members, then the user's.
     fn take_broadcasts(&mut self, room: usize) -> Vec<Bytes> {
         let limit = retransmit_limit(self.config.retransmit_mult, self.table.len());
         let mut messages = Vec::new();
         let used = self.broadcasts.take(COMPOUND_ENTRY_BYTES, room, limit, &mut messages);
-        let overhead = COMPOUND_ENTRY_BYTES + 1;
-        if room.saturating_sub(used) > overhead {
+        if room.saturating_sub(used) > DELEGATE_ENTRY_BYTES {
             let own = messages.len();
-            self.delegate.broadcasts(overhead, room - used, &mut messages);
+            self.delegate.broadcasts(DELEGATE_ENTRY_BYTES, room - used, &mut messages);
             for message in &mut messages[own..] {
                 *message = [&[Kind::User as u8], &message[..]].concat().into();
             }

@@ -73,9 +73,9 @@ pub struct SerfConfig {
     pub broadcast_timeout: Duration,
     /// Time for which a member that leaves still answers, until others know.
     pub leave_propagate_delay: Duration,
-    /// Longest user event, name and payload together, in bytes.
+    /// Longest user event, name and payload together, in bytes. An event must also fit one packet of [`Config::packet_bytes_max`].
     pub event_bytes_max: usize,
-    /// Longest query, and longest answer to one, in bytes.
+    /// Longest query, and longest answer to one, in bytes. A query must also fit one packet of [`Config::packet_bytes_max`].
     pub query_bytes_max: usize,
     /// Queued messages that are always kept; beyond it, two for each member.
     pub queue_depth_min: usize,

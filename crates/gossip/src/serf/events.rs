@@ -54,10 +54,10 @@ pub(super) fn is_too_old(time: u64, now: u64) -> bool {
     now.checked_sub(TIMES_KEPT as u64).is_some_and(|oldest| time < oldest)
 }
 
-/// A user event that is too long. The texts are serf's.
+/// Reason why a user event is not sent. The texts are Serf's where it has the same case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum EventTooLong {
+pub enum EventError {
     /// Name and payload are longer than configured.
     #[error("user event exceeds configured limit of {0} bytes before encoding")]
     Configured(usize),
@@ -67,6 +67,12 @@ pub enum EventTooLong {
     /// No configuration allows it.
     #[error("user event exceeds sane limit of {EVENT_BYTES_LIMIT} bytes before encoding")]
     Limit,
+    /// The message does not fit a gossip packet, which has room for this many bytes.
+    #[error("encoded user event exceeds the {0} bytes that fit a gossip packet; shorten it, or raise packet_bytes_max")]
+    Packet(usize),
+    /// This member is shut down.
+    #[error("this member is shut down")]
+    ShutDown,
 }
 
 impl Serf {
@@ -74,20 +80,23 @@ impl Serf {
     ///
     /// # Errors
     /// It is too long.
-    pub fn fire_event(&mut self, name: &str, payload: &[u8], coalesce: bool, now: Instant) -> Result<(), EventTooLong> {
+    pub fn fire_event(&mut self, name: &str, payload: &[u8], coalesce: bool, now: Instant) -> Result<(), EventError> {
         let state = &mut self.list.delegate;
         let (length, bytes_max) = (name.len() + payload.len(), state.config.event_bytes_max);
         if length > bytes_max {
-            return Err(EventTooLong::Configured(bytes_max));
+            return Err(EventError::Configured(bytes_max));
         }
         if length > EVENT_BYTES_LIMIT {
-            return Err(EventTooLong::Limit);
+            return Err(EventError::Limit);
         }
         let time = state.event_clock.time();
         let event = UserEvent { l_time: time, name: name.into(), payload: payload.into(), coalesce };
         let message = encode(Kind::UserEvent, &event);
         if message.len() > bytes_max {
-            return Err(EventTooLong::Encoded(bytes_max));
+            return Err(EventError::Encoded(bytes_max));
+        }
+        if message.len() > state.broadcast_bytes_max {
+            return Err(EventError::Packet(state.broadcast_bytes_max));
         }
         state.event_clock.tick();
         state.user_event(&event);

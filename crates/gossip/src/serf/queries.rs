@@ -27,6 +27,10 @@ pub const QUERIES_OPEN_MAX: usize = 64;
 /// Compiled size of the regular expressions in all filters of one query, in bytes, at most.
 const EXPRESSION_BYTES_MAX: usize = 256 * 1024;
 
+/// Longest answer that any configuration allows, in bytes. An answer travels in one UDP packet of at most 65,507 bytes, which also holds the
+/// headers for relaying and encryption.
+const ANSWER_BYTES_MAX: usize = 64_000;
+
 /// Prefix of the names of queries that serf itself answers.
 pub(super) const INTERNAL: &str = "_serf_";
 
@@ -95,6 +99,9 @@ pub enum QueryError {
     /// [`QUERIES_OPEN_MAX`] queries run.
     #[error("{QUERIES_OPEN_MAX} queries run already")]
     TooMany,
+    /// This member is shut down.
+    #[error("this member is shut down")]
+    ShutDown,
 }
 
 impl State {
@@ -261,8 +268,9 @@ impl Serf {
             payload: payload.into(),
         };
         let message = encode(Kind::Query, &query);
-        if message.len() > state.config.query_bytes_max {
-            return Err(QueryError::TooLong(state.config.query_bytes_max));
+        let bytes_max = state.config.query_bytes_max.min(state.broadcast_bytes_max);
+        if message.len() > bytes_max {
+            return Err(QueryError::TooLong(bytes_max));
         }
         state.open_queries.insert(id, OpenQuery { answers_max: members, keys, ..OpenQuery::default() });
         self.timers.set(now + timeout, Timer::QueryOver(id));
@@ -277,7 +285,7 @@ impl Serf {
     /// # Errors
     /// See [`QueryError`].
     pub fn respond(&mut self, query: &Query, payload: &[u8], now: Instant) -> Result<(), QueryError> {
-        let bytes_max = self.list.delegate.config.query_bytes_max;
+        let bytes_max = self.list.delegate.config.query_bytes_max.min(ANSWER_BYTES_MAX);
         if now > query.deadline {
             return Err(QueryError::Late);
         }

@@ -71,6 +71,8 @@ pub(crate) struct State {
     pub(super) intents: Broadcasts,
     pub(super) event_queue: Broadcasts,
     pub(super) query_queue: Broadcasts,
+    /// Longest message that fits a gossip packet. A longer one would never leave its queue.
+    pub(super) broadcast_bytes_max: usize,
     /// Recent user events by their time modulo [`TIMES_KEPT`].
     pub(super) recent_events: BTreeMap<u16, Events>,
     /// Times of recent queries and their numbers, likewise.
@@ -118,6 +120,7 @@ impl State {
             intents: Broadcasts::new(),
             event_queue: Broadcasts::new(),
             query_queue: Broadcasts::new(),
+            broadcast_bytes_max: 0,
             recent_events: BTreeMap::new(),
             recent_queries: BTreeMap::new(),
             key_changes: KeyChanges::default(),
@@ -222,7 +225,7 @@ impl State {
 
     /// Queues a message of another member. One that fits in no packet would wait forever.
     pub(super) fn gossip_on(&mut self, queue: fn(&mut Self) -> &mut Broadcasts, message: &[u8]) {
-        if message.len() < self.config.memberlist.packet_bytes_max {
+        if message.len() <= self.broadcast_bytes_max {
             queue(self).push(None, Bytes::copy_from_slice(message), None);
             let keep = self.queue_max();
             queue(self).prune(keep);

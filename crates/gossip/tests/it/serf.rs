@@ -3,7 +3,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use proconsul_gossip::{
-    Config, Event, KeyOperation, Keyring, MemberChange, QueryOptions, Serf, SerfConfig, Status, Tags, Transmit,
+    Config, Event, EventError, KeyOperation, Keyring, MemberChange, QueryError, QueryOptions, Serf, SerfConfig, Status,
+    Tags, Transmit,
 };
 
 use crate::network::{Network, address};
@@ -258,4 +259,47 @@ fn failed_members_are_forgotten_in_the_end() {
     wait(&mut pool, |pool| status(pool, 0, "n1") == Some(Status::Failed));
     wait(&mut pool, |pool| status(pool, 0, "n1").is_none());
     assert!(matches!(events(&mut pool, 0).last(), Some(Event::Member(MemberChange::Reaped, _))));
+}
+
+#[test]
+fn a_query_or_an_event_is_refused_unless_it_fits_a_packet() {
+    for keyring in [Keyring::default(), Keyring::new([[1; 16]]).unwrap()] {
+        let mut pool = pool_of(2, |number| {
+            let mut config = SerfConfig { query_bytes_max: 4096, event_bytes_max: 4096, ..config(number) };
+            config.memberlist.keyring = keyring.clone();
+            config
+        });
+        let ask = |pool: &mut Pool, bytes| {
+            pool.with(0, |serf, now| serf.ask("rules", &vec![7; bytes], &QueryOptions::default(), now))
+        };
+        let fire =
+            |pool: &mut Pool, bytes| pool.with(0, |serf, now| serf.fire_event("deploy", &vec![7; bytes], false, now));
+        assert!(matches!(ask(&mut pool, 2000), Err(QueryError::TooLong(..1400))));
+        assert!(matches!(fire(&mut pool, 2000), Err(EventError::Packet(..1400))));
+
+        // The longest messages that are accepted arrive by gossip, which empties the queues.
+        let query_bytes = (1200..1400).rev().find(|bytes| ask(&mut pool, *bytes).is_ok()).unwrap();
+        let event_bytes = (1200..1400).rev().find(|bytes| fire(&mut pool, *bytes).is_ok()).unwrap();
+        pool.run(MINUTE);
+        let payload_bytes = |event| match event {
+            Event::Query(query) => Some(query.payload.len()),
+            Event::User { payload, .. } => Some(payload.len()),
+            _ => None,
+        };
+        let arrived: BTreeSet<_> = events(&mut pool, 1).into_iter().filter_map(payload_bytes).collect();
+        assert_eq!(arrived, [query_bytes, event_bytes].into());
+        assert!(pool.members.iter().all(|serf| serf.stats().queued == [0; 4]));
+    }
+}
+
+#[test]
+fn an_answer_that_fits_no_udp_packet_is_refused() {
+    let mut pool = pool_of(2, |number| SerfConfig { query_bytes_max: 1 << 20, ..config(number) });
+    pool.with(0, |serf, now| serf.ask("load", b"", &QueryOptions::default(), now)).unwrap();
+    let Some(Event::Query(query)) = events(&mut pool, 0).pop() else { panic!("the asking member gets its query too") };
+    assert!(matches!(
+        pool.with(0, |serf, now| serf.respond(&query, &vec![7; 70_000], now)),
+        Err(QueryError::AnswerTooLong(_))
+    ));
+    pool.with(0, |serf, now| serf.respond(&query, &vec![7; 60_000], now)).unwrap();
 }
