@@ -10,7 +10,17 @@ use crate::{
 };
 
 /// The READMEs whose first Rust block is a program, and whose first TOML block is its manifest.
-const READMES: [&str; 6] = ["crates/mux", "crates/netrpc", "crates/router", "crates/client", "proto", "proto-public"];
+const READMES: &[&str] = &[
+    "crates/mux",
+    "crates/netrpc",
+    "crates/router",
+    "crates/client",
+    "crates/raft",
+    "crates/gossip",
+    "crates/stream",
+    "proto",
+    "proto-public",
+];
 
 /// The guide to metrics, which has a manifest, and the program that it shows in part.
 const METRICS_GUIDE: &str = "docs/develop/metrics.md";
