@@ -28,7 +28,7 @@ use tokio::{
 };
 
 use self::{
-    commands::Collecting, servers::CachedServers, snapshot_file::SnapshotFile, sockets::Sockets, streams::Streams,
+    commands::QueryCollector, servers::CachedServers, snapshot_file::SnapshotFile, sockets::Sockets, streams::Streams,
 };
 pub use self::{
     commands::{JoinError, QueryAnswers},
@@ -97,7 +97,7 @@ pub struct Pool(Arc<ShutdownGuard>);
 
 /// Shuts the member down when it is dropped. The clones of a [`Pool`] share one, and the driver's task holds another.
 struct ShutdownGuard {
-    shared: Arc<Shared>,
+    shared: Arc<PoolShared>,
 }
 
 impl Drop for ShutdownGuard {
@@ -107,11 +107,11 @@ impl Drop for ShutdownGuard {
 }
 
 /// State that the tasks of a member share. Locks are held for short computations only.
-struct Shared {
+struct PoolShared {
     serf: Mutex<Serf>,
     servers: Mutex<Option<CachedServers>>,
     /// `None` once the member is shut down.
-    waiting: Mutex<Option<Waiting>>,
+    waiting: Mutex<Option<PendingCommands>>,
     sockets: Sockets,
     /// Address that others reach the member at.
     address: SocketAddr,
@@ -126,7 +126,7 @@ struct Shared {
     stop: watch::Sender<bool>,
 }
 
-impl Shared {
+impl PoolShared {
     /// Signals the member's tasks to end, frees its port, and fails the waiting commands by dropping their senders.
     fn shut_down(&self) {
         self.stop.send_replace(true);
@@ -157,10 +157,10 @@ impl Shared {
 
 /// Commands that wait for an event.
 #[derive(Default)]
-struct Waiting {
+struct PendingCommands {
     joins: HashMap<StreamId, oneshot::Sender<Result<(), String>>>,
     keys: HashMap<QueryId, oneshot::Sender<KeySummary>>,
-    queries: HashMap<QueryId, Collecting>,
+    queries: HashMap<QueryId, QueryCollector>,
     left: Vec<oneshot::Sender<()>>,
 }
 
@@ -212,10 +212,10 @@ impl Pool {
         if snapshot.is_some() {
             serf.resume(&previous);
         }
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(PoolShared {
             serf: Mutex::new(serf),
             servers: Mutex::default(),
-            waiting: Mutex::new(Some(Waiting::default())),
+            waiting: Mutex::new(Some(PendingCommands::default())),
             sockets,
             address,
             label: options.label,
@@ -238,7 +238,7 @@ impl Pool {
 
 /// The task that feeds packets and timeouts to [`Serf`], and carries out what it asks for.
 struct Driver {
-    shared: Arc<Shared>,
+    shared: Arc<PoolShared>,
     events: mpsc::Sender<Event>,
     snapshot: Option<SnapshotFile>,
 }

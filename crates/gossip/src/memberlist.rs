@@ -21,8 +21,8 @@ use fastrand::Rng;
 use foldhash::{HashMap, HashMapExt};
 
 use self::{
-    exchange::Purpose,
-    probe::{Probe, Relay},
+    exchange::StreamPurpose,
+    probe::{ActiveProbe, Relay},
 };
 use crate::{
     broadcasts::{Broadcasts, Ticket},
@@ -33,7 +33,7 @@ use crate::{
     release::release,
     shared_node::SharedNode,
     suspicion::{Awareness, Suspicion},
-    table::{Member, Table},
+    table::{MemberRecord, Table},
     timers::{TimerId, Timers},
     trouble::{FailedProbe, Troubles},
 };
@@ -128,11 +128,11 @@ pub struct Memberlist<D> {
     next_push_pull: Option<TimerId>,
     /// Time of the last round of gossip, while there is nothing to send. No timer is set for the next round then.
     gossip_rests_since: Option<Instant>,
-    probe: Option<Probe>,
+    probe: Option<ActiveProbe>,
     /// A probe was due while another was not over.
     probe_is_due: bool,
     relays: HashMap<u32, Relay>,
-    streams: HashMap<StreamId, Purpose>,
+    streams: HashMap<StreamId, StreamPurpose>,
     next_stream: u64,
     has_left: bool,
     counts: Counts,

@@ -42,7 +42,7 @@ pub use self::{
     snapshot::{LEAVE_LINE, Snapshot},
     state::EVENTS_PER_TIME_MAX,
 };
-use self::{leave::Leaving, state::State};
+use self::{leave::Leaving, state::SerfState};
 use crate::{
     memberlist::{Identity, Memberlist, StreamId, StreamReply, Transmit},
     release::release,
@@ -86,7 +86,7 @@ pub enum Event {
 }
 
 #[derive(Debug)]
-enum Timer {
+enum SerfTimer {
     Reap,
     Reconnect,
     CheckQueues,
@@ -105,8 +105,8 @@ const QUEUES_INTERVAL: Duration = Duration::from_secs(30);
 /// Drive it as a [`Memberlist`], and take what [`poll_event`](Self::poll_event) returns after each call.
 #[derive(Debug)]
 pub struct Serf {
-    list: Memberlist<State>,
-    timers: Timers<Timer>,
+    list: Memberlist<SerfState>,
+    timers: Timers<SerfTimer>,
     leaving: Leaving,
 }
 
@@ -127,11 +127,11 @@ impl Serf {
             delegate_versions: [SerfConfig::PROTOCOL_MIN, SerfConfig::PROTOCOL_MAX, config.protocol],
         };
         let mut timers = Timers::default();
-        timers.set(now + config.reap_interval, Timer::Reap);
-        timers.set(now + config.reconnect_interval, Timer::Reconnect);
-        timers.set(now + QUEUES_INTERVAL, Timer::CheckQueues);
+        timers.set(now + config.reap_interval, SerfTimer::Reap);
+        timers.set(now + config.reconnect_interval, SerfTimer::Reconnect);
+        timers.set(now + QUEUES_INTERVAL, SerfTimer::CheckQueues);
         let list_config = config.memberlist.clone();
-        let state = State::new(config, Arc::clone(&identity.name), meta.into(), seed, now);
+        let state = SerfState::new(config, Arc::clone(&identity.name), meta.into(), seed, now);
         let mut list = Memberlist::new(identity, list_config, state, seed.rotate_left(17), now);
         list.delegate.broadcast_bytes_max = list.delegate_broadcast_bytes_max();
         Ok(Self { list, timers, leaving: Leaving::No })
@@ -190,21 +190,21 @@ impl Serf {
         self.list.handle_timeout(now);
         while let Some(timer) = self.timers.fire(now) {
             match timer {
-                Timer::Reap => {
-                    self.timers.set(now + self.list.delegate.config.reap_interval, Timer::Reap);
+                SerfTimer::Reap => {
+                    self.timers.set(now + self.list.delegate.config.reap_interval, SerfTimer::Reap);
                     self.list.delegate.reap(now);
                 }
-                Timer::Reconnect => {
-                    self.timers.set(now + self.list.delegate.config.reconnect_interval, Timer::Reconnect);
+                SerfTimer::Reconnect => {
+                    self.timers.set(now + self.list.delegate.config.reconnect_interval, SerfTimer::Reconnect);
                     self.reconnect(now);
                 }
-                Timer::CheckQueues => {
-                    self.timers.set(now + QUEUES_INTERVAL, Timer::CheckQueues);
+                SerfTimer::CheckQueues => {
+                    self.timers.set(now + QUEUES_INTERVAL, SerfTimer::CheckQueues);
                     self.list.delegate.bound_queues();
                 }
-                Timer::QueryOver(id) => self.list.delegate.query_over(id),
-                Timer::Prune(name) => self.list.delegate.erase(&name),
-                Timer::LeaveStep => self.next_leave_step(now),
+                SerfTimer::QueryOver(id) => self.list.delegate.query_over(id),
+                SerfTimer::Prune(name) => self.list.delegate.erase(&name),
+                SerfTimer::LeaveStep => self.next_leave_step(now),
             }
         }
         self.settle(now);
@@ -244,7 +244,7 @@ impl Serf {
         for name in std::mem::take(&mut self.list.delegate.pruned) {
             let config = &self.list.delegate.config;
             let at = now + config.broadcast_timeout + config.leave_propagate_delay;
-            self.timers.set(at, Timer::Prune(name));
+            self.timers.set(at, SerfTimer::Prune(name));
         }
         for query in std::mem::take(&mut self.list.delegate.internal_queries) {
             self.answer_internal(&query, now);

@@ -198,7 +198,7 @@ mod tests {
         fn any_bytes_are_taken_or_refused(bytes: Vec<u8>) {
             let mut assembler = Assembler::default();
             if assembler.feed(&bytes) == Ok(true) {
-                let _refused = unpack(assembler.into_message(), &Keyring::default(), true);
+                let _ = unpack(assembler.into_message(), &Keyring::default(), true);
             }
         }
     }

@@ -14,7 +14,7 @@ use crate::{
 /// A member, as the local member sees it. There is one record for each member of the pool, so data that few members have is stored
 /// elsewhere.
 #[derive(Debug)]
-pub(crate) struct Member {
+pub(crate) struct MemberRecord {
     pub(crate) node: SharedNode,
     /// Time of the last change of `state`.
     pub(crate) since: Moment,
@@ -25,7 +25,7 @@ pub(crate) struct Member {
 /// Members in a random order.
 #[derive(Debug)]
 pub(crate) struct Table {
-    members: Vec<Member>,
+    members: Vec<MemberRecord>,
     by_name: HashTable<u32>,
     hasher: RandomState,
     pub(crate) epoch: Epoch,
@@ -40,11 +40,11 @@ impl Table {
         self.members.len()
     }
 
-    pub(crate) fn iter(&self) -> std::slice::Iter<'_, Member> {
+    pub(crate) fn iter(&self) -> std::slice::Iter<'_, MemberRecord> {
         self.members.iter()
     }
 
-    pub(crate) fn at(&self, place: usize) -> Option<&Member> {
+    pub(crate) fn at(&self, place: usize) -> Option<&MemberRecord> {
         self.members.get(place)
     }
 
@@ -54,16 +54,16 @@ impl Table {
         self.by_name.find(hash, is_it).map(|place| *place as usize)
     }
 
-    pub(crate) fn get(&self, name: &str) -> Option<&Member> {
+    pub(crate) fn get(&self, name: &str) -> Option<&MemberRecord> {
         self.place(name).map(|place| &self.members[place])
     }
 
-    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Member> {
+    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut MemberRecord> {
         self.place(name).map(|place| &mut self.members[place])
     }
 
     /// Adds a member at a random place, unless its name is known, so that all members together probe it soon.
-    pub(crate) fn insert(&mut self, member: Member, random: &mut Rng) {
+    pub(crate) fn insert(&mut self, member: MemberRecord, random: &mut Rng) {
         if !self.push(member) {
             return;
         }
@@ -75,7 +75,7 @@ impl Table {
     }
 
     /// Adds a member behind all others, unless its name is known. Returns whether it did.
-    pub(crate) fn push(&mut self, member: Member) -> bool {
+    pub(crate) fn push(&mut self, member: MemberRecord) -> bool {
         let (name, place) = (member.node.name_bytes(), self.members.len());
         let hash = self.hasher.hash_one(name);
         if self.by_name.find(hash, |place| self.members[*place as usize].node.name_bytes() == name).is_some() {
@@ -128,7 +128,7 @@ impl Table {
     }
 
     /// Drops members that `keep` rejects, and shuffles the others.
-    pub(crate) fn shuffle(&mut self, keep: impl FnMut(&Member) -> bool, random: &mut Rng) {
+    pub(crate) fn shuffle(&mut self, keep: impl FnMut(&MemberRecord) -> bool, random: &mut Rng) {
         self.members.retain(keep);
         self.members.shrink_to(self.members.len() + self.members.len() / 8);
         random.shuffle(&mut self.members);
@@ -136,7 +136,7 @@ impl Table {
     }
 
     /// Picks up to `count` distinct members that `fits` accepts.
-    pub(crate) fn pick(&self, count: usize, random: &mut Rng, fits: impl Fn(&Member) -> bool) -> Vec<SharedNode> {
+    pub(crate) fn pick(&self, count: usize, random: &mut Rng, fits: impl Fn(&MemberRecord) -> bool) -> Vec<SharedNode> {
         let mut picked: Vec<SharedNode> = Vec::with_capacity(count);
         // Exhaustive in small pools, cheap in large ones.
         for _ in 0..3 * self.len() {
@@ -159,9 +159,9 @@ mod tests {
     use super::*;
     use crate::node::Versions;
 
-    fn member(name: &str, table: &Table) -> Member {
+    fn member(name: &str, table: &Table) -> MemberRecord {
         let node = SharedNode::new(name, IpAddr::from([127, 0, 0, 1]), 1, &[], Versions::default());
-        Member { node, incarnation: 0, state: State::Alive, since: table.epoch.moment(Instant::now()) }
+        MemberRecord { node, incarnation: 0, state: State::Alive, since: table.epoch.moment(Instant::now()) }
     }
 
     #[test]

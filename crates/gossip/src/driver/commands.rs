@@ -15,7 +15,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{Counters, Pool, Shared, Waiting, resolve::resolve, staggered::staggered, streams};
+use super::{Counters, PendingCommands, Pool, PoolShared, resolve::resolve, staggered::staggered, streams};
 use crate::{
     Coordinate, Event, EventError, FailedProbe, KeyOperation, KeySummary, Member, Query, QueryError, QueryId,
     QueryOptions, Snapshot, Stats, Tags, TagsTooLong, Trouble, serf::Unread,
@@ -50,17 +50,17 @@ pub struct QueryAnswers {
 }
 
 /// Collects the answers to a query.
-pub(super) struct Collecting {
+pub(super) struct QueryCollector {
     answers: QueryAnswers,
     done: oneshot::Sender<QueryAnswers>,
 }
 
-impl Waiting {
+impl PendingCommands {
     /// Gives an event to the command that waits for it, or returns it.
     pub(super) fn claim(&mut self, event: Event) -> Option<Event> {
         match event {
             Event::Keys(id, summary) => {
-                let _gone = self.keys.remove(&id)?.send(summary);
+                let _ = self.keys.remove(&id)?.send(summary);
             }
             Event::Answer { query, from, payload } => {
                 let Some(collecting) = self.queries.get_mut(&query) else {
@@ -73,11 +73,11 @@ impl Waiting {
             }
             Event::QueryOver(id) => {
                 let Some(collecting) = self.queries.remove(&id) else { return Some(Event::QueryOver(id)) };
-                let _gone = collecting.done.send(collecting.answers);
+                let _ = collecting.done.send(collecting.answers);
             }
             Event::Left => {
                 for waiting in self.left.drain(..) {
-                    let _gone = waiting.send(());
+                    let _ = waiting.send(());
                 }
                 return Some(Event::Left);
             }
@@ -87,7 +87,7 @@ impl Waiting {
     }
 }
 
-impl Shared {
+impl PoolShared {
     async fn join_one(&self, to: SocketAddr, name: Option<Arc<str>>, ignore_old: bool) -> Result<(), String> {
         let (done, result) = oneshot::channel();
         {
@@ -215,7 +215,7 @@ impl Pool {
         }
         self.0.shared.serf.lock().leave(Instant::now());
         self.0.shared.wake.notify_one();
-        let _in_any_case = timeout(LEAVE_TIME_MAX, left).await;
+        let _ = timeout(LEAVE_TIME_MAX, left).await;
     }
 
     /// Stops this member at once. The other members will mark it as failed, unless it has [left](Self::leave) before.
@@ -262,7 +262,7 @@ impl Pool {
     pub async fn ask(&self, name: &str, payload: &[u8], options: &QueryOptions) -> Result<QueryAnswers, QueryError> {
         let answers = self.wait_for(|serf, waiting, done| {
             let id = serf.ask(name, payload, options, Instant::now())?;
-            waiting.queries.insert(id, Collecting { answers: QueryAnswers::default(), done });
+            waiting.queries.insert(id, QueryCollector { answers: QueryAnswers::default(), done });
             Ok(id)
         })?;
         answers.await.map_err(|_| QueryError::ShutDown)
@@ -302,7 +302,7 @@ impl Pool {
     /// Begins a query and registers who waits for it, before its first answer can be delivered.
     fn wait_for<T>(
         &self,
-        begin: impl FnOnce(&mut crate::Serf, &mut Waiting, oneshot::Sender<T>) -> Result<QueryId, QueryError>,
+        begin: impl FnOnce(&mut crate::Serf, &mut PendingCommands, oneshot::Sender<T>) -> Result<QueryId, QueryError>,
     ) -> Result<oneshot::Receiver<T>, QueryError> {
         let (done, result) = oneshot::channel();
         let mut serf = self.0.shared.serf.lock();

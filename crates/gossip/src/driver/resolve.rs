@@ -8,13 +8,13 @@ use tokio::net::lookup_host;
 
 /// An address, before its host is resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Written<'a> {
+struct JoinAddress<'a> {
     node: Option<&'a str>,
     host: &'a str,
     port: u16,
 }
 
-fn read(text: &str, default_port: u16) -> Result<Written<'_>, String> {
+fn read(text: &str, default_port: u16) -> Result<JoinAddress<'_>, String> {
     let (node, address) = match text.split_once('/') {
         Some(("", _)) => return Err("empty node name provided".into()),
         Some((node, address)) => (Some(node), address),
@@ -28,12 +28,12 @@ fn read(text: &str, default_port: u16) -> Result<Written<'_>, String> {
         _ => (address, default_port),
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    if host.is_empty() { Err("it names no host".into()) } else { Ok(Written { node, host, port }) }
+    if host.is_empty() { Err("it names no host".into()) } else { Ok(JoinAddress { node, host, port }) }
 }
 
 /// Resolves an address. A name may have several.
 pub(super) async fn resolve(text: &str, default_port: u16) -> Result<(Option<Arc<str>>, Vec<SocketAddr>), String> {
-    let Written { node, host, port } = read(text, default_port)?;
+    let JoinAddress { node, host, port } = read(text, default_port)?;
     let addresses = match host.parse::<IpAddr>() {
         Ok(address) => vec![SocketAddr::new(address, port)],
         Err(_) => lookup_host((host, port)).await.map_err(|error| error.to_string())?.collect(),
@@ -55,7 +55,7 @@ mod tests {
             ("[::1]", None, "::1", 8301),
             ("[::1]:9", None, "::1", 9),
         ] {
-            assert_eq!(read(text, 8301), Ok(Written { node, host, port }), "{text}");
+            assert_eq!(read(text, 8301), Ok(JoinAddress { node, host, port }), "{text}");
         }
         for text in ["/a", "", ":1", "a:x", "a:65536"] {
             assert!(read(text, 8301).is_err(), "{text}");

@@ -108,7 +108,7 @@ pub(super) async fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStrea
 fn open_udp(address: SocketAddr) -> io::Result<UdpSocket> {
     let socket = listen::udp(address)?;
     // The system may allow less.
-    let _smaller = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BYTES);
+    let _ = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BYTES);
     UdpSocket::from_std(socket)
 }
 

@@ -16,7 +16,7 @@ use tokio::{
     time::{sleep, timeout, timeout_at},
 };
 
-use super::{MemberStream, Shared, sockets};
+use super::{MemberStream, PoolShared, sockets};
 use crate::{Assembler, Refusal, StreamId};
 
 /// Most streams of other members at a time. Further ones are closed.
@@ -46,13 +46,13 @@ impl Streams {
 
 /// Permit for one incoming stream: counts the stream and its bytes against the limits until it is dropped.
 struct StreamPermit {
-    shared: Arc<Shared>,
+    shared: Arc<PoolShared>,
     peer: IpAddr,
     bytes: usize,
 }
 
 impl StreamPermit {
-    fn take(shared: &Arc<Shared>, peer: IpAddr) -> Option<Self> {
+    fn take(shared: &Arc<PoolShared>, peer: IpAddr) -> Option<Self> {
         let mut by_peer = shared.streams.by_peer.lock();
         let open = by_peer.values().sum::<usize>();
         let here = by_peer.entry(peer).or_default();
@@ -85,7 +85,7 @@ impl Drop for StreamPermit {
 }
 
 /// Accepts streams until the future is dropped.
-pub(super) async fn accept(shared: &Arc<Shared>) {
+pub(super) async fn accept(shared: &Arc<PoolShared>) {
     loop {
         match shared.sockets.accept().await {
             Ok((stream, from)) => {
@@ -100,11 +100,11 @@ pub(super) async fn accept(shared: &Arc<Shared>) {
 }
 
 /// Answers the message of a stream, unless the member is shut down first.
-pub(super) async fn serve<IO: AsyncRead + AsyncWrite + Unpin>(shared: Arc<Shared>, stream: IO, from: SocketAddr) {
+pub(super) async fn serve<IO: AsyncRead + AsyncWrite + Unpin>(shared: Arc<PoolShared>, stream: IO, from: SocketAddr) {
     shared.until_shutdown(answer(&shared, stream, from)).await;
 }
 
-async fn answer<IO: AsyncRead + AsyncWrite + Unpin>(shared: &Arc<Shared>, mut stream: IO, from: SocketAddr) {
+async fn answer<IO: AsyncRead + AsyncWrite + Unpin>(shared: &Arc<PoolShared>, mut stream: IO, from: SocketAddr) {
     let Some(mut permit) = StreamPermit::take(shared, from.ip()) else { return };
     shared.counters.tcp_accepted.fetch_add(1, Relaxed);
     let limit = shared.streams.timeout;
@@ -129,7 +129,7 @@ async fn answer<IO: AsyncRead + AsyncWrite + Unpin>(shared: &Arc<Shared>, mut st
 
 /// Opens a stream for the member, and gives it the answer.
 pub(super) async fn connect(
-    shared: Arc<Shared>,
+    shared: Arc<PoolShared>,
     id: StreamId,
     to: (SocketAddr, Option<Arc<str>>),
     bytes: Vec<u8>,
@@ -150,12 +150,15 @@ pub(super) async fn connect(
     };
     let ended = shared.serf.lock().stream_ended(id, result, Instant::now());
     if let Some(waiting) = shared.waiting.lock().as_mut().and_then(|waiting| waiting.joins.remove(&id)) {
-        let _gone = waiting.send(ended);
+        let _ = waiting.send(ended);
     }
     shared.wake.notify_one();
 }
 
-async fn open(shared: &Shared, (address, name): &(SocketAddr, Option<Arc<str>>)) -> io::Result<Box<dyn MemberStream>> {
+async fn open(
+    shared: &PoolShared,
+    (address, name): &(SocketAddr, Option<Arc<str>>),
+) -> io::Result<Box<dyn MemberStream>> {
     match shared.transport_to(name.as_ref()) {
         Some((transport, name)) => transport.connect(name).await,
         None => Ok(Box::new(sockets::connect(shared.streams.source, *address).await?)),

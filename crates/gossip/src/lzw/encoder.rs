@@ -27,7 +27,7 @@ pub(super) struct Encoder {
 }
 
 /// Codes of a text, packed from the lowest bit on.
-struct Output {
+struct CodeWriter {
     bytes: Vec<u8>,
     pending: u64,
     pending_bits: u32,
@@ -37,7 +37,7 @@ struct Output {
     highest: u32,
 }
 
-impl Output {
+impl CodeWriter {
     fn put(&mut self, code: u32) {
         self.pending |= u64::from(code) << self.pending_bits;
         self.pending_bits += self.bits;
@@ -91,7 +91,7 @@ impl Encoder {
 
     pub(super) fn encode(&mut self, plain: &[u8]) -> Vec<u8> {
         let bytes = Vec::with_capacity(plain.len() / 2 + 8);
-        let mut output = Output { bytes, pending: 0, pending_bits: 0, bits: BITS_MIN, highest: END };
+        let mut output = CodeWriter { bytes, pending: 0, pending_bits: 0, bits: BITS_MIN, highest: END };
         output.put(CLEAR);
         if let Some((&first, rest)) = plain.split_first() {
             let mut code = u32::from(first);

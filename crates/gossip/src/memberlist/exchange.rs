@@ -10,7 +10,7 @@ use crate::{
     node::{State, check_names},
     shared_node::SharedNode,
     stream::{pack, unpack},
-    table::Member,
+    table::MemberRecord,
     trouble::{Refusal, TcpProbe, beginning},
 };
 
@@ -20,7 +20,7 @@ pub struct StreamId(u64);
 
 /// Purpose of a stream that this member opened.
 #[derive(Debug)]
-pub(super) enum Purpose {
+pub(super) enum StreamPurpose {
     /// Joins the other's pool.
     Join(SocketAddr),
     /// Compares states.
@@ -40,24 +40,24 @@ impl<D: Delegate> Memberlist<D> {
     /// Joins the pool of the member at `to`. The result comes from [`stream_ended`](Self::stream_ended).
     pub fn join(&mut self, to: SocketAddr, name: Option<Arc<str>>, now: Instant) -> Option<StreamId> {
         let state = self.own_state(true);
-        self.open_to(to, name, state, now + self.config.stream_timeout, Purpose::Join(to))
+        self.open_to(to, name, state, now + self.config.stream_timeout, StreamPurpose::Join(to))
     }
 
     /// Returns whether a stream joins a pool.
     pub(crate) fn is_join(&self, id: StreamId) -> bool {
-        matches!(self.streams.get(&id), Some(Purpose::Join(_)))
+        matches!(self.streams.get(&id), Some(StreamPurpose::Join(_)))
     }
 
     /// Compares states with a random member.
     pub(super) fn compare_states(&mut self, now: Instant) {
         let own = self.identity.name.as_bytes();
-        let fits = |member: &Member| member.state == State::Alive && member.node.name_bytes() != own;
+        let fits = |member: &MemberRecord| member.state == State::Alive && member.node.name_bytes() != own;
         let Some(node) = self.table.pick(1, &mut self.random, fits).pop() else { return };
         let state = self.own_state(false);
-        self.open(&node, state, now + self.config.stream_timeout, Purpose::Compare(node.socket()));
+        self.open(&node, state, now + self.config.stream_timeout, StreamPurpose::Compare(node.socket()));
     }
 
-    pub(super) fn open(&mut self, node: &SharedNode, message: Vec<u8>, deadline: Instant, purpose: Purpose) {
+    pub(super) fn open(&mut self, node: &SharedNode, message: Vec<u8>, deadline: Instant, purpose: StreamPurpose) {
         self.open_to(node.socket(), Some(node.name().into()), message, deadline, purpose);
     }
 
@@ -67,7 +67,7 @@ impl<D: Delegate> Memberlist<D> {
         name: Option<Arc<str>>,
         message: Vec<u8>,
         deadline: Instant,
-        purpose: Purpose,
+        purpose: StreamPurpose,
     ) -> Option<StreamId> {
         let bytes = pack(message, self.sealing())?;
         self.next_stream += 1;
@@ -84,7 +84,7 @@ impl<D: Delegate> Memberlist<D> {
     pub fn stream_ended(&mut self, id: StreamId, result: Result<Vec<u8>, String>, now: Instant) -> Result<(), String> {
         match self.streams.remove(&id) {
             None => Ok(()),
-            Some(Purpose::Probe(number)) => {
+            Some(StreamPurpose::Probe(number)) => {
                 let result = match result.and_then(|message| self.read_ack(message, number)) {
                     Ok(()) => TcpProbe::Answered,
                     Err(error) => TcpProbe::Failed(error),
@@ -92,8 +92,8 @@ impl<D: Delegate> Memberlist<D> {
                 self.tcp_probed(number, result);
                 Ok(())
             }
-            Some(Purpose::Compare(from)) => self.merge_answer(result, from, false, now),
-            Some(Purpose::Join(to)) => self.merge_answer(result, to, true, now),
+            Some(StreamPurpose::Compare(from)) => self.merge_answer(result, from, false, now),
+            Some(StreamPurpose::Join(to)) => self.merge_answer(result, to, true, now),
         }
     }
 

@@ -6,7 +6,7 @@ use crate::{
     delegate::{Change, Delegate},
     node::{Node, State},
     shared_node::SharedNode,
-    table::Member,
+    table::MemberRecord,
     trouble::{FailedProbe, Refusal, Trouble},
 };
 
@@ -41,7 +41,7 @@ impl<D: Delegate> Memberlist<D> {
         let since = self.table.epoch.moment(now);
         for node in order {
             let Some(agreement) = self.agreement.with(node.versions()) else { continue };
-            let member = Member { node: node.clone(), since, incarnation: 1, state: State::Alive };
+            let member = MemberRecord { node: node.clone(), since, incarnation: 1, state: State::Alive };
             if self.table.len() < self.config.members_max && self.table.push(member) {
                 self.agreement = agreement;
                 self.delegate.changed_shared(Change::Joined, node, now);

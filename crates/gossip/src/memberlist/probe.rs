@@ -3,7 +3,7 @@ use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 
-use super::{Memberlist, Purpose, Timer};
+use super::{Memberlist, StreamPurpose, Timer};
 use crate::{
     delegate::Delegate,
     message::{Ack, IndirectPing, Kind, Nack, Ping, Suspect, address_bytes, encode, read_address, source},
@@ -19,7 +19,7 @@ pub const RELAYS_MAX: usize = 1024;
 
 /// A probe that is not over.
 #[derive(Debug)]
-pub(super) struct Probe {
+pub(super) struct ActiveProbe {
     number: u32,
     node: SharedNode,
     incarnation: u32,
@@ -96,7 +96,7 @@ impl<D: Delegate> Memberlist<D> {
             self.timers.set(now + self.config.probe_timeout, Timer::ProbeLate(number)),
             self.timers.set(deadline, Timer::ProbeOver(number)),
         ];
-        self.probe = Some(Probe { number, node, incarnation, sent: now, deadline, indirect: None, timers });
+        self.probe = Some(ActiveProbe { number, node, incarnation, sent: now, deadline, indirect: None, timers });
     }
 
     fn ping<'a>(&'a self, number: u32, node: &'a str) -> Ping<'a> {
@@ -143,7 +143,7 @@ impl<D: Delegate> Memberlist<D> {
         let is_probed = self.config.tcp_probes && node.name().ends_with(&self.config.tcp_probes_ending);
         let tcp = if is_probed && node.versions().max >= 3 {
             let ping = encode(Kind::Ping, &self.ping(number, node.name()));
-            self.open(&node, ping, deadline, Purpose::Probe(number));
+            self.open(&node, ping, deadline, StreamPurpose::Probe(number));
             TcpProbe::Silent
         } else {
             TcpProbe::Off

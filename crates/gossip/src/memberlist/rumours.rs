@@ -3,7 +3,7 @@ use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use proconsul_members::internal::VersionBytes;
 
-use super::{Member, Memberlist, Timer};
+use super::{MemberRecord, Memberlist, Timer};
 use crate::{
     broadcasts::Ticket,
     config::Config,
@@ -24,7 +24,7 @@ impl<D: Delegate> Memberlist<D> {
         }
         let known = self.table.get(&alive.node);
         // Most announcements are old ones.
-        let is_old = |known: &Member| alive.incarnation <= known.incarnation && is_same_place(&known.node, alive);
+        let is_old = |known: &MemberRecord| alive.incarnation <= known.incarnation && is_same_place(&known.node, alive);
         if !own && known.is_some_and(is_old) {
             return;
         }
@@ -100,7 +100,7 @@ impl<D: Delegate> Memberlist<D> {
         let since = self.table.epoch.moment(now);
         let change = match self.table.get_mut(node.name()) {
             None => {
-                let member = Member { node: node.clone(), since, incarnation, state: State::Alive };
+                let member = MemberRecord { node: node.clone(), since, incarnation, state: State::Alive };
                 self.table.insert(member, &mut self.random);
                 Some(Change::Joined)
             }

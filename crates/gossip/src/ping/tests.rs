@@ -95,8 +95,8 @@ proptest! {
         let probe = Probe::new("", keyring(if encrypted { &[1] } else { &[] }));
         for start in [&[][..], &[Kind::Ack as u8], &[Kind::PushPull as u8], &[Kind::Compound as u8], &[Kind::Error as u8]] {
             let bytes = [start, &bytes].concat();
-            let _reply = probe.read_packet(&bytes);
-            let _reply = probe.read_stream(bytes, Instant::now());
+            let _ = probe.read_packet(&bytes);
+            let _ = probe.read_stream(bytes, Instant::now());
         }
     }
 }

@@ -5,8 +5,8 @@ use bytes::Bytes;
 
 use super::{
     Event, Serf,
-    messages::{EventBody, Events, Kind, UserEvent},
-    state::{EVENTS_PER_TIME_MAX, State, TIMES_KEPT, encode},
+    messages::{EventBody, EventsAtTime, SerfKind, UserEvent},
+    state::{EVENTS_PER_TIME_MAX, SerfState, TIMES_KEPT, encode},
 };
 
 /// Most bytes of the user events that are taken with one time, so that all that are remembered fit in an exchange of states.
@@ -15,7 +15,7 @@ pub const EVENT_BYTES_PER_TIME_MAX: usize = 32 * 1024;
 /// Longest user event that any configuration allows, in bytes.
 const EVENT_BYTES_LIMIT: usize = 9 * 1024;
 
-impl State {
+impl SerfState {
     /// Takes a user event. Returns true if it was not known before.
     pub(super) fn user_event(&mut self, event: &UserEvent<'_>) -> bool {
         self.event_clock.witness(event.l_time);
@@ -24,7 +24,7 @@ impl State {
         }
         let events = self.recent_events.entry(slot(event.l_time)).or_default();
         if events.l_time != event.l_time {
-            *events = Events { l_time: event.l_time, events: Vec::new() };
+            *events = EventsAtTime { l_time: event.l_time, events: Vec::new() };
         }
         let body = EventBody { name: event.name.clone().into_owned(), payload: event.payload.to_vec() };
         let bytes =
@@ -91,7 +91,7 @@ impl Serf {
         }
         let time = state.event_clock.time();
         let event = UserEvent { l_time: time, name: name.into(), payload: payload.into(), coalesce };
-        let message = encode(Kind::UserEvent, &event);
+        let message = encode(SerfKind::UserEvent, &event);
         if message.len() > bytes_max {
             return Err(EventError::Encoded(bytes_max));
         }

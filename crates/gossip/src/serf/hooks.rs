@@ -10,9 +10,9 @@ use proconsul_msgpack::Decoder;
 use super::{
     MemberChange,
     members::{Status, member_of},
-    messages::{self, Join, Kind, Leave, PushPull, RelayHeader, UserEvent},
-    roster::Known,
-    state::{Direct, State, encode},
+    messages::{self, Join, Leave, PushPull, RelayHeader, SerfKind, UserEvent},
+    roster::RosterEntry,
+    state::{Direct, SerfState, encode},
 };
 use crate::{
     broadcasts::Broadcasts,
@@ -26,7 +26,7 @@ use crate::{
 /// Version byte before the coordinate in the answer to a probe.
 const PING_VERSION: u8 = 1;
 
-impl Delegate for State {
+impl Delegate for SerfState {
     fn meta(&self) -> Bytes {
         self.meta.clone()
     }
@@ -34,34 +34,34 @@ impl Delegate for State {
     fn message(&mut self, message: &[u8], now: Instant) {
         let Some((&kind, body)) = message.split_first() else { return };
         // Messages that cannot be read are dropped, as serf drops them.
-        let (is_new, queue): (bool, fn(&mut Self) -> &mut Broadcasts) = match Kind::of(kind) {
-            Some(Kind::Join) => {
+        let (is_new, queue): (bool, fn(&mut Self) -> &mut Broadcasts) = match SerfKind::of(kind) {
+            Some(SerfKind::Join) => {
                 let Ok(Join { l_time, node }) = decode(body) else { return };
                 (self.join_intent(&node, l_time, now), |state| &mut state.intents)
             }
-            Some(Kind::Leave) => {
+            Some(SerfKind::Leave) => {
                 let Ok(leave) = decode::<Leave<'_>>(body) else { return };
                 (self.leave_intent(&leave, now), |state| &mut state.intents)
             }
-            Some(Kind::UserEvent) => {
+            Some(SerfKind::UserEvent) => {
                 let Ok(event) = decode::<UserEvent<'_>>(body) else { return };
                 (self.user_event(&event), |state| &mut state.event_queue)
             }
-            Some(Kind::Query) => {
-                let Ok(query) = decode::<messages::Query<'_>>(body) else { return };
+            Some(SerfKind::Query) => {
+                let Ok(query) = decode::<messages::QueryMessage<'_>>(body) else { return };
                 if query.source_node.len() > NAME_BYTES_MAX {
                     return;
                 }
                 (self.query(&query, now), |state| &mut state.query_queue)
             }
-            Some(Kind::QueryResponse) => {
+            Some(SerfKind::QueryResponse) => {
                 let response = decode::<messages::QueryResponse<'_>>(body);
                 if let Some(response) = response.ok().filter(|response| response.from.len() <= NAME_BYTES_MAX) {
                     self.query_response(&response);
                 }
                 return;
             }
-            Some(Kind::Relay) => return self.relay(body),
+            Some(SerfKind::Relay) => return self.relay(body),
             _ => return,
         };
         if is_new {
@@ -85,7 +85,8 @@ impl Delegate for State {
         let left = self.with_status(Status::Left);
         // The receiver takes each time for a join. A join with the time of a leave would make it ignore that leave as old, if the exchange
         // overtakes the announcement, and it would then take the member's end for a failure.
-        let join_time = |known: &Known| known.status_time.saturating_sub((known.status == Status::Leaving).into());
+        let join_time =
+            |known: &RosterEntry| known.status_time.saturating_sub((known.status == Status::Leaving).into());
         let times = self.members.iter().map(|row| (row.node.name().to_owned(), join_time(row.known)));
         let state = PushPull {
             l_time: self.clock.time(),
@@ -95,13 +96,13 @@ impl Delegate for State {
             events: self.recent_events.values().cloned().map(Some).collect(),
             query_l_time: self.query_clock.time(),
         };
-        encode(Kind::PushPull, &state)
+        encode(SerfKind::PushPull, &state)
     }
 
     fn merge_state(&mut self, state: &[u8], join: bool, now: Instant) {
         let Some((&kind, body)) = state.split_first() else { return };
         let Ok(state) = decode::<PushPull>(body) else { return };
-        if kind != Kind::PushPull as u8 {
+        if kind != SerfKind::PushPull as u8 {
             return;
         }
         // The other's clocks are ahead of all that it saw.
@@ -186,11 +187,11 @@ impl Delegate for State {
     }
 }
 
-impl State {
+impl SerfState {
     fn joined(&mut self, node: &SharedNode, now: Instant) {
         let (name, since) = (node.name(), self.members.epoch.moment(now));
         let known = match self.members.remove(name) {
-            Some((_, known)) => Known { status: Status::Alive, since, ..known },
+            Some((_, known)) => RosterEntry { status: Status::Alive, since, ..known },
             None => {
                 let intent = self.early_intents.get(name).copied();
                 if self.members.len() >= self.config.memberlist.members_max {
@@ -198,7 +199,7 @@ impl State {
                 }
                 let leaves = intent.is_some_and(|intent| intent.leaves);
                 let status = if leaves { Status::Leaving } else { Status::Alive };
-                Known { status, status_time: intent.map_or(0, |intent| intent.time), since, measured: None }
+                RosterEntry { status, status_time: intent.map_or(0, |intent| intent.time), since, measured: None }
             }
         };
         self.members.put(node.clone(), known);

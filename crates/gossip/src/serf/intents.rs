@@ -7,15 +7,15 @@ use std::{
 use super::{
     MemberChange, Serf,
     members::Status,
-    messages::{Join, Kind, Leave},
-    state::{INTENTS_MAX, Intent, State},
+    messages::{Join, Leave, SerfKind},
+    state::{INTENTS_MAX, Intent, SerfState},
 };
 use crate::node::NAME_BYTES_MAX;
 
 /// Time for which the join or leave of an unknown member is kept.
 const INTENT_TIME: Duration = Duration::from_secs(300);
 
-impl State {
+impl SerfState {
     /// Takes a join. Returns true if it was not known before.
     pub(super) fn join_intent(&mut self, name: &str, time: u64, now: Instant) -> bool {
         self.clock.witness(time);
@@ -68,11 +68,11 @@ impl State {
             return false;
         }
         let known = self.early_intents.get(name);
-        let is_news = known.map_or(self.early_intents.len() < INTENTS_MAX, |known| time > known.time);
-        if is_news {
+        let is_new = known.map_or(self.early_intents.len() < INTENTS_MAX, |known| time > known.time);
+        if is_new {
             self.early_intents.insert(name.to_owned(), Intent { leaves, time, at });
         }
-        is_news
+        is_new
     }
 
     pub(super) fn forget_intents(&mut self, now: Instant) {
@@ -83,7 +83,7 @@ impl State {
     pub(super) fn announce_join(&mut self, now: Instant) {
         let (time, own) = (self.clock.time(), Arc::clone(&self.own));
         self.join_intent(&own, time, now);
-        self.gossip_intent(Kind::Join, &Join { l_time: time, node: (&*own).into() }, None);
+        self.gossip_intent(SerfKind::Join, &Join { l_time: time, node: (&*own).into() }, None);
     }
 }
 
@@ -93,7 +93,7 @@ impl Serf {
         let state = &mut self.list.delegate;
         let leave = Leave { l_time: state.clock.tick(), node: name.into(), prune };
         state.leave_intent(&leave, now);
-        state.gossip_intent(Kind::Leave, &leave, None);
+        state.gossip_intent(SerfKind::Leave, &leave, None);
         self.settle(now);
     }
 }

@@ -5,7 +5,7 @@ use super::{
     Serf,
     keys::KeyOperation,
     members::Member,
-    messages::{KeyRequest, KeyResponse, Kind, WireMember},
+    messages::{KeyRequest, KeyResponse, SerfKind, WireMember},
     queries::{ANSWER_OVERHEAD_BYTES, INTERNAL, Query},
     state::encode,
 };
@@ -27,7 +27,7 @@ impl Serf {
     }
 
     fn who_has(&self, name: &str) -> Vec<u8> {
-        encode(Kind::ConflictResponse, &self.member(name).map(|member| wire_member(&member)))
+        encode(SerfKind::ConflictResponse, &self.member(name).map(|member| wire_member(&member)))
     }
 
     fn operate_keys(&mut self, operation: KeyOperation, query: &Query) -> Vec<u8> {
@@ -42,7 +42,7 @@ impl Serf {
         let (all, config) = (response.keys.len(), &self.list.delegate.config);
         let bytes_max = config.query_bytes_max.saturating_sub(ANSWER_OVERHEAD_BYTES + config.name.len());
         loop {
-            let encoded = encode(Kind::KeyResponse, &response);
+            let encoded = encode(SerfKind::KeyResponse, &response);
             if encoded.len() <= bytes_max || response.keys.pop().is_none() {
                 return encoded;
             }
@@ -53,7 +53,7 @@ impl Serf {
 
     /// Changes the keys of this member.
     fn change_own_keys(&mut self, operation: KeyOperation, query: &Query) -> Result<(), String> {
-        let body = query.payload.split_first().filter(|(kind, _)| **kind == Kind::KeyRequest as u8);
+        let body = query.payload.split_first().filter(|(kind, _)| **kind == SerfKind::KeyRequest as u8);
         let request = body.and_then(|(_, body)| decode::<KeyRequest>(body).ok());
         let KeyRequest { key } = request.ok_or("the request cannot be read")?;
         if self.list.config().keyring.is_empty() {

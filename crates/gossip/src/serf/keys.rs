@@ -8,7 +8,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 
 use super::{
     Serf,
-    messages::{KeyRequest, KeyResponse, Kind},
+    messages::{KeyRequest, KeyResponse, SerfKind},
     queries::{INTERNAL, QueryError, QueryId, QueryOptions},
     state::encode,
 };
@@ -116,7 +116,7 @@ impl KeyAnswers {
     pub(super) fn take(&mut self, from: &str, payload: &[u8]) -> bool {
         let summary = &mut self.0;
         summary.answers += 1;
-        let body = payload.split_first().filter(|(kind, _)| **kind == Kind::KeyResponse as u8);
+        let body = payload.split_first().filter(|(kind, _)| **kind == SerfKind::KeyResponse as u8);
         let response = body.and_then(|(_, body)| decode::<KeyResponse>(body).ok());
         let Some(KeyResponse { result, message, keys, primary_key }) = response else {
             summary.errors += 1;
@@ -154,7 +154,7 @@ impl Serf {
         now: Instant,
     ) -> Result<QueryId, QueryError> {
         let answers = KeyAnswers(KeySummary { nodes: self.list.alive_count(), ..KeySummary::default() });
-        let request = encode(Kind::KeyRequest, &KeyRequest { key: key.to_vec() });
+        let request = encode(SerfKind::KeyRequest, &KeyRequest { key: key.to_vec() });
         let options = QueryOptions { relay_factor, ..QueryOptions::default() };
         self.ask_for(&format!("{INTERNAL}{}", operation.query()), &request, &options, Some(answers), now)
     }

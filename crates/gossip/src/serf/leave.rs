@@ -2,8 +2,8 @@
 use std::{sync::Arc, time::Instant};
 
 use super::{
-    Event, Serf, Timer,
-    messages::{Kind, Leave},
+    Event, Serf, SerfTimer,
+    messages::{Leave, SerfKind},
 };
 use crate::{broadcasts::Ticket, timers::TimerId};
 
@@ -34,10 +34,10 @@ impl Serf {
         let own = Arc::clone(&state.own);
         let leave = Leave { l_time: state.clock.tick(), node: (&*own).into(), prune: false };
         state.leave_intent(&leave, now);
-        let timer = self.timers.set(now + state.config.broadcast_timeout, Timer::LeaveStep);
+        let timer = self.timers.set(now + state.config.broadcast_timeout, SerfTimer::LeaveStep);
         self.leaving = Leaving::Announced(timer);
         if self.list.has_others() {
-            self.list.delegate.gossip_intent(Kind::Leave, &leave, Some(LEAVE));
+            self.list.delegate.gossip_intent(SerfKind::Leave, &leave, Some(LEAVE));
         } else {
             self.next_leave_step(now);
         }
@@ -68,14 +68,14 @@ impl Serf {
             Leaving::Announced(_) => {
                 self.list.leave(LEAVE, now);
                 if self.list.has_others() {
-                    Leaving::Dead(self.timers.set(now + broadcast, Timer::LeaveStep))
+                    Leaving::Dead(self.timers.set(now + broadcast, SerfTimer::LeaveStep))
                 } else {
-                    self.timers.set(now, Timer::LeaveStep);
+                    self.timers.set(now, SerfTimer::LeaveStep);
                     Leaving::Propagates
                 }
             }
             Leaving::Dead(_) => {
-                self.timers.set(now + propagate, Timer::LeaveStep);
+                self.timers.set(now + propagate, SerfTimer::LeaveStep);
                 Leaving::Propagates
             }
             Leaving::Propagates => {

@@ -11,7 +11,7 @@ use crate::message::address_bytes;
 /// Type byte of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Kind {
+pub(crate) enum SerfKind {
     Leave = 0,
     Join = 1,
     PushPull = 2,
@@ -24,7 +24,7 @@ pub(crate) enum Kind {
     Relay = 9,
 }
 
-impl Kind {
+impl SerfKind {
     pub(crate) const fn of(byte: u8) -> Option<Self> {
         Some(match byte {
             0 => Self::Leave,
@@ -67,13 +67,13 @@ pub(crate) struct PushPull {
     pub(crate) left_members: Vec<String>,
     pub(crate) event_l_time: u64,
     /// Recent user events by their time.
-    pub(crate) events: Vec<Option<Events>>,
+    pub(crate) events: Vec<Option<EventsAtTime>>,
     pub(crate) query_l_time: u64,
 }
 
 /// User events of one time.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
-pub(crate) struct Events {
+pub(crate) struct EventsAtTime {
     pub(crate) l_time: u64,
     pub(crate) events: Vec<EventBody>,
 }
@@ -100,7 +100,7 @@ pub(crate) struct UserEvent<'a> {
 
 /// A question to all members, or to those that its filters select.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
-pub(crate) struct Query<'a> {
+pub(crate) struct QueryMessage<'a> {
     pub(crate) l_time: u64,
     #[wire("ID")]
     pub(crate) id: u32,

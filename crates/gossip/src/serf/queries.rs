@@ -10,14 +10,14 @@ use bytes::Bytes;
 use proconsul_bexpr::GoRegex;
 
 use super::{
-    Event, Serf, Timer,
+    Event, Serf, SerfTimer,
     events::{is_too_old, slot},
     keys::KeyAnswers,
     members::{Status, Tags},
     messages::{
-        self, FILTER_NODES, FILTER_TAG, FLAG_ACK, FLAG_NO_BROADCAST, Kind, QueryResponse, RelayHeader, TagFilter,
+        self, FILTER_NODES, FILTER_TAG, FLAG_ACK, FLAG_NO_BROADCAST, QueryResponse, RelayHeader, SerfKind, TagFilter,
     },
-    state::{Direct, EVENTS_PER_TIME_MAX, State, encode},
+    state::{Direct, EVENTS_PER_TIME_MAX, SerfState, encode},
 };
 use crate::message::{address_bytes, append, decode, source};
 
@@ -104,9 +104,9 @@ pub enum QueryError {
     ShutDown,
 }
 
-impl State {
+impl SerfState {
     /// Takes a query. Returns whether it is to be gossiped on.
-    pub(super) fn query(&mut self, query: &messages::Query<'_>, now: Instant) -> bool {
+    pub(super) fn query(&mut self, query: &messages::QueryMessage<'_>, now: Instant) -> bool {
         self.query_clock.witness(query.l_time);
         if query.l_time < self.query_time_min || is_too_old(query.l_time, self.query_clock.time()) {
             return false;
@@ -126,7 +126,7 @@ impl State {
         query.flags & FLAG_NO_BROADCAST == 0
     }
 
-    fn deliver(&mut self, query: &messages::Query<'_>, now: Instant) {
+    fn deliver(&mut self, query: &messages::QueryMessage<'_>, now: Instant) {
         let timeout = Duration::from_nanos(u64::try_from(query.timeout).unwrap_or_default());
         let query_here = Query {
             id: QueryId { time: query.l_time, number: query.id },
@@ -178,13 +178,13 @@ impl State {
             return self.query_response(&answer);
         }
         let Some(to) = query.from else { return };
-        let message = encode(Kind::QueryResponse, &answer);
+        let message = encode(SerfKind::QueryResponse, &answer);
         self.send(Direct { to, name: Some(Arc::clone(&query.from_name)), message: message.clone() });
         if query.relay_factor == 0 || self.members.len() <= usize::from(query.relay_factor) {
             return;
         }
         let header = RelayHeader { dest_addr: to.into(), dest_name: query.from_name.to_string() };
-        let mut relayed = encode(Kind::Relay, &header);
+        let mut relayed = encode(SerfKind::Relay, &header);
         relayed.extend_from_slice(&message);
         let others = self.with_status(Status::Alive).filter(|row| *row.node.name() != *self.own);
         let mut others: Vec<_> = others.map(|row| row.node.clone()).collect();
@@ -254,7 +254,7 @@ impl Serf {
         let timeout =
             options.timeout.unwrap_or_else(|| query_timeout(state.config.memberlist.gossip_interval, members));
         let id = QueryId { time: state.query_clock.time(), number: state.random.u32(..1 << 31) };
-        let query = messages::Query {
+        let query = messages::QueryMessage {
             l_time: id.time,
             id: id.number,
             addr: address_bytes(own.address.ip()).into(),
@@ -267,13 +267,13 @@ impl Serf {
             name: name.into(),
             payload: payload.into(),
         };
-        let message = encode(Kind::Query, &query);
+        let message = encode(SerfKind::Query, &query);
         let bytes_max = state.config.query_bytes_max.min(state.broadcast_bytes_max);
         if message.len() > bytes_max {
             return Err(QueryError::TooLong(bytes_max));
         }
         state.open_queries.insert(id, OpenQuery { answers_max: members, keys, ..OpenQuery::default() });
-        self.timers.set(now + timeout, Timer::QueryOver(id));
+        self.timers.set(now + timeout, SerfTimer::QueryOver(id));
         state.query(&query, now);
         state.query_queue.push(None, message.into(), None);
         self.settle(now);

@@ -10,7 +10,7 @@ use crate::{
 
 /// State of a member. There is one for each member of the pool, so what the announcement says is shared with memberlist.
 #[derive(Debug)]
-pub(super) struct Known {
+pub(super) struct RosterEntry {
     pub(super) status: Status,
     /// Lamport time of its last join or leave.
     pub(super) status_time: u64,
@@ -53,7 +53,7 @@ impl Eq for ByName {}
 /// Announcements and states of all members.
 #[derive(Debug)]
 pub(super) struct Roster {
-    members: BTreeMap<ByName, Known>,
+    members: BTreeMap<ByName, RosterEntry>,
     pub(super) epoch: Epoch,
     /// Rises whenever a [`Member`] may change.
     pub(super) revision: u64,
@@ -63,7 +63,7 @@ pub(super) struct Roster {
 #[derive(Clone, Copy)]
 pub(super) struct Row<'a> {
     pub(super) node: &'a SharedNode,
-    pub(super) known: &'a Known,
+    pub(super) known: &'a RosterEntry,
     epoch: Epoch,
 }
 
@@ -122,7 +122,7 @@ impl Roster {
         Some(Row { node, known, epoch: self.epoch })
     }
 
-    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut Known> {
+    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut RosterEntry> {
         self.revision += 1;
         self.members.get_mut(name.as_bytes())
     }
@@ -133,13 +133,13 @@ impl Roster {
     }
 
     /// Stores an announcement with a state, in place of an earlier announcement with this name.
-    pub(super) fn put(&mut self, node: SharedNode, known: Known) {
+    pub(super) fn put(&mut self, node: SharedNode, known: RosterEntry) {
         self.revision += 1;
         self.members.remove(node.name_bytes()); // an insertion alone would keep the earlier announcement
         self.members.insert(ByName(node), known);
     }
 
-    pub(super) fn remove(&mut self, name: &str) -> Option<(SharedNode, Known)> {
+    pub(super) fn remove(&mut self, name: &str) -> Option<(SharedNode, RosterEntry)> {
         self.revision += 1;
         self.members.remove_entry(name.as_bytes()).map(|(ByName(node), known)| (node, known))
     }

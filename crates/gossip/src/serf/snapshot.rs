@@ -106,11 +106,11 @@ pub const LEAVE_LINE: &str = "leave\n";
 const TIME_KEYS: [&str; 3] = ["clock", "event-clock", "query-clock"];
 
 fn alive_line(text: &mut String, name: &str, address: SocketAddr) {
-    let _infallible = writeln!(text, "alive: {name} {address}");
+    let _ = writeln!(text, "alive: {name} {address}");
 }
 
 fn time_line(text: &mut String, key: &str, time: u64) {
-    let _infallible = writeln!(text, "{key}: {time}");
+    let _ = writeln!(text, "{key}: {time}");
 }
 
 impl Serf {

@@ -17,7 +17,7 @@ use super::{
     config::SerfConfig,
     keys::KeyChanges,
     members::Status,
-    messages::{Events, Kind},
+    messages::{EventsAtTime, SerfKind},
     queries::{OpenQuery, Query, QueryId},
     roster::{Roster, Row},
 };
@@ -55,7 +55,7 @@ pub(super) struct Direct {
 
 /// State behind the delegate of memberlist. What it cannot do itself it notes for [`Serf`](super::Serf).
 #[derive(Debug)]
-pub(crate) struct State {
+pub(crate) struct SerfState {
     pub(super) config: SerfConfig,
     pub(super) own: Arc<str>,
     /// Encoded tags.
@@ -74,7 +74,7 @@ pub(crate) struct State {
     /// Longest message that fits a gossip packet. A longer one would never leave its queue.
     pub(super) broadcast_bytes_max: usize,
     /// Recent user events by their time modulo [`TIMES_KEPT`].
-    pub(super) recent_events: BTreeMap<u16, Events>,
+    pub(super) recent_events: BTreeMap<u16, EventsAtTime>,
     /// Times of recent queries and their numbers, likewise.
     pub(super) recent_queries: BTreeMap<u16, (u64, Vec<u32>)>,
     pub(super) key_changes: KeyChanges,
@@ -104,7 +104,7 @@ pub(crate) struct State {
     pub(super) pruned: Vec<Arc<str>>,
 }
 
-impl State {
+impl SerfState {
     pub(super) fn new(config: SerfConfig, own: Arc<str>, meta: Bytes, seed: u64, now: Instant) -> Self {
         Self {
             config,
@@ -239,7 +239,7 @@ impl State {
         }
     }
 
-    pub(super) fn gossip_intent(&mut self, kind: Kind, message: &impl Serialize, ticket: Option<Ticket>) {
+    pub(super) fn gossip_intent(&mut self, kind: SerfKind, message: &impl Serialize, ticket: Option<Ticket>) {
         self.intents.push(None, encode(kind, message).into(), ticket);
         let keep = self.queue_max();
         self.intents.prune(keep);
@@ -247,7 +247,7 @@ impl State {
 }
 
 /// Encodes a message with its type byte.
-pub(super) fn encode(kind: Kind, message: &impl Serialize) -> Vec<u8> {
+pub(super) fn encode(kind: SerfKind, message: &impl Serialize) -> Vec<u8> {
     let mut bytes = vec![kind as u8];
     append(&mut bytes, message);
     bytes

@@ -6,7 +6,7 @@ use std::{
 
 use super::{
     Serf, SerfConfig, Status, Tags,
-    messages::{Kind, Leave, UserEvent},
+    messages::{Leave, SerfKind, UserEvent},
     state::encode,
 };
 use crate::{Change, Config, Delegate, STREAM_BYTES_MAX, SharedNode, Versions};
@@ -35,7 +35,7 @@ fn remembered_events_fit_in_an_exchange_of_states() {
         payload: vec![number; 9000].into(),
         ..UserEvent::default()
     };
-    let events = (1..=600).flat_map(|time| (0..8).map(move |number| encode(Kind::UserEvent, &event(time, number))));
+    let events = (1..=600).flat_map(|time| (0..8).map(move |number| encode(SerfKind::UserEvent, &event(time, number))));
     take(&mut serf, events, now);
     let state = serf.list.delegate.local_state(true);
     assert!(state.len() > 10 * 1024 * 1024 && state.len() < STREAM_BYTES_MAX, "{}", state.len());
@@ -63,13 +63,13 @@ fn queues_have_their_bounds_at_any_time() {
     let now = Instant::now();
     let mut serf = serf(Config::lan(), now);
     let event = |time, payload| {
-        encode(Kind::UserEvent, &UserEvent { l_time: time, name: "x".into(), payload, ..UserEvent::default() })
+        encode(SerfKind::UserEvent, &UserEvent { l_time: time, name: "x".into(), payload, ..UserEvent::default() })
     };
     take(&mut serf, (1..100).map(|time| event(time, vec![0; 100].into())), now);
     // Each of these is refuted.
     take(
         &mut serf,
-        (1..100).map(|time| encode(Kind::Leave, &Leave { l_time: time, node: "a".into(), prune: false })),
+        (1..100).map(|time| encode(SerfKind::Leave, &Leave { l_time: time, node: "a".into(), prune: false })),
         now,
     );
     let queued = serf.stats().queued;
@@ -96,7 +96,7 @@ fn an_exchange_of_states_that_overtakes_a_leave_does_not_hide_it() {
     leaving.list.delegate.leave_intent(&leave, now);
 
     observer.list.delegate.merge_state(&leaving.list.delegate.local_state(false), false, now);
-    take(&mut observer, [encode(Kind::Leave, &leave)], now);
+    take(&mut observer, [encode(SerfKind::Leave, &leave)], now);
     assert_eq!(observer.member("a").unwrap().status, Status::Leaving);
 }
 
