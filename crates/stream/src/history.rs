@@ -3,22 +3,22 @@ use std::{collections::VecDeque, sync::Arc, time::Instant};
 use crate::{Batch, Limits};
 
 /// Place between two batches of a subject: the number of batches published before it.
-pub(crate) type Position = u64;
+pub(crate) type BatchPosition = u64;
 
 /// Latest batches of a subject. The newest one always stays.
 #[derive(Debug)]
 pub(crate) struct History<B> {
-    kept: VecDeque<Kept<B>>,
+    kept: VecDeque<BufferedBatch<B>>,
     /// Position of the first kept batch.
-    start: Position,
+    start: BatchPosition,
     /// Weight of all batches published so far.
     published_bytes: u64,
     /// Time of the last look at the batches' age, and the end of the history then.
-    aged: Option<(Instant, Position)>,
+    aged: Option<(Instant, BatchPosition)>,
 }
 
 #[derive(Debug)]
-struct Kept<B> {
+struct BufferedBatch<B> {
     batch: Arc<B>,
     /// Weight of all batches published before this one.
     bytes_before: u64,
@@ -31,11 +31,11 @@ impl<B> Default for History<B> {
 }
 
 impl<B> History<B> {
-    pub(crate) fn start(&self) -> Position {
+    pub(crate) fn start(&self) -> BatchPosition {
         self.start
     }
 
-    pub(crate) fn end(&self) -> Position {
+    pub(crate) fn end(&self) -> BatchPosition {
         self.start + self.kept.len() as u64
     }
 
@@ -45,13 +45,13 @@ impl<B> History<B> {
     }
 
     /// Returns the batch behind `position`, `None` at the end. A position before the start is an error.
-    pub(crate) fn get(&self, position: Position) -> Result<Option<&Arc<B>>, Forgotten> {
-        let at = position.checked_sub(self.start).ok_or(Forgotten)?;
+    pub(crate) fn get(&self, position: BatchPosition) -> Result<Option<&Arc<B>>, Evicted> {
+        let at = position.checked_sub(self.start).ok_or(Evicted)?;
         Ok(self.kept.get(at as usize).map(|kept| &kept.batch))
     }
 
     /// True if a reader at `position` has at least half of the limits left.
-    pub(crate) fn is_recent(&self, position: Position, limits: &Limits) -> bool {
+    pub(crate) fn is_recent(&self, position: BatchPosition, limits: &Limits) -> bool {
         let bytes = self.published_bytes - self.bytes_before(position);
         position >= self.start && self.end() - position <= limits.batches as u64 / 2 && bytes <= limits.bytes as u64 / 2
     }
@@ -75,7 +75,7 @@ impl<B> History<B> {
         }
     }
 
-    fn bytes_before(&self, position: Position) -> u64 {
+    fn bytes_before(&self, position: BatchPosition) -> u64 {
         let at = position.saturating_sub(self.start) as usize;
         self.kept.get(at).map_or(self.published_bytes, |kept| kept.bytes_before)
     }
@@ -83,13 +83,13 @@ impl<B> History<B> {
 
 impl<B: Batch> History<B> {
     /// Appends a batch, and drops those that are over the limits. A batch whose index does not rise is refused.
-    pub(crate) fn push(&mut self, batch: Arc<B>, limits: &Limits) -> Result<(), Disorder> {
+    pub(crate) fn push(&mut self, batch: Arc<B>, limits: &Limits) -> Result<(), OutOfOrder> {
         if self.kept.back().is_some_and(|newest| newest.batch.index() >= batch.index()) {
-            return Err(Disorder);
+            return Err(OutOfOrder);
         }
         let bytes_before = self.published_bytes;
         self.published_bytes += batch.weight() as u64;
-        self.kept.push_back(Kept { batch, bytes_before });
+        self.kept.push_back(BufferedBatch { batch, bytes_before });
         while self.kept.len() > 1
             && (self.kept.len() - 1 > limits.batches
                 || bytes_before - self.bytes_before(self.start) > limits.bytes as u64)
@@ -100,7 +100,7 @@ impl<B: Batch> History<B> {
     }
 
     /// Returns the position of the first batch with an index above `index`.
-    pub(crate) fn above(&self, index: u64) -> Position {
+    pub(crate) fn above(&self, index: u64) -> BatchPosition {
         self.start + self.kept.partition_point(|kept| kept.batch.index() <= index) as u64
     }
 
@@ -112,8 +112,8 @@ impl<B: Batch> History<B> {
 
 /// The batch at a position is no longer kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Forgotten;
+pub(crate) struct Evicted;
 
 /// A batch does not belong behind the newest one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Disorder;
+pub(crate) struct OutOfOrder;

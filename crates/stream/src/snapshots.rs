@@ -2,39 +2,39 @@ use std::{collections::VecDeque, sync::Arc, time::Instant};
 
 use crate::{
     Batch, Limits, RESUMABLE_SNAPSHOTS_MAX, Snapshot,
-    history::{History, Position},
+    history::{BatchPosition, History},
 };
 
 /// Snapshots of a subject, oldest first.
 #[derive(Debug)]
-pub(crate) struct Snapshots<B> {
-    shared: VecDeque<Shared<B>>,
+pub(crate) struct SnapshotCache<B> {
+    shared: VecDeque<SharedSnapshot<B>>,
     /// Indexes of snapshots, also of those no longer kept, with the position behind each. The batches behind it are kept.
-    resumable: VecDeque<(u64, Position)>,
+    resumable: VecDeque<(u64, BatchPosition)>,
     /// Number of snapshots added so far, and the number of the newest one.
     added: u32,
 }
 
 /// Snapshot that subscribers read together.
 #[derive(Debug)]
-pub(crate) struct Shared<B> {
+pub(crate) struct SharedSnapshot<B> {
     number: u32,
     pub(crate) index: u64,
     pub(crate) batches: Box<[Arc<B>]>,
     bytes: u64,
     /// Position of the first batch that the snapshot does not cover.
-    pub(crate) then: Position,
+    pub(crate) then: BatchPosition,
     built: Instant,
     readers: usize,
 }
 
-impl<B> Default for Snapshots<B> {
+impl<B> Default for SnapshotCache<B> {
     fn default() -> Self {
         Self { shared: VecDeque::new(), resumable: VecDeque::new(), added: 0 }
     }
 }
 
-impl<B> Snapshots<B> {
+impl<B> SnapshotCache<B> {
     /// Adds a reader to the newest snapshot and returns the snapshot's number, or `None` if a new one is due.
     pub(crate) fn join(&mut self, now: Instant, history: &History<B>, limits: &Limits) -> Option<u32> {
         let newest = self.shared.back_mut()?;
@@ -46,7 +46,7 @@ impl<B> Snapshots<B> {
     }
 
     /// Returns a snapshot that a subscriber reads. `None` if it was dropped because the subscriber was slow.
-    pub(crate) fn get(&self, number: u32) -> Option<&Shared<B>> {
+    pub(crate) fn get(&self, number: u32) -> Option<&SharedSnapshot<B>> {
         self.shared.iter().find(|shared| shared.number == number)
     }
 
@@ -69,7 +69,7 @@ impl<B> Snapshots<B> {
     }
 
     /// Drops snapshots whose next batch is no longer kept.
-    pub(crate) fn forget_before(&mut self, start: Position) {
+    pub(crate) fn forget_before(&mut self, start: BatchPosition) {
         self.shared.retain(|shared| shared.then >= start);
         self.resumable.retain(|(_, then)| *then >= start);
     }
@@ -84,7 +84,7 @@ impl<B> Snapshots<B> {
         self.shared.iter().map(|shared| shared.bytes).sum()
     }
 
-    fn note_index(&mut self, index: u64, then: Position) {
+    fn note_index(&mut self, index: u64, then: BatchPosition) {
         self.resumable.retain(|(known, _)| *known != index);
         if self.resumable.len() >= RESUMABLE_SNAPSHOTS_MAX {
             self.resumable.pop_front();
@@ -93,7 +93,7 @@ impl<B> Snapshots<B> {
     }
 }
 
-impl<B: Batch> Snapshots<B> {
+impl<B: Batch> SnapshotCache<B> {
     /// Adds a snapshot with one reader and returns its number. Over the limit, the oldest is dropped.
     pub(crate) fn add(&mut self, snapshot: Snapshot<B>, now: Instant, history: &History<B>, limits: &Limits) -> u32 {
         self.shared.retain(|shared| shared.readers > 0);
@@ -104,7 +104,7 @@ impl<B: Batch> Snapshots<B> {
         let index = snapshot.index.max(1);
         let then = history.above(index);
         self.note_index(index, then);
-        self.shared.push_back(Shared {
+        self.shared.push_back(SharedSnapshot {
             number: self.added,
             index,
             bytes: snapshot.batches.iter().map(|batch| batch.weight() as u64).sum(),
@@ -117,7 +117,7 @@ impl<B: Batch> Snapshots<B> {
     }
 }
 
-impl<B> Shared<B> {
+impl<B> SharedSnapshot<B> {
     fn is_young(&self, now: Instant, limits: &Limits) -> bool {
         now.saturating_duration_since(self.built) < limits.snapshot_for
     }

@@ -4,19 +4,19 @@ use parking_lot::Mutex;
 
 use crate::{
     Batch, End, Limits, Message, Snapshot, Wakes,
-    history::{Disorder, Forgotten, History, Position},
-    snapshots::Snapshots,
+    history::{BatchPosition, Evicted, History, OutOfOrder},
+    snapshots::SnapshotCache,
     subscribers::{SlotKey, Subscribers},
 };
 
 /// State that the publisher and the subscribers of one subject share.
-pub(crate) type Subject<B> = Mutex<State<B>>;
+pub(crate) type Subject<B> = Mutex<SubjectState<B>>;
 
 /// Batches, snapshots and subscribers of a subject. Without open subscriptions it keeps no batch and no snapshot.
 #[derive(Debug)]
-pub(crate) struct State<B> {
+pub(crate) struct SubjectState<B> {
     history: History<B>,
-    snapshots: Snapshots<B>,
+    snapshots: SnapshotCache<B>,
     subscribers: Subscribers,
 }
 
@@ -25,45 +25,45 @@ pub(crate) struct State<B> {
 pub(crate) struct Cursor {
     /// Index that the subscriber has. Batches up to it are skipped.
     index: u64,
-    next: Next,
+    next: NextRead,
 }
 
 /// Next part that a subscriber reads.
 #[derive(Clone, Copy, Debug)]
-enum Next {
+enum NextRead {
     /// The notice that the snapshot with this number follows.
     Notice(u32),
     /// The batch at `at` in the snapshot `number`, or its end.
     Snapshot { number: u32, at: u32 },
     /// The batch behind this position.
-    Live(Position),
+    Live(BatchPosition),
 }
 
-impl<B> Default for State<B> {
+impl<B> Default for SubjectState<B> {
     fn default() -> Self {
-        Self { history: History::default(), snapshots: Snapshots::default(), subscribers: Subscribers::default() }
+        Self { history: History::default(), snapshots: SnapshotCache::default(), subscribers: Subscribers::default() }
     }
 }
 
 impl Cursor {
-    pub(crate) const START: Self = Self { index: 0, next: Next::Live(0) };
+    pub(crate) const START: Self = Self { index: 0, next: NextRead::Live(0) };
 
     /// Creates the cursor of a subscriber that has the state of index `after`, zero for none, and reads a snapshot.
     fn at_snapshot(number: u32, after: u64) -> Self {
-        let next = if after == 0 { Next::Snapshot { number, at: 0 } } else { Next::Notice(number) };
+        let next = if after == 0 { NextRead::Snapshot { number, at: 0 } } else { NextRead::Notice(number) };
         Self { index: 0, next }
     }
 
     /// Number of the snapshot that the subscriber reads.
     fn snapshot(&self) -> Option<u32> {
         match self.next {
-            Next::Notice(number) | Next::Snapshot { number, .. } => Some(number),
-            Next::Live(_) => None,
+            NextRead::Notice(number) | NextRead::Snapshot { number, .. } => Some(number),
+            NextRead::Live(_) => None,
         }
     }
 }
 
-impl<B> State<B> {
+impl<B> SubjectState<B> {
     /// Number of open subscriptions.
     pub(crate) fn open(&self) -> usize {
         self.subscribers.open()
@@ -131,7 +131,7 @@ impl<B> State<B> {
     }
 }
 
-impl<B: Batch> State<B> {
+impl<B: Batch> SubjectState<B> {
     /// Appends a batch. One out of order ends all subscriptions, as they would have a gap or read an index twice.
     pub(crate) fn push(&mut self, batch: Arc<B>, limits: &Limits, wakes: &mut Wakes) -> bool {
         if self.open() == 0 {
@@ -142,7 +142,7 @@ impl<B: Batch> State<B> {
                 self.snapshots.forget_before(self.history.start());
                 self.subscribers.take_waiting(wakes);
             }
-            Err(Disorder) => self.end_all(End::Reset, wakes),
+            Err(OutOfOrder) => self.end_all(End::Reset, wakes),
         }
         self.open() > 0
     }
@@ -150,7 +150,7 @@ impl<B: Batch> State<B> {
     /// Returns a cursor behind the batch or the snapshot with exactly this index.
     pub(crate) fn resume(&self, after: u64) -> Option<Cursor> {
         let known = self.history.has(after) || self.snapshots.is_resumable(after);
-        known.then(|| Cursor { index: after, next: Next::Live(self.history.above(after)) })
+        known.then(|| Cursor { index: after, next: NextRead::Live(self.history.above(after)) })
     }
 
     /// Adds a snapshot, and returns a cursor of its first reader.
@@ -164,38 +164,38 @@ impl<B: Batch> State<B> {
         if let Some(why) = self.subscribers.why_ended(key) {
             return Err(why);
         }
-        self.read(cursor).map_err(|Forgotten| {
+        self.read(cursor).map_err(|Evicted| {
             // No waker is lost: the batches that the subscriber missed have taken it.
             drop(self.end(key, End::TooSlow));
             End::TooSlow
         })
     }
 
-    fn read(&mut self, cursor: &mut Cursor) -> Result<Option<Message<B>>, Forgotten> {
+    fn read(&mut self, cursor: &mut Cursor) -> Result<Option<Message<B>>, Evicted> {
         match cursor.next {
-            Next::Notice(number) => {
-                cursor.next = Next::Snapshot { number, at: 0 };
+            NextRead::Notice(number) => {
+                cursor.next = NextRead::Snapshot { number, at: 0 };
                 Ok(Some(Message::NewSnapshotToFollow))
             }
-            Next::Snapshot { number, at } => {
-                let snapshot = self.snapshots.get(number).ok_or(Forgotten)?;
+            NextRead::Snapshot { number, at } => {
+                let snapshot = self.snapshots.get(number).ok_or(Evicted)?;
                 if let Some(batch) = snapshot.batches.get(at as usize) {
-                    cursor.next = Next::Snapshot { number, at: at + 1 };
+                    cursor.next = NextRead::Snapshot { number, at: at + 1 };
                     return Ok(Some(Message::Batch(Arc::clone(batch))));
                 }
                 let index = snapshot.index;
-                *cursor = Cursor { index, next: Next::Live(snapshot.then) };
+                *cursor = Cursor { index, next: NextRead::Live(snapshot.then) };
                 self.snapshots.leave(number);
                 Ok(Some(Message::EndOfSnapshot { index }))
             }
-            Next::Live(position) => self.read_live(position, cursor),
+            NextRead::Live(position) => self.read_live(position, cursor),
         }
     }
 
-    fn read_live(&self, mut position: Position, cursor: &mut Cursor) -> Result<Option<Message<B>>, Forgotten> {
+    fn read_live(&self, mut position: BatchPosition, cursor: &mut Cursor) -> Result<Option<Message<B>>, Evicted> {
         while let Some(batch) = self.history.get(position)? {
             position += 1;
-            cursor.next = Next::Live(position);
+            cursor.next = NextRead::Live(position);
             if batch.index() > cursor.index {
                 cursor.index = batch.index();
                 return Ok(Some(Message::Batch(Arc::clone(batch))));

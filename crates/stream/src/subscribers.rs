@@ -71,7 +71,9 @@ impl Subscribers {
     pub(crate) fn end_all(&mut self, why: End, wakes: &mut Wakes) {
         for slot in self.slots.iter_mut().filter(|slot| slot.end.is_none()) {
             slot.end = Some(why);
-            slot.waker.take().into_iter().for_each(|waker| wakes.add(waker));
+            if let Some(waker) = slot.waker.take() {
+                wakes.add(waker);
+            }
         }
         self.open = 0;
     }

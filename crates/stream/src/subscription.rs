@@ -7,7 +7,7 @@ use std::{
 
 use crate::{
     Batch, End, Message,
-    subject::{Cursor, State, Subject},
+    subject::{Cursor, Subject, SubjectState},
     subscribers::SlotKey,
 };
 
@@ -26,7 +26,7 @@ impl<B> Subscription<B> {
     }
 
     /// Sets the cursor to what `place` returns, unless that is `None`.
-    pub(crate) fn place(&mut self, place: impl FnOnce(&mut State<B>) -> Option<Cursor>) -> bool {
+    pub(crate) fn place(&mut self, place: impl FnOnce(&mut SubjectState<B>) -> Option<Cursor>) -> bool {
         let placed = place(&mut self.subject.lock());
         placed.map(|cursor| self.cursor = cursor).is_some()
     }
@@ -116,7 +116,9 @@ trait Endable: Send + Sync {
 impl<B: Send + Sync> Endable for Subject<B> {
     fn end(&self, key: SlotKey, why: End) {
         let waker = self.lock().end(key, why);
-        waker.into_iter().for_each(std::task::Waker::wake);
+        if let Some(waker) = waker {
+            waker.wake();
+        }
     }
 
     fn is_open(&self, key: SlotKey) -> bool {

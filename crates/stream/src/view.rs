@@ -79,13 +79,13 @@ pub enum Effect {
 #[derive(Clone, Copy, Debug)]
 enum Phase {
     /// Batches of a snapshot, then its end.
-    Snapshot(Progress),
+    Snapshot(SnapshotProgress),
     /// Batches behind `View::index`.
     Live,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Progress {
+struct SnapshotProgress {
     /// The stream has announced the snapshot.
     is_announced: bool,
     /// Greatest index of a batch; 0 before the first one.
@@ -113,7 +113,7 @@ impl<F: Fold> View<F> {
 
     /// An empty view with another limit for snapshots.
     pub fn with_limit(fold: F, snapshot_bytes_max: usize) -> Self {
-        let phase = Phase::Snapshot(Progress::default());
+        let phase = Phase::Snapshot(SnapshotProgress::default());
         Self { fold, phase, index: 0, output: None, snapshot_bytes_max }
     }
 
@@ -146,7 +146,7 @@ impl<F: Fold> View<F> {
         self.fold.clear();
         self.output = None;
         self.index = 0;
-        self.phase = Phase::Snapshot(Progress::default());
+        self.phase = Phase::Snapshot(SnapshotProgress::default());
     }
 
     /// Index of the state; 0 while there is no complete one.
@@ -171,22 +171,22 @@ impl<F: Fold> View<F> {
             return Err(Violation::SnapshotInSnapshot);
         }
         self.discard();
-        self.phase = Phase::Snapshot(Progress { is_announced: true, ..Progress::default() });
+        self.phase = Phase::Snapshot(SnapshotProgress { is_announced: true, ..SnapshotProgress::default() });
         Ok(Effect::Discarded)
     }
 
     /// Takes a batch of a snapshot.
-    fn read<B: Events<Event = F::Event>>(&mut self, batch: &B, before: Progress) -> Result<Effect, Violation> {
+    fn read<B: Events<Event = F::Event>>(&mut self, batch: &B, before: SnapshotProgress) -> Result<Effect, Violation> {
         let bytes = before.bytes.saturating_add(BATCH_BYTES).saturating_add(batch.weight());
         if bytes > self.snapshot_bytes_max {
             return Err(Violation::EndlessSnapshot { bytes_max: self.snapshot_bytes_max });
         }
-        self.phase = Phase::Snapshot(Progress { bytes, newest: before.newest.max(batch.index()), ..before });
+        self.phase = Phase::Snapshot(SnapshotProgress { bytes, newest: before.newest.max(batch.index()), ..before });
         self.apply(batch)?;
         Ok(Effect::Nothing)
     }
 
-    fn complete(&mut self, index: u64, progress: Progress) -> Result<Effect, Violation> {
+    fn complete(&mut self, index: u64, progress: SnapshotProgress) -> Result<Effect, Violation> {
         if index < progress.newest {
             return Err(Violation::SnapshotBehindBatch { index, batch: progress.newest });
         }
