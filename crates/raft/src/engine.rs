@@ -17,7 +17,7 @@ use openraft::{Config, SnapshotPolicy, StepDownPolicy, alias::WatchReceiverOf, t
 
 pub(crate) use self::{
     applier::snapshot_of,
-    types::{Id, Payload, Responder, Types, Vote, log_id, membership, position},
+    types::{EngineVote, Id, Payload, Responder, Types, log_id, membership, position},
 };
 use crate::{PROPOSALS_MAX, node::Node};
 

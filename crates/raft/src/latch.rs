@@ -23,7 +23,7 @@ impl Latch {
     }
 
     pub(crate) async fn wait(&self) {
-        let _closed = self.0.acquire().await;
+        let _ = self.0.acquire().await;
     }
 
     /// Runs `work` until the event; `None`: the event came first.

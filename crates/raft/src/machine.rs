@@ -23,7 +23,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// # Errors
     /// As [`apply`](Self::apply).
     fn apply_awaited(&self, entries: &[Entry], awaited: &[bool]) -> Result<Vec<Output>, String> {
-        let _all_are_kept = awaited;
+        let _ = awaited;
         self.apply(entries)
     }
 
@@ -39,7 +39,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// they are then applied without [`schedule`](Self::schedule), unless later entries are on their way or light entries have been slow
     /// lately. A wrong guess delays heartbeats and votes by 25 ms at most.
     fn are_light(&self, entries: &[Entry]) -> bool {
-        let _none_is_light = entries;
+        let _ = entries;
         false
     }
 

@@ -255,7 +255,9 @@ impl Node {
     fn stop(&self, failure: Option<String>) {
         self.update(|state| {
             if !state.stopped {
-                failure.iter().for_each(|reason| tracing::error!(reason, "Raft stops"));
+                if let Some(reason) = &failure {
+                    tracing::error!(reason, "Raft stops");
+                }
                 (state.stopped, state.failure, state.tenure) = (true, failure.map(Arc::from), None);
                 (state.catch_up_to, state.view_changed) = (None, true);
             }

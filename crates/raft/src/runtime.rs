@@ -75,7 +75,7 @@ impl RaftRuntime {
     /// Returns a function that reports the time spent in tasks and jobs since the start.
     pub fn busy_time(&self) -> impl Fn() -> Duration + Send + use<> {
         let (metrics, jobs) = (self.handle.metrics(), self.jobs.clone());
-        move || metrics.worker_total_busy_duration(0) + jobs.0.turns.lock().time_in_jobs
+        move || metrics.worker_total_busy_duration(0) + jobs.0.state.lock().time_in_jobs
     }
 }
 
@@ -83,9 +83,9 @@ impl Drop for RaftRuntime {
     fn drop(&mut self) {
         let shared = &self.jobs.0;
         let abandoned = {
-            let mut turns = shared.turns.lock();
-            turns.is_closed = true;
-            std::mem::take(&mut turns.queue)
+            let mut state = shared.state.lock();
+            state.is_closed = true;
+            std::mem::take(&mut state.queue)
         };
         drop(abandoned);
         shared.queued.notify_one();
@@ -107,7 +107,7 @@ type Job = Box<dyn FnOnce() -> Action + Send>;
 
 /// The job queue of a [`RaftRuntime`].
 #[derive(Clone, Default)]
-pub(crate) struct InlineJobs(Arc<Shared>);
+pub(crate) struct InlineJobs(Arc<JobQueue>);
 
 impl InlineJobs {
     /// Returns the queue of the runtime that the calling thread belongs to, if that is a [`RaftRuntime`].
@@ -168,8 +168,8 @@ impl AverageDuration {
 }
 
 #[derive(Default)]
-struct Shared {
-    turns: Mutex<Turns>,
+struct JobQueue {
+    state: Mutex<QueueState>,
     /// Wakes the driver for a job.
     queued: Notify,
     /// Wakes a standby that waits without a deadline.
@@ -179,12 +179,12 @@ struct Shared {
 }
 
 #[derive(Default)]
-struct Turns {
+struct QueueState {
     /// Bounded by the senders: a server has one job of each kind at a time.
     queue: VecDeque<Job>,
     /// Time at which the driver last began a job.
     began: Option<Instant>,
-    activity: Activity,
+    activity: DriverActivity,
     /// The standby waits without a deadline, as no job has begun for [`TAKEOVER_DELAY`].
     standby_sleeps: bool,
     time_in_jobs: Duration,
@@ -193,7 +193,7 @@ struct Turns {
 
 /// At most one of the two threads runs a job.
 #[derive(Clone, Copy, Default, PartialEq)]
-enum Activity {
+enum DriverActivity {
     #[default]
     NoJob,
     /// The driver runs a job, and nobody runs the tasks.
@@ -202,7 +202,7 @@ enum Activity {
     TakenOver,
 }
 
-impl Shared {
+impl JobQueue {
     fn average(&self, kind: JobKind) -> &AverageDuration {
         match kind {
             JobKind::Append => &self.average_append,
@@ -211,9 +211,9 @@ impl Shared {
     }
 
     fn enqueue(&self, job: Job) {
-        let mut turns = self.turns.lock();
-        if !turns.is_closed {
-            turns.queue.push_back(job);
+        let mut state = self.state.lock();
+        if !state.is_closed {
+            state.queue.push_back(job);
             self.queued.notify_one();
         }
     }
@@ -225,13 +225,13 @@ impl Shared {
             let Some(job) = runtime.block_on(self.next_job(delivery.take())) else { return };
             let _runtime = runtime.enter();
             delivery = catch_unwind(AssertUnwindSafe(job)).ok();
-            let mut turns = self.turns.lock();
-            is_driver = std::mem::take(&mut turns.activity) == Activity::DriverInJob;
+            let mut state = self.state.lock();
+            is_driver = std::mem::take(&mut state.activity) == DriverActivity::DriverInJob;
             if is_driver {
-                let time_in_job = turns.began.map(|began| began.elapsed()).unwrap_or_default();
-                turns.time_in_jobs += time_in_job;
+                let time_in_job = state.began.map(|began| began.elapsed()).unwrap_or_default();
+                state.time_in_jobs += time_in_job;
             } else if let Some(deliver) = delivery.take() {
-                drop(turns);
+                drop(state);
                 deliver();
             }
         }
@@ -243,23 +243,23 @@ impl Shared {
         if let Some(deliver) = delivery {
             deliver();
             // The tasks that the result has woken come before a job that is queued already.
-            if !self.turns.lock().queue.is_empty() {
+            if !self.state.lock().queue.is_empty() {
                 yield_now().await;
             }
         }
         loop {
             {
-                let mut turns = self.turns.lock();
-                if turns.is_closed {
+                let mut state = self.state.lock();
+                if state.is_closed {
                     return None;
                 }
-                while let Some(job) = turns.queue.pop_front() {
-                    if turns.activity == Activity::TakenOver {
+                while let Some(job) = state.queue.pop_front() {
+                    if state.activity == DriverActivity::TakenOver {
                         spawn_blocking(move || job()());
                         continue;
                     }
-                    (turns.activity, turns.began) = (Activity::DriverInJob, Some(Instant::now()));
-                    if std::mem::take(&mut turns.standby_sleeps) {
+                    (state.activity, state.began) = (DriverActivity::DriverInJob, Some(Instant::now()));
+                    if std::mem::take(&mut state.standby_sleeps) {
                         self.standby.notify_one();
                     }
                     return Some(job);
@@ -271,19 +271,19 @@ impl Shared {
 
     /// Waits until the driver has been in one job for [`TAKEOVER_DELAY`]. False: the runtime is closed.
     fn stand_by(&self) -> bool {
-        let mut turns = self.turns.lock();
-        while !turns.is_closed {
-            match turns.began.map(|began| began + TAKEOVER_DELAY).filter(|deadline| Instant::now() < *deadline) {
+        let mut state = self.state.lock();
+        while !state.is_closed {
+            match state.began.map(|began| began + TAKEOVER_DELAY).filter(|deadline| Instant::now() < *deadline) {
                 Some(deadline) => {
-                    self.standby.wait_until(&mut turns, deadline);
+                    self.standby.wait_until(&mut state, deadline);
                 }
-                None if turns.activity == Activity::DriverInJob => {
-                    turns.activity = Activity::TakenOver;
+                None if state.activity == DriverActivity::DriverInJob => {
+                    state.activity = DriverActivity::TakenOver;
                     return true;
                 }
                 None => {
-                    turns.standby_sleeps = true;
-                    self.standby.wait(&mut turns);
+                    state.standby_sleeps = true;
+                    self.standby.wait(&mut state);
                 }
             }
         }

@@ -15,7 +15,7 @@ use crate::{
 
 /// A configuration with the position of its entry.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Servers {
+pub(crate) struct ConfigurationAt {
     pub(crate) at: Position,
     pub(crate) configuration: Arc<Configuration>,
 }
@@ -44,9 +44,9 @@ pub(crate) struct State {
     pub(crate) floor: Floor,
     /// Newest snapshot of applied entries.
     pub(crate) snapshot: Option<SnapshotMeta>,
-    pub(crate) applied_servers: Servers,
+    pub(crate) applied_servers: ConfigurationAt,
     /// Configurations in the log that are not applied yet.
-    unapplied_servers: VecDeque<Servers>,
+    unapplied_servers: VecDeque<ConfigurationAt>,
     /// `Some` while this server is the elected leader.
     pub(crate) tenure: Option<Tenure>,
     /// Other server that leads this term, until it falls silent.
@@ -99,7 +99,7 @@ impl State {
             is_restoring: false,
             floor: Floor::default(),
             snapshot: None,
-            applied_servers: Servers::default(),
+            applied_servers: ConfigurationAt::default(),
             unapplied_servers: VecDeque::new(),
             tenure: None,
             leader: None,
@@ -160,7 +160,7 @@ impl State {
     }
 
     /// Newest configuration in the log. It counts before it is committed.
-    pub(crate) fn servers(&self) -> &Servers {
+    pub(crate) fn servers(&self) -> &ConfigurationAt {
         self.unapplied_servers.back().unwrap_or(&self.applied_servers)
     }
 
@@ -432,7 +432,8 @@ impl State {
     /// Takes the configuration of an entry that is not applied yet, if it has one.
     pub(crate) fn note_configuration(&mut self, entry: &Entry) {
         if let Some(configuration) = entry.configuration() {
-            self.unapplied_servers.push_back(Servers { at: entry.position(), configuration: configuration.into() });
+            self.unapplied_servers
+                .push_back(ConfigurationAt { at: entry.position(), configuration: configuration.into() });
             self.servers_changed();
         }
     }
@@ -463,7 +464,8 @@ impl State {
     /// Records that the log goes on from a snapshot.
     pub(crate) fn set_installed(&mut self, meta: SnapshotMeta) {
         self.set_applied(meta.last);
-        self.applied_servers = Servers { at: meta.configuration_at, configuration: meta.configuration.clone().into() };
+        self.applied_servers =
+            ConfigurationAt { at: meta.configuration_at, configuration: meta.configuration.clone().into() };
         self.snapshot = Some(meta);
         self.servers_changed();
     }

@@ -161,6 +161,8 @@ impl Drop for Tenure {
 
 impl Drop for Follower {
     fn drop(&mut self) {
-        self.dismissed.iter().for_each(Latch::set);
+        if let Some(dismissed) = &self.dismissed {
+            dismissed.set();
+        }
     }
 }

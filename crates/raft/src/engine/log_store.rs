@@ -13,7 +13,7 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage},
 };
 
-use super::{Adapter, Payload, Types, Vote, log_id, position};
+use super::{Adapter, EngineVote, Payload, Types, log_id, position};
 use crate::{Entry, PROPOSALS_MAX, Position, node::Operation, storage};
 
 /// Most entries that wait to be applied while their outcome is awaited: a leader's proposals, and one change of its servers.
@@ -49,9 +49,9 @@ impl RaftLogReader<Types> for Adapter {
         })
     }
 
-    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+    async fn read_vote(&mut self) -> io::Result<Option<EngineVote>> {
         let vote = self.0.state().vote.clone();
-        Ok(Some(Vote::new(vote.term, vote.candidate.into())))
+        Ok(Some(EngineVote::new(vote.term, vote.candidate.into())))
     }
 }
 
@@ -68,7 +68,7 @@ impl RaftLogStorage<Types> for Adapter {
     }
 
     /// Saves term and candidate. That the candidate has won is not saved: no leader resumes its term after a restart.
-    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+    async fn save_vote(&mut self, vote: &EngineVote) -> io::Result<()> {
         let saved = storage::Vote { term: vote.leader_id.term, candidate: vote.leader_id.voted_for.to_string() };
         let is_new = self.0.update(|state| state.set_vote(saved.clone(), vote.committed));
         // openraft takes a saved vote as proof that all earlier entries are on disk.

@@ -14,7 +14,7 @@ use openraft::{
     raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
 
-use super::{Adapter, Id, Types, Vote, applier::Saved, position, replication::Replication};
+use super::{Adapter, EngineVote, Id, Types, applier::Saved, position, replication::Replication};
 use crate::{
     Position,
     node::{Peer, Replica},
@@ -89,7 +89,7 @@ impl RaftNetworkV2<Types> for Link {
 
     async fn full_snapshot(
         &mut self,
-        vote: Vote,
+        vote: EngineVote,
         snapshot: SnapshotOf<Types, Saved>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,

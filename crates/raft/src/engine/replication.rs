@@ -73,13 +73,13 @@ impl Flood {
 
 /// An empty request to an idle follower.
 #[derive(Clone, Copy)]
-struct Probe {
+struct IdleProbe {
     previous: Position,
     commit: u64,
     at: Instant,
 }
 
-impl Probe {
+impl IdleProbe {
     /// Returns true if the follower has accepted the same probe, and heartbeats have stood in for probes since then.
     ///
     /// A follower that restarts or loses entries ends its run of heartbeats, and so gets the next probe. If no
@@ -95,27 +95,27 @@ impl Probe {
 }
 
 /// Reason for a request, which decides what openraft is told about its response.
-enum Purpose {
+enum RequestPurpose {
     /// openraft's request with the entries up to this position.
     Entries(Position),
     /// openraft's request without entries, which follows this position.
     CommitIndex(Position),
     /// openraft hears of no success: it would take that for the response to a request that it is still building.
-    Probe(Probe),
+    Probe(IdleProbe),
 }
 
-type Request = AppendEntriesRequest<Types>;
+type EngineRequest = AppendEntriesRequest<Types>;
 
 /// Result of a request, for openraft.
-type Outcome = io::Result<AppendResult<Types>>;
+type RequestResult = io::Result<AppendResult<Types>>;
 
 /// A stream of requests on its way to a follower.
 pub(super) struct Replication<'l, S> {
     link: &'l mut Link,
     requests: Fuse<S>,
-    pipeline: Pipeline<Purpose>,
+    pipeline: Pipeline<RequestPurpose>,
     /// A request that was taken from the stream, and is not sent yet.
-    held: Option<Request>,
+    held: Option<EngineRequest>,
     /// The held request has only a commit index, and until this time the next request replaces it.
     commit_due: Option<Instant>,
     /// Last entry that was reported to openraft.
@@ -124,14 +124,14 @@ pub(super) struct Replication<'l, S> {
     idle_since: Option<Instant>,
     probe_due: Instant,
     /// The last request, if it was a probe that the follower accepted.
-    accepted_probe: Option<Probe>,
+    accepted_probe: Option<IdleProbe>,
     bursts: Bursts,
     flood: Flood,
     /// End of the [`SURPLUS_PAUSE`] before the next request.
     paused_until: Option<Instant>,
 }
 
-impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
+impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
     pub(super) fn new(link: &'l mut Link, requests: S) -> Self {
         Self {
             probe_due: Instant::now() + link.peer.node.timing.step,
@@ -151,10 +151,10 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
 
     /// Sends requests and reads responses until there is a result for openraft; `None`: the stream has ended, and
     /// nothing is in flight.
-    pub(super) async fn next_outcome(&mut self) -> Option<Outcome> {
+    pub(super) async fn next_outcome(&mut self) -> Option<RequestResult> {
         while !self.requests.is_done() || self.held.is_some() || !self.pipeline.is_empty() {
             // A request that does not continue those in flight waits for their responses.
-            let is_due = |request: &mut Request| {
+            let is_due = |request: &mut EngineRequest| {
                 let previous = request.prev_log_id.map(position);
                 self.commit_due.is_none() && self.pipeline.last().is_none_or(|last| Some(last) == previous)
             };
@@ -170,7 +170,7 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
         None
     }
 
-    async fn handle_next_event(&mut self) -> Option<Outcome> {
+    async fn handle_next_event(&mut self) -> Option<RequestResult> {
         let now = Instant::now();
         let wants_request = !self.requests.is_done() && (self.held.is_none() || self.commit_due.is_some());
         // A request that is taken before the first success would sleep for a whole backoff, even after that success.
@@ -191,7 +191,7 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
     }
 
     /// Ends the stream if it keeps the log from being compacted.
-    fn make_way(&mut self) -> Option<Outcome> {
+    fn make_way(&mut self) -> Option<RequestResult> {
         let upto = *self.link.compactions.borrow_and_update();
         self.pipeline.start().filter(|acknowledged| acknowledged.index < upto)?;
         let Link { peer, replica, term, .. } = &mut *self.link;
@@ -200,7 +200,7 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
     }
 
     /// Takes the stream's next request; `None`: none has come.
-    fn hold(&mut self, request: Option<Request>) {
+    fn hold(&mut self, request: Option<EngineRequest>) {
         let (has_waited, has_paused) = (self.commit_due.take().is_some(), self.paused_until.take().is_some());
         let Some(request) = request else { return self.bursts.record_end() };
         if request.entries.is_empty() && self.bursts.expects_entries() && !has_waited && !has_paused {
@@ -209,7 +209,7 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
         self.held = Some(request);
     }
 
-    async fn send(&mut self, request: Request) -> Option<Outcome> {
+    async fn send(&mut self, request: EngineRequest) -> Option<RequestResult> {
         let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
         // openraft sends this while a peer waits for a snapshot. Nothing can conflict, and it panics if told otherwise.
         let Some(previous) = prev_log_id else { return Some(Ok(Ok(None))) };
@@ -233,7 +233,7 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
             commit: leader_commit.map_or(0, |id| id.index),
         };
         let last = append.last();
-        let purpose = if has_entries { Purpose::Entries(last) } else { Purpose::CommitIndex(last) };
+        let purpose = if has_entries { RequestPurpose::Entries(last) } else { RequestPurpose::CommitIndex(last) };
         match self.link.replica.send(&mut self.link.peer, &mut self.pipeline, append, purpose).await {
             Ok(Sent::InFlight) => None,
             Ok(Sent::AlreadyStored) => self.deliver(last),
@@ -242,7 +242,7 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
         }
     }
 
-    async fn handle_activity(&mut self, activity: io::Result<Activity>) -> Option<Outcome> {
+    async fn handle_activity(&mut self, activity: io::Result<Activity>) -> Option<RequestResult> {
         let is_lone_probe = self.has_lone_probe();
         let Link { peer, replica, term, .. } = &mut *self.link;
         let accepted = match activity {
@@ -251,17 +251,17 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
             Err(error) => Err(replica.abandon(peer, &mut self.pipeline, *term, error)),
         };
         match accepted {
-            Ok(Purpose::Entries(last)) => {
+            Ok(RequestPurpose::Entries(last)) => {
                 let may_pause = self.flood.is_on() && !self.pipeline.pace().overlaps_batches();
                 let is_surplus = may_pause && last <= peer.node.state().committed;
                 self.paused_until = is_surplus.then(|| Instant::now() + SURPLUS_PAUSE);
                 return self.deliver(last);
             }
-            Ok(Purpose::CommitIndex(last)) => {
+            Ok(RequestPurpose::CommitIndex(last)) => {
                 self.idle_since = self.pipeline.is_empty().then(Instant::now);
                 return self.deliver(last);
             }
-            Ok(Purpose::Probe(probe)) => self.accepted_probe = Some(probe),
+            Ok(RequestPurpose::Probe(probe)) => self.accepted_probe = Some(probe),
             // The next probe finds out what the follower has.
             Err(_) if is_lone_probe => {}
             Err(error) => return Some(Err(error)),
@@ -271,14 +271,14 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
     }
 
     /// Reports that the follower's log matches up to `last`, unless openraft knows that.
-    fn deliver(&mut self, last: Position) -> Option<Outcome> {
+    fn deliver(&mut self, last: Position) -> Option<RequestResult> {
         (self.accepted_probe, self.probe_due) = (None, Instant::now() + self.link.peer.node.timing.step);
         (self.delivered.replace(last) != Some(last)).then(|| Ok(Ok(Some(log_id(last)))))
     }
 
     /// Returns true if a probe is the only request in flight. Probes are sent only into an empty pipeline.
     fn has_lone_probe(&self) -> bool {
-        matches!(self.pipeline.newest_tag(), Some(Purpose::Probe(_)))
+        matches!(self.pipeline.newest_tag(), Some(RequestPurpose::Probe(_)))
     }
 
     fn schedule_probe(&mut self) {
@@ -287,7 +287,7 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
     }
 
     /// Probes the idle follower. If it has lost an entry that it had acknowledged, the outcome is a conflict.
-    async fn probe(&mut self) -> Option<Outcome> {
+    async fn probe(&mut self) -> Option<RequestResult> {
         let lost = self.send_probe().await;
         self.schedule_probe();
         lost.map(|lost| Ok(Err(conflict(log_id(lost)))))
@@ -300,14 +300,15 @@ impl<'l, S: Stream<Item = Request> + Unpin> Replication<'l, S> {
             let mut state = peer.node.state();
             let &mut Follower { matched, heartbeat_run, .. } = state.follower(*term, &peer.id)?;
             *acknowledged = state.tail.position(matched).unwrap_or_default().max(*acknowledged);
-            (Probe { previous: *acknowledged, commit: state.committed.index, at: state.now }, heartbeat_run)
+            (IdleProbe { previous: *acknowledged, commit: state.committed.index, at: state.now }, heartbeat_run)
         };
         if probe.previous.index == 0 || probe.is_redundant(self.accepted_probe, heartbeats, peer.node.timing) {
             return None;
         }
         self.accepted_probe = None;
         let append = Append { term: *term, previous: probe.previous, entries: Vec::new(), commit: probe.commit };
-        let Ok(Sent::LacksPrevious) = replica.send(peer, &mut self.pipeline, append, Purpose::Probe(probe)).await
+        let Ok(Sent::LacksPrevious) =
+            replica.send(peer, &mut self.pipeline, append, RequestPurpose::Probe(probe)).await
         else {
             return None;
         };

@@ -15,7 +15,7 @@ use crate::{Configuration, Entry, Output, Position};
 
 /// Id of a server.
 pub(crate) type Id = Arc<str>;
-pub(crate) type Vote = VoteOf<Types>;
+pub(crate) type EngineVote = VoteOf<Types>;
 
 /// Types that the engine runs with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,7 +96,7 @@ pub(crate) struct Responder<T> {
 
 impl<T: Send + 'static> openraft::raft::responder::Responder<Types, T> for Responder<T> {
     fn on_complete(self, result: T) {
-        let _gone = self.to.send(result);
+        let _ = self.to.send(result);
     }
 }
 

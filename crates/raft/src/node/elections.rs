@@ -39,7 +39,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::{Node, Peer};
 use crate::{
     Error, Position,
-    engine::{Vote, log_id},
+    engine::{EngineVote, log_id},
     leaderless::Leaderless,
     state::State,
     wire::COUNTER_MAX,
@@ -52,7 +52,7 @@ pub(super) const NOBODY: &str = "";
 const LONE_LEADER_PAUSE: Duration = Duration::from_secs(1);
 
 /// Next action of the election timer.
-enum Due {
+enum TimerAction {
     Nothing {
         until: Instant,
     },
@@ -69,15 +69,15 @@ impl Node {
         loop {
             self.start_heartbeats();
             match self.update(|state| self.due(state)) {
-                Due::Nothing { until } => {
-                    let _due = timeout_at(until, self.timer.notified()).await;
+                TimerAction::Nothing { until } => {
+                    let _ = timeout_at(until, self.timer.notified()).await;
                     if until.elapsed() > self.timing.heartbeat {
                         // The timer fired late, so this process was suspended or starved. Read the messages that
                         // arrived meanwhile before concluding that the leader or the followers are gone.
                         sleep(self.timing.step).await;
                     }
                 }
-                Due::Campaign => {
+                TimerAction::Campaign => {
                     // Votes for an earlier election may still arrive. The campaign is cancelled as soon as any server
                     // leads.
                     tokio::select! {
@@ -86,23 +86,23 @@ impl Node {
                         () = self.campaign() => {}
                     }
                 }
-                Due::StepDown(term) => {
+                TimerAction::StepDown(term) => {
                     tracing::warn!(term, "failed to contact a quorum of the servers: stepping down");
                     self.step_down(term).await;
                 }
-                Due::HandOver(term) => {
+                TimerAction::HandOver(term) => {
                     let handed = timeout(self.timing.timeout * 2, Arc::clone(&self).transfer(None)).await;
                     if !matches!(handed, Ok(Ok(()))) && !self.state().is_eligible() {
                         self.step_down(term).await;
                     }
-                    let _still_leads = timeout(self.timing.lease, self.wait_for(|state| state.tenure.is_none())).await;
+                    let _ = timeout(self.timing.lease, self.wait_for(|state| state.tenure.is_none())).await;
                 }
             }
         }
     }
 
     /// Decides what the timer does next, and updates the metrics that are sampled with it.
-    fn due(&self, state: &mut State) -> Due {
+    fn due(&self, state: &mut State) -> TimerAction {
         self.metrics.last_index.set(state.tail.last().index as f64);
         self.metrics.applied_index.set(state.applied.index as f64);
         let (now, timing, term) = (state.now, self.timing, state.vote.term);
@@ -110,18 +110,18 @@ impl Node {
             let confirmed = state.confirmed_at().unwrap_or(tenure.since);
             self.metrics.last_contact.record((now - confirmed).as_secs_f64() * 1000.0);
             return if now >= confirmed.max(tenure.since) + timing.timeout {
-                Due::StepDown(term)
+                TimerAction::StepDown(term)
             } else if !state.is_eligible() || state.disk_error.is_some() && state.configuration().voters().count() > 2 {
-                Due::HandOver(term)
+                TimerAction::HandOver(term)
             } else if tenure.followers.is_empty() && state.is_alone() {
                 // No quorum can fall silent, and a new server changes the view, which wakes the timer.
-                Due::Nothing { until: now + timing.heartbeat.max(LONE_LEADER_PAUSE) }
+                TimerAction::Nothing { until: now + timing.heartbeat.max(LONE_LEADER_PAUSE) }
             } else {
-                Due::Nothing { until: now + timing.heartbeat }
+                TimerAction::Nothing { until: now + timing.heartbeat }
             };
         }
         if now < state.campaign_at {
-            return Due::Nothing { until: state.campaign_at };
+            return TimerAction::Nothing { until: state.campaign_at };
         }
         // The leader has been silent for too long. Schedule the next attempt now, in case this campaign fails or is skipped.
         if state.leader.is_some() {
@@ -132,13 +132,13 @@ impl Node {
         // A reluctant server leaves the election to the others, unless they have failed to elect a leader for a long time.
         let yields = state.reluctant && !state.is_long_without_leader();
         if yields && !state.is_alone() {
-            return Due::Nothing { until: state.campaign_at };
+            return TimerAction::Nothing { until: state.campaign_at };
         }
         self.warn_if_leaderless(state);
         if state.is_eligible() && state.disk_error.is_none() {
-            Due::Campaign
+            TimerAction::Campaign
         } else {
-            Due::Nothing { until: state.campaign_at }
+            TimerAction::Nothing { until: state.campaign_at }
         }
     }
 
@@ -233,7 +233,7 @@ impl Node {
         if let Ok(engine) = self.engine()
             && engine.trigger().elect(false).await.is_ok()
         {
-            let _begun = timeout(self.timing.timeout, self.wait_for(|state| state.vote.term > term)).await;
+            let _ = timeout(self.timing.timeout, self.wait_for(|state| state.vote.term > term)).await;
         }
     }
 
@@ -244,7 +244,7 @@ impl Node {
         let mut current =
             engine.with_raft_state(|state| state.vote_ref().clone()).await.map_err(|_| Error::Shutdown)?;
         loop {
-            let mut request = VoteRequest::new(Vote::new(term, candidate.into()), Some(log_id(last)));
+            let mut request = VoteRequest::new(EngineVote::new(term, candidate.into()), Some(log_id(last)));
             // A request that names openraft's current vote skips its lease check. The caller has checked this crate's lease.
             request.leadership_transfer_from = Some(current.clone());
             let response = engine.vote(request).await.map_err(|_| Error::Shutdown)?;
@@ -269,7 +269,7 @@ impl Node {
             // A vote for a server outside the configuration would let it become this server's leader without any
             // evidence that it belongs to the cluster.
             let candidate = if self.state().trusts(told_by) { told_by } else { NOBODY };
-            let _stopped = self.cast_vote(term, candidate, Position { term, index: COUNTER_MAX }).await;
+            let _ = self.cast_vote(term, candidate, Position { term, index: COUNTER_MAX }).await;
         }
     }
 

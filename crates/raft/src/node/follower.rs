@@ -8,7 +8,7 @@ use super::{Node, elapsed_ms, elections::NOBODY};
 use crate::{
     Configuration, Entry, Error, Position, Stream,
     connection::{Connection, STALL_MAX, invalid},
-    engine::{Payload, Vote, log_id},
+    engine::{EngineVote, Payload, log_id},
     storage::error::REPLACE,
     wire::{
         AppendEntriesRequest, AppendEntriesResponse, Header, Request, VoteRequest, VoteResponse,
@@ -18,7 +18,7 @@ use crate::{
 
 /// Result of storing a leader's entries.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum StoreOutcome {
     Success,
     /// The log lacks the entry before them.
     Conflict,
@@ -33,7 +33,7 @@ impl Node {
         let serving = async {
             while let Some(request) = connection.request().await? {
                 if let Err(error) = self.answer(request, &mut connection).await {
-                    let _gone = connection.reply(&error.to_string(), &self.header).await;
+                    let _ = connection.reply(&error.to_string(), &self.header).await;
                     return Err(error);
                 }
             }
@@ -112,7 +112,7 @@ impl Node {
             true if !request.is_heartbeat() => {
                 let _storing = self.storing.lock().await;
                 let outcome = self.store(request).await?;
-                (outcome == Outcome::Success, outcome == Outcome::Conflict)
+                (outcome == StoreOutcome::Success, outcome == StoreOutcome::Conflict)
             }
             follows => (follows, false),
         };
@@ -127,7 +127,7 @@ impl Node {
     }
 
     /// Stores the leader's entries, and returns when they are on disk. The caller holds `storing`.
-    pub(super) async fn store(&self, request: AppendEntriesRequest) -> io::Result<Outcome> {
+    pub(super) async fn store(&self, request: AppendEntriesRequest) -> io::Result<StoreOutcome> {
         self.check_disk()?;
         self.check_history(&request)?;
         let (began, previous, is_empty) = (Instant::now(), request.previous(), request.entries.is_empty());
@@ -138,16 +138,16 @@ impl Node {
         let whole = commit.filter(|commit| is_whole && commit.term == request.term);
         let (is_repetition, covered) = (self.state().is_repetition(&request, commit), request.covered());
         let outcome = if is_repetition {
-            Outcome::Success
+            StoreOutcome::Success
         } else {
             self.append(request.term, &request.header.id, Some(previous), request.entries, commit).await?
         };
-        self.state().acknowledged = (outcome == Outcome::Success).then_some((request.term, covered));
+        self.state().acknowledged = (outcome == StoreOutcome::Success).then_some((request.term, covered));
         // Raft's rule for entries holds for snapshots too: only a commit of the leader's own term counts for what is before it.
-        if let Some(commit) = commit.filter(|commit| outcome == Outcome::Success && commit.term == request.term) {
+        if let Some(commit) = commit.filter(|commit| outcome == StoreOutcome::Success && commit.term == request.term) {
             self.release_up_to(commit.index).await;
         }
-        if let (Outcome::Success, Some(commit)) = (&outcome, whole)
+        if let (StoreOutcome::Success, Some(commit)) = (&outcome, whole)
             && self.state().catch_up_to.is_none()
         {
             self.update(|state| state.catch_up_to = Some(commit.index));
@@ -192,17 +192,17 @@ impl Node {
         previous: Option<Position>,
         entries: Vec<Entry>,
         commit: Option<Position>,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<StoreOutcome, Error> {
         let request = engine::AppendEntriesRequest {
-            vote: Vote::new_committed(term, leader.into()),
+            vote: EngineVote::new_committed(term, leader.into()),
             prev_log_id: previous.map(log_id),
             entries: entries.into_iter().map(Payload::wrap).collect(),
             leader_commit: commit.map(log_id),
         };
         Ok(match self.engine()?.append_entries(request).await.map_err(|_| Error::Shutdown)? {
-            Ok(_) => Outcome::Success,
-            Err(AppendError::Conflict { .. }) => Outcome::Conflict,
-            Err(AppendError::HigherVote(_)) => Outcome::HigherVote,
+            Ok(_) => StoreOutcome::Success,
+            Err(AppendError::Conflict { .. }) => StoreOutcome::Conflict,
+            Err(AppendError::HigherVote(_)) => StoreOutcome::HigherVote,
         })
     }
 

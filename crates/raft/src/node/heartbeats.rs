@@ -35,7 +35,7 @@ impl Node {
     async fn beat(self: Arc<Self>, term: u64, id: String, wanted: Arc<Notify>) {
         let mut peer = Peer::new(Arc::clone(&self), &id);
         loop {
-            let Err(_connection_lost) = beat_on_one_connection(&mut peer, term, &wanted).await;
+            let Err(_) = beat_on_one_connection(&mut peer, term, &wanted).await;
             if let Some(follower) = self.state().follower(term, &id) {
                 (follower.heartbeat_run, follower.reachable_since) = (None, None);
             }

@@ -81,7 +81,7 @@ impl Node {
         let late = |_| Error::Refused("leadership transfer timeout".to_owned());
         timeout(self.timing.timeout, handed).await.map_err(late)??;
         // The election may need this server's vote, so its caller should not stop it yet.
-        let _unheard = timeout(self.timing.lease, self.wait_for(|state| state.leader.is_some())).await;
+        let _ = timeout(self.timing.lease, self.wait_for(|state| state.leader.is_some())).await;
         Ok(())
     }
 

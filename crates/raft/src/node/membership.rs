@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::{
     Node, Peer,
     proposals::refusal,
-    replica::{Common, search},
+    replica::{CommonEntry, search},
 };
 use crate::{
     Change, Configuration, Entry, Error, Position, Server,
@@ -73,9 +73,9 @@ impl Node {
             loop {
                 check_still_listed(self.state().configuration(), server)?;
                 cause = match search(&mut peer, term).await {
-                    Ok(Common::At(matched)) if matched.index >= index => return Ok(()),
-                    Ok(Common::At(matched)) => format!("its log matches only up to index {}", matched.index),
-                    Ok(Common::Compacted { .. }) => "it has not installed the leader's snapshot".to_owned(),
+                    Ok(CommonEntry::At(matched)) if matched.index >= index => return Ok(()),
+                    Ok(CommonEntry::At(matched)) => format!("its log matches only up to index {}", matched.index),
+                    Ok(CommonEntry::Compacted { .. }) => "it has not installed the leader's snapshot".to_owned(),
                     Err(error) => error.to_string(),
                 };
                 sleep(self.timing.step).await;
@@ -148,7 +148,7 @@ fn check_still_listed(configuration: &Configuration, server: &Server) -> Result<
 
 /// Sends a removed server the log up to its removal at `index`, which a Consul server that leaves waits for.
 async fn tell_removal(mut peer: Peer, term: u64, index: u64) -> io::Result<()> {
-    let Common::At(mut previous) = search(&mut peer, term).await? else { return Ok(()) };
+    let CommonEntry::At(mut previous) = search(&mut peer, term).await? else { return Ok(()) };
     let (node, mut missing) = (Arc::clone(&peer.node), previous.index + 1..index + 1);
     while let Some(batch) = node.next_batch(&mut missing).await? {
         let last = batch.last().map_or(previous, Entry::position);

@@ -123,7 +123,7 @@ impl Node {
 pub(super) async fn run(node: Arc<Node>, mut proposals: mpsc::Receiver<Proposal>) {
     while let Some(first) = proposals.recv().await {
         let term = first.term;
-        let _stopped = node.wait_for(|state| !gathers_proposals(state, term)).await;
+        let _ = node.wait_for(|state| !gathers_proposals(state, term)).await;
         let (engine, waiting) = (node.engine(), proposals.len());
         let others = std::iter::from_fn(|| proposals.try_recv().ok()).take(waiting);
         for Proposal { term, entry, responder, early } in std::iter::once(first).chain(others) {
@@ -134,7 +134,7 @@ pub(super) async fn run(node: Arc<Node>, mut proposals: mpsc::Receiver<Proposal>
             }
             // Without an engine the responder is dropped, which fails the proposal.
             if let Ok(engine) = &engine {
-                let _ended = engine.write(Payload(entry)).with_leader(term).responder(responder).await;
+                let _ = engine.write(Payload(entry)).with_leader(term).responder(responder).await;
             }
         }
     }

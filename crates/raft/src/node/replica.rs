@@ -21,7 +21,7 @@ pub(crate) struct Replica {
 }
 
 /// Result of a search for the last common entry.
-pub(super) enum Common {
+pub(super) enum CommonEntry {
     At(Position),
     /// It lies before the start of the leader's log. `last_index` is the follower's.
     Compacted {
@@ -100,8 +100,8 @@ impl Replica {
             let matched = match self.matched {
                 Some(matched) => matched,
                 None => match search(peer, append.term).await? {
-                    Common::At(matched) => *self.matched.insert(matched),
-                    Common::Compacted { .. } => return Ok(Sent::LacksPrevious),
+                    CommonEntry::At(matched) => *self.matched.insert(matched),
+                    CommonEntry::Compacted { .. } => return Ok(Sent::LacksPrevious),
                 },
             };
             if matched.index < append.previous.index {
@@ -123,14 +123,14 @@ impl Replica {
 }
 
 /// Finds the last entry that the follower's log has in common with this leader's.
-pub(super) async fn search(peer: &mut Peer, term: u64) -> io::Result<Common> {
+pub(super) async fn search(peer: &mut Peer, term: u64) -> io::Result<CommonEntry> {
     let (mut index, mut its_last, mut has_shown_evidence) = (peer.node.state().tail.last().index, 0, false);
     loop {
         let Some(position) = peer.node.state().tail.position(index) else {
-            return Ok(Common::Compacted { last_index: its_last });
+            return Ok(CommonEntry::Compacted { last_index: its_last });
         };
         match peer.append(term, position, Vec::new(), 0).await? {
-            Appended::Matched => return Ok(Common::At(position)),
+            Appended::Matched => return Ok(CommonEntry::At(position)),
             Appended::Lacking { last_index } => (index, its_last) = (last_index.min(index - 1), last_index),
             Appended::Unrecognized { last_index } if !has_shown_evidence => {
                 show_evidence(peer, term, last_index.saturating_add(1)).await?;
@@ -138,7 +138,7 @@ pub(super) async fn search(peer: &mut Peer, term: u64) -> io::Result<Common> {
             }
             // The configuration in a snapshot is the last evidence.
             Appended::Unrecognized { .. } if peer.node.state().tail.start().index > 0 => {
-                return Ok(Common::Compacted { last_index: 0 });
+                return Ok(CommonEntry::Compacted { last_index: 0 });
             }
             Appended::Unrecognized { .. } => return Err(unrecognized()),
         }

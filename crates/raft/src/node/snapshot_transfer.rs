@@ -10,16 +10,16 @@ use tokio::time::{Instant, timeout};
 
 use super::{
     Node, Peer, elapsed_ms,
-    follower::Outcome,
+    follower::StoreOutcome,
     offload,
     peer::slowest_transfer,
-    replica::{Common, search},
+    replica::{CommonEntry, search},
     snapshots::read_image,
 };
 use crate::{
     Configuration, Image, Position,
     connection::{Connection, STALL_MAX, invalid},
-    engine::{Vote, snapshot_of},
+    engine::{EngineVote, snapshot_of},
     latch::Latch,
     storage::{SnapshotMeta, SnapshotWriter},
     wire::{AppendEntriesRequest, InstallSnapshotRequest, InstallSnapshotResponse, Request},
@@ -71,14 +71,14 @@ impl Peer {
         let _transfer = Transfer::begin(self, term, meta.last.index);
         // A Go follower installs a snapshot that is older than its state, and loses what came after it.
         let (its_last, is_whole_log) = match search(self, term).await? {
-            Common::At(common) if common.index >= meta.last.index => return Ok(()),
-            Common::At(common) => (common.index, false),
-            Common::Compacted { last_index } => (last_index, true),
+            CommonEntry::At(common) if common.index >= meta.last.index => return Ok(()),
+            CommonEntry::At(common) => (common.index, false),
+            CommonEntry::Compacted { last_index } => (last_index, true),
         };
         let node = Arc::clone(&self.node);
         if meta.last.index < its_last {
             // A new leader may have applied less than its follower. The wait is bounded, as the quorum may need that follower.
-            let _late = timeout(node.timing.timeout * 2, node.wait_for(|state| state.applied.term >= term)).await;
+            let _ = timeout(node.timing.timeout * 2, node.wait_for(|state| state.applied.term >= term)).await;
         }
         if meta.last.index < its_last.min(node.state().applied.index) {
             node.save_snapshot().await?;
@@ -100,7 +100,8 @@ impl Peer {
         // A follower holds a snapshot back until it learns that the snapshot is committed. One that is slower than the writes
         // gets only further snapshots, and would never answer a stale read.
         if is_whole_log && its_last < last.index {
-            let _later_entries_tell_it_too = self.send_commit_index(term, last).await;
+            // A failure does no harm, because later entries carry the commit index too.
+            let _ = self.send_commit_index(term, last).await;
         }
         Ok(())
     }
@@ -237,10 +238,10 @@ impl Node {
 
     /// Replaces the log by a received snapshot, if its sender still leads and the log still lacks the snapshot's last entry.
     async fn adopt(&self, probe: AppendEntriesRequest, file: SnapshotWriter, image: Arc<dyn Image>) -> io::Result<()> {
-        let (vote, last) = (Vote::new_committed(probe.term, probe.header.id.as_str().into()), probe.previous());
+        let (vote, last) = (EngineVote::new_committed(probe.term, probe.header.id.as_str().into()), probe.previous());
         // Entries may have overtaken the snapshot on another connection. openraft panics at one that its log has.
         let _storing = self.storing.lock().await;
-        if self.store(probe.clone()).await? != Outcome::Conflict {
+        if self.store(probe.clone()).await? != StoreOutcome::Conflict {
             return offload(&*self.disk, move || drop(file)).await;
         }
         // Entries of a later term than the snapshot's are not the leader's, and would make a start take the snapshot for an orphan.

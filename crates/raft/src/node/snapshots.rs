@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Node, elapsed_ms, elections::NOBODY, offload};
 use crate::{
     Configuration, Error, Image, Position, StateMachine,
-    engine::{Vote, snapshot_of},
-    state::Servers,
+    engine::{EngineVote, snapshot_of},
+    state::ConfigurationAt,
     storage::{SnapshotMeta, SnapshotReader, SnapshotWriter},
     wire::COUNTER_MAX,
 };
@@ -70,7 +70,7 @@ impl Node {
         &self,
         image: Arc<dyn Image>,
         last: Position,
-        servers: Servers,
+        servers: ConfigurationAt,
     ) -> Result<SnapshotWriter, Error> {
         let snapshots = self.snapshots.clone();
         let write = move || {
@@ -121,13 +121,13 @@ impl Node {
                     // The next start may find the snapshot all the same. It abandons one that the log has passed by a later term,
                     // so no entry may follow in this term.
                     tracing::error!(%error, "the snapshot of a restore was not kept; stepping down");
-                    let _stopped = self.cast_vote(term + 1, NOBODY, Position { term, index: COUNTER_MAX }).await;
+                    let _ = self.cast_vote(term + 1, NOBODY, Position { term, index: COUNTER_MAX }).await;
                     return Err(Error::LeadershipLost);
                 }
             };
             self.state().is_restoring = true;
             let snapshot = snapshot_of(Some(meta), Some(image));
-            let installed = engine.install_full_snapshot(Vote::new_committed(term + 1, NOBODY.into()), snapshot);
+            let installed = engine.install_full_snapshot(EngineVote::new_committed(term + 1, NOBODY.into()), snapshot);
             installed.await.map_err(|_| Error::LeadershipLost)?;
             self.elect(true).await;
         }

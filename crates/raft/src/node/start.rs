@@ -19,7 +19,7 @@ use crate::{
     latch::Latch,
     peers_file,
     runtime::InlineJobs,
-    state::{Servers, State},
+    state::{ConfigurationAt, State},
     storage::{
         Disk, Log, Recovered, Snapshots, StorageError,
         error::REPLACE,
@@ -210,8 +210,9 @@ impl Node {
     async fn recover(&self, mut log: Log, peers: Configuration) -> io::Result<Log> {
         let last = self.state().applied;
         tracing::warn!(servers = ?peers.servers, "peers.json replaces the cluster's servers");
-        let file =
-            self.write_image(self.machine.image(), last, Servers { at: last, configuration: peers.into() }).await?;
+        let file = self
+            .write_image(self.machine.image(), last, ConfigurationAt { at: last, configuration: peers.into() })
+            .await?;
         let meta = self.keep(file).await?;
         self.update(|state| {
             state.set_installed(meta);
@@ -262,7 +263,7 @@ impl Node {
         if let Some((engine, dismissed)) = running {
             dismissed.set();
             // A panic of its task is in the log already.
-            let _ended = engine.shutdown().await;
+            let _ = engine.shutdown().await;
         }
     }
 

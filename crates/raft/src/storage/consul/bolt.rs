@@ -48,7 +48,7 @@ struct Meta {
 }
 
 /// Key and value of a leaf, and whether the value describes a bucket.
-type Visit<'a> = &'a mut dyn FnMut(Bytes, Bytes, bool) -> Result<(), StorageError>;
+type VisitLeaf<'a> = &'a mut dyn FnMut(Bytes, Bytes, bool) -> Result<(), StorageError>;
 
 impl Bolt {
     pub(super) fn open(disk: &dyn Disk, path: &Path) -> Result<Self, StorageError> {
@@ -133,7 +133,7 @@ impl Bolt {
         after: &[u8],
         depth: usize,
         unread_bytes: &mut u64,
-        visit: Visit<'_>,
+        visit: VisitLeaf<'_>,
     ) -> Result<(), StorageError> {
         let mut header = page.get(..PAGE_HEADER_BYTES).ok_or_else(|| self.damaged("a bucket's page is cut short"))?;
         let number = header.get_u64_le();

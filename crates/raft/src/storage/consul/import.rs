@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::{
     Summary, snapshot,
-    source::{self, Change, Source},
+    source::{self, LogChange, Source},
     switch::{self, Program, staged},
 };
 use crate::{
@@ -58,7 +58,7 @@ pub fn inspect(
     let restored = source.snapshot.as_ref().map(|meta| restore(disk, raft, meta, machine));
     let restored_index = restored.transpose().map_err(snapshot::as_consuls)?.unwrap_or(0);
     let summary = source.read_log(disk, is_locked, &mut |change| match (change, machine) {
-        (Change::Append(entry), Some(machine)) if entry.index > restored_index => apply(machine, entry).at(raft),
+        (LogChange::Append(entry), Some(machine)) if entry.index > restored_index => apply(machine, entry).at(raft),
         _ => Ok(()),
     })?;
     Ok(Some(Summary { is_locked, ..summary }))
@@ -113,13 +113,13 @@ pub fn import(
     // Consul's locks keep a second import out too. The own lock comes as late as it can, as it leaves a file behind.
     let early_lock = consuls_locks.is_empty().then(|| recovery::lock(disk, raft)).transpose()?;
     let source = Source::open(disk, raft)?;
-    let mut progress = Progress { total_bytes: source.size(disk), done_bytes: 0, logged_tenths: 0 };
+    let mut progress = ImportProgress { total_bytes: source.size(disk), done_bytes: 0, logged_tenths: 0 };
     tracing::info!(directory = %raft.display(), mib = progress.total_bytes >> 20, "importing Consul's Raft data");
     let (summary, _lock) = switch::stage(disk, raft, || {
         let mut log = LogBuilder::create(disk, staged(raft, LOG), segment_bytes)?;
         let summary = source.read_log(disk, false, &mut |change| match change {
-            Change::Restart(start) => log.restart(start),
-            Change::Append(entry) => {
+            LogChange::Restart(start) => log.restart(start),
+            LogChange::Append(entry) => {
                 progress.advance(entry.size() as u64);
                 log.append(entry)
             }
@@ -143,13 +143,13 @@ pub fn import(
 }
 
 /// Logs each tenth of a long import.
-struct Progress {
+struct ImportProgress {
     total_bytes: u64,
     done_bytes: u64,
     logged_tenths: u64,
 }
 
-impl Progress {
+impl ImportProgress {
     fn advance(&mut self, bytes: u64) {
         self.done_bytes += bytes;
         let tenths = (self.done_bytes * 10 / self.total_bytes.max(1)).min(9);

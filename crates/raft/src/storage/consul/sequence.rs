@@ -10,7 +10,7 @@ use crate::Position;
 
 /// Fate of a stored entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Step {
+pub(super) struct EntryAction {
     /// All earlier entries are dropped, and the log begins after this position.
     pub(super) restart_after: Option<Position>,
     /// The entry is appended.
@@ -42,7 +42,7 @@ impl Sequence {
     }
 
     /// Adds the next stored entry. The error describes the damage: entries after the snapshot are missing or out of order.
-    pub(super) fn add(&mut self, entry: Position) -> Result<Step, String> {
+    pub(super) fn add(&mut self, entry: Position) -> Result<EntryAction, String> {
         if entry.index == 0 || entry.term == 0 {
             return Err(format!("it has an entry at {entry}"));
         }
@@ -55,15 +55,15 @@ impl Sequence {
             self.note_conflict(|| format!("entry {} has term {}", entry.index, entry.term));
         }
         let step = if is_in_snapshot && self.conflict.is_some() {
-            return Ok(Step { restart_after: None, is_kept: false });
+            return Ok(EntryAction { restart_after: None, is_kept: false });
         } else if follows(self.last) && entry.term >= self.last.term {
-            Step { restart_after: None, is_kept: true }
+            EntryAction { restart_after: None, is_kept: true }
         } else if is_in_snapshot {
             // A log knows the term of the entry before its first. Here that term is lost, so this entry takes that place.
-            Step { restart_after: Some(entry), is_kept: false }
+            EntryAction { restart_after: Some(entry), is_kept: false }
         } else if follows(self.snapshot) {
             self.snapshot.term = self.snapshot.term.min(entry.term);
-            Step { restart_after: Some(self.snapshot), is_kept: true }
+            EntryAction { restart_after: Some(self.snapshot), is_kept: true }
         } else {
             let last_index = self.last.index.max(self.snapshot.index);
             return Err(format!("the entry at {entry} does not continue the log after index {last_index}"));

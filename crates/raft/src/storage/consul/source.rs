@@ -32,7 +32,7 @@ const PEER_CHANGES: [u8; 2] = [2, 3];
 pub(super) type Visit<'a> = &'a mut dyn FnMut(Entry, &Path) -> Result<(), StorageError>;
 
 /// Change of the log that is being read.
-pub(super) enum Change {
+pub(super) enum LogChange {
     /// The entries so far are dropped, and the log begins after this position.
     Restart(Position),
     Append(Entry),
@@ -154,7 +154,7 @@ impl Source {
         &self,
         disk: &dyn Disk,
         is_live: bool,
-        receive: &mut dyn FnMut(Change) -> Result<(), StorageError>,
+        receive: &mut dyn FnMut(LogChange) -> Result<(), StorageError>,
     ) -> Result<Summary, StorageError> {
         let snapshot = self.snapshot.as_ref();
         let mut summary = Summary {
@@ -175,7 +175,7 @@ impl Source {
         };
         let saved = summary.snapshot;
         let mut sequence = Sequence::new(saved);
-        let mut apply = |change: Change| {
+        let mut apply = |change: LogChange| {
             summary.note(&change);
             receive(change)
         };
@@ -195,8 +195,8 @@ impl Source {
             }
             let step =
                 sequence.add(entry.position()).map_err(|gap| self.outranked_error().unwrap_or_else(|| damaged(gap)))?;
-            step.restart_after.map(Change::Restart).into_iter().try_for_each(&mut apply)?;
-            if step.is_kept { apply(Change::Append(entry)) } else { Ok(()) }
+            step.restart_after.map(LogChange::Restart).into_iter().try_for_each(&mut apply)?;
+            if step.is_kept { apply(LogChange::Append(entry)) } else { Ok(()) }
         };
         match &self.entries {
             Entries::Wal(wal) => wal.for_each(disk, saved.index, &mut visit)?,
@@ -206,7 +206,7 @@ impl Source {
         }
         let Finished { snapshot, must_restart, conflict } = sequence.finish(self.stable.current_term);
         if must_restart {
-            apply(Change::Restart(snapshot))?;
+            apply(LogChange::Restart(snapshot))?;
         }
         if let Some(error) = self.outranked_error().filter(|_| summary.last.index == saved.index) {
             return Err(error);
@@ -255,10 +255,10 @@ impl Source {
 }
 
 impl Summary {
-    pub(super) fn note(&mut self, change: &Change) {
+    pub(super) fn note(&mut self, change: &LogChange) {
         match change {
-            Change::Restart(start) => (self.start, self.last, self.log_bytes) = (*start, *start, 0),
-            Change::Append(entry) => {
+            LogChange::Restart(start) => (self.start, self.last, self.log_bytes) = (*start, *start, 0),
+            LogChange::Append(entry) => {
                 self.last = entry.position();
                 self.log_bytes += (entry.data.len() + entry.extensions.len()) as u64;
                 if let Some(configuration) = entry.configuration().filter(|_| entry.index > self.snapshot.index) {

@@ -129,7 +129,8 @@ pub(super) fn commit(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), St
     let begun = begin(disk, raft, to);
     // The sync makes sure that no power cut brings back a journal whose staged files are gone.
     if begun.is_err() && !is_unfinished(disk, raft)? && disk::sync_directory(disk, raft).is_ok() {
-        let _left_to_the_next_attempt = remove_all(disk, raft, STAGED);
+        // If this fails, the next attempt removes them.
+        let _ = remove_all(disk, raft, STAGED);
     }
     begun.and_then(|()| finish(disk, raft))
 }

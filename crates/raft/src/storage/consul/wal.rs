@@ -37,13 +37,13 @@ const NEVER: &str = "0001-01-01T00:00:00Z";
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Manifest {
-    segments: Option<Vec<Segment>>,
+struct WalManifest {
+    segments: Option<Vec<WalSegment>>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Segment {
+struct WalSegment {
     #[serde(rename = "ID")]
     id: u64,
     /// Index of the first entry in the file.
@@ -58,7 +58,7 @@ struct Segment {
 /// An open raft-wal log store.
 pub(super) struct Wal {
     directory: PathBuf,
-    segments: Vec<Segment>,
+    segments: Vec<WalSegment>,
 }
 
 impl Wal {
@@ -66,7 +66,7 @@ impl Wal {
         let directory = raft.join(DIRECTORY);
         let bolt = Bolt::open(disk, &directory.join(META_FILE))?;
         let stable = StableStore::read(&bolt, "stable", u64::from_le_bytes)?;
-        let mut manifest = Manifest::default();
+        let mut manifest = WalManifest::default();
         bolt.for_each("wal-meta", &mut |key, value| {
             if key == "m" {
                 let parsed = serde_json::from_slice(&value);
@@ -78,7 +78,7 @@ impl Wal {
         if let Some(other) = segments.iter().find(|segment| segment.codec != BINARY_CODEC) {
             return Err(bolt.damaged(format!("{} has the unknown codec {}", other.name(), other.codec)));
         }
-        let follows = |pair: &[Segment]| pair[0].is_sealed() && pair[0].base_index < pair[1].base_index;
+        let follows = |pair: &[WalSegment]| pair[0].is_sealed() && pair[0].base_index < pair[1].base_index;
         if !segments.windows(2).all(follows) {
             return Err(bolt.damaged("its segments are out of order"));
         }
@@ -87,7 +87,7 @@ impl Wal {
 
     /// Returns the total length of the segment files. The open segment has its full length from the start.
     pub(super) fn size(&self, disk: &dyn Disk) -> u64 {
-        let size = |segment: &Segment| disk.open(&self.directory.join(segment.name())).ok()?.size().ok();
+        let size = |segment: &WalSegment| disk.open(&self.directory.join(segment.name())).ok()?.size().ok();
         self.segments.iter().filter_map(size).sum()
     }
 
@@ -105,7 +105,7 @@ impl Wal {
     }
 }
 
-impl Segment {
+impl WalSegment {
     fn name(&self) -> String {
         format!("{:020}-{:016x}.wal", self.base_index, self.id)
     }
