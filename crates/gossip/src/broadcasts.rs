@@ -1,4 +1,4 @@
-//! Queue of messages that are gossiped a limited number of times.
+//! The queue of messages to gossip, each a limited number of times. It follows memberlist's `TransmitLimitedQueue`.
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
@@ -7,10 +7,10 @@ use foldhash::{HashMap, HashMapExt};
 /// Sort key of the queue: messages that were sent less often come first, then longer ones, then newer ones.
 type QueueKey = (u32, Reverse<usize>, Reverse<u64>);
 
-/// Subjects for which an index keeps memory.
+/// Number of subjects for which `by_subject` always keeps its capacity.
 const SUBJECTS_KEPT: usize = 8;
 
-/// Number that a caller gives to a message to learn that it has left the queue.
+/// An id that a caller attaches to a message, to learn when the message has left the queue.
 pub(crate) type Ticket = u64;
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Broadcasts {
         self.queue.len()
     }
 
-    /// Queues a message. One with the same subject that still waits is dropped: it is outdated.
+    /// Queues a message. It replaces any queued message with the same subject, which is outdated now.
     pub(crate) fn push(&mut self, subject: Option<Arc<str>>, message: Bytes, ticket: Option<Ticket>) {
         if let Some(outdated) = subject.as_ref().and_then(|subject| self.by_subject.get(subject)).copied() {
             self.finish(outdated);
@@ -73,12 +73,14 @@ impl Broadcasts {
         self.finished.extend(ticket);
     }
 
-    /// Appends to `out` the messages for one packet. They take at most `bytes_max` bytes, each `overhead` more than its length.
-    /// Messages that were sent `limit` times leave the queue. Returns the bytes used.
+    /// Appends to `out` the messages for one packet. They take at most `bytes_max` bytes, where each message counts as
+    /// its length plus `overhead`. Messages that were sent `limit` times leave the queue. Returns the bytes used.
     pub(crate) fn take(&mut self, overhead: usize, bytes_max: usize, limit: u32, out: &mut Vec<Bytes>) -> usize {
         let Some(last) = self.queue.last_key_value().map(|((sent, ..), _)| *sent) else { return 0 };
         let (mut used, mut again) = (0, Vec::new());
         let mut tier = self.queue.first_key_value().map_or(0, |((sent, ..), _)| *sent);
+        // A tier holds the messages that were sent equally often. Take the longest message that still fits from the
+        // lowest tier, and move to the next tier when none fits.
         while tier <= last {
             let Some(free) = bytes_max.checked_sub(used + overhead).filter(|free| *free > 0) else { break };
             let fitting = (tier, Reverse(free), Reverse(u64::MAX))..(tier + 1, Reverse(usize::MAX), Reverse(u64::MAX));
@@ -95,6 +97,7 @@ impl Broadcasts {
                 again.push(((key.0 + 1, key.1, key.2), queued));
             }
         }
+        // Requeue only now, so that no message is taken twice for one packet.
         for (key, queued) in again {
             self.insert(key, queued);
         }
@@ -102,7 +105,7 @@ impl Broadcasts {
         used
     }
 
-    /// Gives back most of the memory of the index when few of many messages are left.
+    /// Shrinks `by_subject` after a burst of messages has drained.
     fn release(&mut self) {
         let few = 2 * self.by_subject.len().max(SUBJECTS_KEPT);
         if self.by_subject.capacity() > 4 * few {

@@ -3,48 +3,51 @@ use std::{net::IpAddr, time::Duration};
 
 use crate::{interner::Interner, keyring::Keyring};
 
-/// Times and numbers of a pool. Members with different ones understand each other.
+/// Memberlist's timing and limits. Members with different settings can share a pool.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Time between two probes; zero: no probes. A member in bad health takes longer.
+    /// Time between two probes, or zero to disable probes. A member with a bad health score probes more slowly.
     pub probe_interval: Duration,
-    /// Time for the answer to a direct probe. After it, others are asked to probe.
+    /// Timeout of a direct probe. After it, other members are asked to probe the target.
     pub probe_timeout: Duration,
-    /// Members that are asked to probe one that did not answer.
+    /// Number of members that are asked to probe a member that missed a direct probe.
     pub indirect_probes: usize,
-    /// Also probes over TCP when a packet is not answered.
+    /// Also probe over TCP when a UDP probe gets no response.
     pub tcp_probes: bool,
-    /// Ending of the names of members that are probed over TCP, too; empty: all are.
+    /// Only members whose name has this suffix are probed over TCP. With an empty suffix, all are.
     pub tcp_probes_ending: String,
     /// Time between two rounds of gossip; zero: no gossip.
     pub gossip_interval: Duration,
-    /// Members that a round of gossip reaches.
+    /// Number of random members to which each round of gossip is sent.
     pub gossip_nodes: usize,
-    /// Time for which a failed member still gets gossip, so that it can refute.
+    /// Time for which a failed member still gets gossip, so that it can learn that it was declared dead, and refute
+    /// that.
     pub gossip_to_the_dead: Duration,
-    /// Time between two exchanges of the whole state, in small pools; zero: none.
+    /// Time between two push/pull exchanges of the whole state, or zero to disable them. It grows in pools of more than
+    /// 32 members.
     pub push_pull_interval: Duration,
-    /// Factor of the number of times that each message is sent.
+    /// Each message is gossiped this many times, multiplied by the number of decimal digits in the pool's size.
     pub retransmit_mult: u32,
-    /// Factor of the time after which a suspected member counts as failed.
+    /// A suspected member is declared dead after at least this many probe intervals. The time grows logarithmically in
+    /// pools of more than ten members.
     pub suspicion_mult: u32,
-    /// Factor of that time if no other member confirms the suspicion.
+    /// Factor by which the suspicion timeout is longer while no other member confirms the suspicion.
     pub suspicion_max_timeout_mult: u32,
-    /// Most times that bad health slows this member's probes.
+    /// Largest factor by which a bad health score slows this member's probes.
     pub awareness_max: u32,
     /// Time limit of a stream.
     pub stream_timeout: Duration,
     /// Time after which a failed member's name may come back from another address; zero: never.
     pub dead_node_reclaim: Duration,
-    /// Bytes of a packet.
+    /// Size in bytes up to which a UDP packet is filled with gossip.
     pub packet_bytes_max: usize,
-    /// Members that are kept. Further ones are refused.
+    /// Most members in the pool. Further ones are refused.
     pub members_max: usize,
     /// Networks that members may have addresses in, each with the length of its prefix; empty: all.
     pub allowed: Vec<(IpAddr, u8)>,
-    /// Shares facts about members with other memberlists of this process.
+    /// Shares the records of members with other memberlists in this process, to save memory in simulations.
     pub interner: Option<Interner>,
-    /// Keys; none: gossip in clear.
+    /// Encryption keys. With an empty keyring, gossip is not encrypted.
     pub keyring: Keyring,
     /// Refuses gossip in clear if there are keys.
     pub verify_incoming: bool,

@@ -11,7 +11,7 @@ pub use self::{
     tags::ServerTags,
 };
 
-/// Prefix of the names of user events that people fire.
+/// Prefix of the names of user events that `consul event` fires.
 pub const USER_EVENT_PREFIX: &str = "consul:event:";
 
 /// Name of the event by which a new leader announces itself; its payload is the leader's name.

@@ -1,4 +1,5 @@
-//! Network coordinates: an estimate of the round-trip time between any two members (Vivaldi), from the times of their probes.
+//! Network coordinates, which estimate the round-trip time between any two members from the durations of probes. The
+//! algorithm is Vivaldi (Dabek, Cox, Kaashoek and Morris, 2004).
 //!
 //! Source: serf 0.10.1, `coordinate`.
 use std::time::Duration;
@@ -7,22 +8,23 @@ use fastrand::Rng;
 pub use proconsul_members::Coordinate;
 use proconsul_members::internal::{CoordinateMath, DIMENSIONS, ERROR_MAX, ZERO};
 
-/// Largest share of a new error in the estimate of the error.
+/// Vivaldi's `c_e`: the largest weight of one probe in the moving average of the error.
 const ERROR_SHARE: f64 = 0.25;
-/// Largest share of the way to a better place that one probe moves a member.
+/// Vivaldi's `c_c`: the largest fraction of the estimation error by which one probe moves the coordinate.
 const MOVE_SHARE: f64 = 0.25;
 const ADJUSTMENT_SAMPLES: usize = 20;
-/// Round-trip times of a member of which the median counts.
+/// Number of recent round-trip times for each member. Their median is used, which filters out spikes.
 const LATENCY_SAMPLES: usize = 3;
 /// Distance from the origin, in seconds, at which the pull towards it becomes strong.
 const GRAVITY: f64 = 150.0;
 /// Longest round-trip time that counts.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
 
-/// Last round-trip times of a member in seconds, the latest one last; 0: there were fewer.
+/// The latest round-trip times to a member in seconds, oldest first. Slots without a sample are 0.
 pub(crate) type Latencies = [f32; LATENCY_SAMPLES];
 
-/// Coordinate and latencies of another member. There is one for each member, and single precision is a nanosecond in ten milliseconds.
+/// Coordinate and latencies of another member. There is one for each member, so it saves memory with `f32`, which is
+/// still accurate to a nanosecond at ten milliseconds.
 #[derive(Clone, Debug)]
 pub(crate) struct Measured {
     vec: [f32; DIMENSIONS],
@@ -53,7 +55,7 @@ impl Measured {
     }
 }
 
-/// This member's coordinate, and what it learns it from.
+/// This member's coordinate, and the state for updating it.
 #[derive(Debug)]
 pub(crate) struct Vivaldi {
     own: Coordinate,
@@ -71,12 +73,14 @@ impl Vivaldi {
         &self.own
     }
 
-    /// Number of times that the coordinate became invalid and began anew.
+    /// Number of times that the coordinate became invalid and was reset.
     pub(crate) fn resets(&self) -> u64 {
         self.resets
     }
 
-    /// Learns from a probe of a member with these latencies. Returns them with the new one; `None`: the coordinate or the time is invalid.
+    /// Updates this member's coordinate from a probe of another member, whose earlier round-trip times are `latencies`.
+    /// Returns those times with the new one added, or `None` if the member's coordinate or the round-trip time is
+    /// invalid.
     pub(crate) fn learn(
         &mut self,
         latencies: Latencies,

@@ -20,24 +20,26 @@ pub enum Change {
     Updated,
     /// It failed.
     Failed,
-    /// It said that it leaves.
+    /// It announced that it is leaving.
     Left,
 }
 
-/// User of a [`Memberlist`](crate::Memberlist): gives each member metadata and a state, and sends messages. [`Serf`](crate::Serf)
-/// has one. Every method has a default that does nothing.
+/// The layer above a [`Memberlist`](crate::Memberlist), like memberlist's delegates in Go. It supplies this member's
+/// metadata, exchanges its own messages and state, and is notified of changes. [`Serf`](crate::Serf) is built on one.
+/// Every method has a default that does nothing.
 pub trait Delegate {
     /// Metadata of this member, at most [`META_BYTES_MAX`](crate::META_BYTES_MAX) bytes.
     fn meta(&self) -> Bytes {
         Bytes::new()
     }
 
-    /// Takes a message of another member.
+    /// Handles a message from another member's delegate.
     fn message(&mut self, message: &[u8], now: Instant) {
         let _ = (message, now);
     }
 
-    /// Appends messages to gossip, of at most `bytes_max` bytes in all, each counted with `overhead`.
+    /// Appends messages to gossip to `out`. Together they may take `bytes_max` bytes, where each counts as its length
+    /// plus `overhead`.
     fn broadcasts(&mut self, overhead: usize, bytes_max: usize, out: &mut Vec<Bytes>) {
         let _ = (overhead, bytes_max, out);
     }
@@ -47,7 +49,7 @@ pub trait Delegate {
         true
     }
 
-    /// State for an exchange with another member. `join`: one member joins the other's pool.
+    /// Returns the delegate's state for a push/pull exchange. `join` is true if the exchange is part of a join.
     fn local_state(&mut self, join: bool) -> Vec<u8> {
         let _ = join;
         Vec::new()
@@ -58,17 +60,18 @@ pub trait Delegate {
         let _ = (state, join, now);
     }
 
-    /// Payload of the answer to a probe.
+    /// Returns the payload for an ack.
     fn ack_payload(&mut self) -> Vec<u8> {
         Vec::new()
     }
 
-    /// Takes the round-trip time of a direct probe, and the payload of its answer.
+    /// Called after a successful direct probe, with its round-trip time and the payload of the ack.
     fn probed(&mut self, node: &Node, round_trip: Duration, payload: &[u8]) {
         let _ = (node, round_trip, payload);
     }
 
-    /// Decides whether these members may be in the pool: all members of another one before a join, or one that announces itself.
+    /// Decides whether these members may be in the pool. It is called with all members of the other pool during a join,
+    /// and with a single member for an alive message.
     ///
     /// # Errors
     /// The reason why they may not.
@@ -77,18 +80,18 @@ pub trait Delegate {
         Ok(())
     }
 
-    /// Learns a change of a member.
+    /// Called when a member has joined, changed, failed or left.
     fn changed(&mut self, change: Change, node: &Arc<Node>, now: Instant) {
         let _ = (change, node, now);
     }
 
-    /// Learns a change of a member, as memberlist keeps it: a delegate that keeps members, too, can share them. It calls
-    /// [`changed`](Self::changed) unless it is overridden.
+    /// Like [`changed`](Self::changed), but with memberlist's own compact record, so that a delegate that stores
+    /// members can share its allocation. By default it calls [`changed`](Self::changed).
     fn changed_shared(&mut self, change: Change, node: &SharedNode, now: Instant) {
         self.changed(change, &Arc::new(node.into()), now);
     }
 
-    /// Learns that another member claims the name of `known`.
+    /// Called when another member claims the name of `known`.
     fn conflict(&mut self, known: &Node, other: &Node, now: Instant) {
         let _ = (known, other, now);
     }

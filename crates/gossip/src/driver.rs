@@ -1,12 +1,12 @@
 //! A member on real sockets: UDP for packets, TCP for streams, tokio for time.
-mod commands; // commands of a program to its member
-mod resolve; // addresses that people write
+mod commands; // the methods of `Pool`
+mod resolve; // parsing and resolving join addresses
 pub(crate) mod servers; // the cached list of Consul's servers, and the samples for their metrics
 mod snapshot_file; // the snapshot file
 mod sockets; // UDP and TCP on one port
 mod staggered; // attempts that overlap when one is slow
-mod streams; // streams, both ways
-mod transport; // other ways to members
+mod streams; // inbound and outbound TCP streams
+mod transport; // custom transports, such as gateways
 
 use std::{
     collections::HashMap,
@@ -39,16 +39,17 @@ use crate::{
     Event, KeySummary, QueryId, Serf, SerfConfig, StreamId, TagsTooLong, Transmit, Trouble, internal::Measurement,
 };
 
-/// Events that wait for the program. Further ones are dropped, with a warning: compare with [`Pool::members`] now and then.
+/// Most events that are queued for the application. Further events are dropped with a warning, so reconcile with
+/// [`Pool::members`] periodically.
 pub const EVENTS_QUEUED_MAX: usize = 4096;
 
-/// Samples that wait for `PoolInternals::take_samples`. Further ones are dropped.
+/// Most samples that are queued for `PoolInternals::take_samples`. Further ones are dropped.
 const SAMPLES_MAX: usize = 256;
 
-/// Packets that are taken before the member sends, so that neither side starves.
+/// Most packets that are received in a row before the member sends again, so that receiving cannot starve sending.
 const PACKETS_AT_ONCE: usize = 64;
 
-/// Interval at which refusals are logged, each once with its number.
+/// Interval at which refusals are logged, one line for each cause with its count.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Largest UDP packet.
@@ -61,11 +62,13 @@ pub struct PoolOptions {
     pub bind: SocketAddr,
     /// Address at which other members reach this one. `None` means the address in `bind`, which then must not be unspecified.
     pub advertise: Option<IpAddr>,
-    /// Keeps the members that are there, to rejoin them at the next start; `None`: nothing is kept.
+    /// File that records the live members, so that this member can rejoin them after a restart. With `None`, nothing is
+    /// recorded.
     pub snapshot: Option<PathBuf>,
-    /// Rejoins after a leave, too.
+    /// Rejoin the members in the snapshot file even if this member left the pool before its restart.
     pub rejoin_after_leave: bool,
-    /// Name of the pool in logs, as `lan`.
+    /// Name of the pool in logs, such as `lan`. Unlike memberlist's `Label`, it is not sent and does not keep pools
+    /// apart.
     pub label: &'static str,
 }
 
@@ -90,8 +93,8 @@ pub enum PoolError {
     Tags(#[from] TagsTooLong),
 }
 
-/// A running member of a pool. Clones are the same member. It ends, without a leave, when [`shut_down`](Self::shut_down) is called or
-/// all clones are gone.
+/// A running member of a pool. Clones refer to the same member. It stops, without announcing a leave, when
+/// [`shut_down`](Self::shut_down) is called or the last clone is dropped.
 #[derive(Clone)]
 pub struct Pool(Arc<ShutdownGuard>);
 
@@ -121,7 +124,7 @@ struct PoolShared {
     counters: Counters,
     samples: Mutex<Vec<(Measurement, Duration)>>,
     streams: Streams,
-    /// Another way to some members.
+    /// Custom transport for members that the sockets cannot reach.
     transport: Option<Arc<dyn Transport>>,
     stop: watch::Sender<bool>,
 }
@@ -148,14 +151,15 @@ impl PoolShared {
         }
     }
 
-    /// Other way to the member with this name; `None`: it is reached directly.
+    /// Returns the custom transport if it handles the member with this name, and `None` if the member is reached
+    /// through the sockets.
     fn transport_to<'a>(&'a self, name: Option<&'a Arc<str>>) -> Option<(&'a Arc<dyn Transport>, &'a Arc<str>)> {
         let (transport, name) = (self.transport.as_ref()?, name?);
         transport.leads_to(name).then_some((transport, name))
     }
 }
 
-/// Commands that wait for an event.
+/// The channels on which pending joins, key operations, queries and leaves get their results.
 #[derive(Default)]
 struct PendingCommands {
     joins: HashMap<StreamId, oneshot::Sender<Result<(), String>>>,
@@ -188,7 +192,7 @@ impl Pool {
         Self::start_with(config, options, None).await
     }
 
-    /// As [`start`](Self::start), with another way to some members.
+    /// As [`start`](Self::start), with a custom [`Transport`] for members that the sockets cannot reach.
     ///
     /// # Errors
     /// See [`PoolError`].
@@ -276,7 +280,7 @@ impl Driver {
         }
     }
 
-    /// Takes the packet that came, and those behind it.
+    /// Handles the received packet, and any further packets that are waiting in the socket.
     fn receive(&self, received: io::Result<(usize, SocketAddr)>, packet: &mut [u8]) {
         let mut received = received;
         for _ in 0..PACKETS_AT_ONCE {
@@ -286,14 +290,14 @@ impl Driver {
                     self.shared.serf.lock().receive_packet(listen::canonical(from), &packet[..length], Instant::now());
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                // An earlier packet met a closed port.
+                // Some systems report here that an earlier packet was sent to a closed port.
                 Err(error) => return tracing::trace!(%error, "no packet"),
             }
             received = self.shared.sockets.try_receive(packet);
         }
     }
 
-    /// Sends what is due and delivers events. Returns the time of the next timer.
+    /// Sends all queued packets and streams, and delivers events. Returns the time of the next timer.
     async fn flush(&mut self) -> Option<Instant> {
         let (mut transmits, mut events) = (Vec::new(), Vec::new());
         let (next, times) = {
@@ -344,7 +348,7 @@ impl Driver {
         }
     }
 
-    /// Logs refusals, each once with its number.
+    /// Logs the refusals since the last report, one line for each cause with its count.
     fn report(&self) {
         let troubles = self.shared.serf.lock().report_troubles();
         for (Trouble { from, member, refusal, .. }, count) in troubles {

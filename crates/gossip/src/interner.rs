@@ -1,4 +1,4 @@
-//! Facts about members that several pools of one process share.
+//! Deduplication of member records across the memberlists of one process.
 use std::{
     collections::HashSet,
     fmt,
@@ -7,8 +7,8 @@ use std::{
 
 use crate::shared_node::SharedNode;
 
-/// Keeps each announced node once for all memberlists that have it in their [`Config`](crate::Config). It makes simulations with many
-/// thousands of members fit in memory.
+/// Stores each distinct member record once for all memberlists that have it in their [`Config`](crate::Config). It
+/// makes simulations with many thousands of members fit in memory.
 #[derive(Clone, Default)]
 pub struct Interner(Arc<Mutex<HashSet<SharedNode>>>);
 
@@ -19,7 +19,7 @@ impl Interner {
         if let Some(known) = nodes.get(&node) {
             return known.clone();
         }
-        // Nodes that no memberlist has any more go when the set would grow.
+        // Before the set grows, drop the records that no memberlist uses any more.
         if nodes.len() == nodes.capacity() {
             nodes.retain(|node| !node.is_last());
         }

@@ -1,4 +1,4 @@
-//! Keys of a pool, and the encryption of its packets and streams: AES in Galois/counter mode.
+//! Keys of a pool, and the encryption of its packets and streams: AES-GCM.
 use std::{fmt, sync::Arc};
 
 use aws_lc_rs::{
@@ -172,8 +172,8 @@ impl Keyring {
         Ok(())
     }
 
-    /// Appends `message`, encrypted with the primary key and bound to `associated`, to `out`. Returns `false` if there is no key or
-    /// no randomness; `out` is as before then.
+    /// Appends `message`, encrypted with the primary key with `associated` as additional authenticated data, to `out`.
+    /// Returns false, and leaves `out` unchanged, if there is no key or no random nonce.
     pub(crate) fn seal(&self, version: SealVersion, associated: &[u8], message: &[u8], out: &mut Vec<u8>) -> bool {
         let Some(key) = self.keys.first() else { return false };
         let mut nonce = [0; NONCE_LEN];

@@ -1,4 +1,5 @@
-//! Gossip membership as HashiCorp's memberlist 0.5 and serf 0.10 speak it, so that Go members and these are one pool.
+//! Gossip membership that is wire-compatible with HashiCorp's memberlist 0.5 and Serf 0.10, so that Go members and Rust
+//! members can share a pool.
 //!
 //! Start at [`Pool`] for a member on real sockets, at [`Serf`] for one without I/O, at [`Memberlist`] for membership alone. [`consul`] has
 //! the tags and rules of Consul's pools.
@@ -13,7 +14,7 @@ mod delegate; // interface to the layer above memberlist
 mod driver; // sockets and clocks
 #[doc(hidden)]
 pub mod internal; // for the other crates of this workspace
-mod interner; // facts that several pools share
+mod interner; // node records that several members in one process share
 mod keyring; // keys and encryption
 mod lzw; // compression
 mod memberlist; // membership and failure detection
@@ -21,16 +22,16 @@ mod message; // memberlist's messages
 mod moment; // compact times
 mod node; // members, as memberlist knows them
 mod packet; // packets
-mod ping; // questions of programs that are no members
-mod release; // memory of queues after a burst
+mod ping; // pinging a member from outside its pool
+mod release; // shrinking queues after a burst
 mod serf; // tags, events, queries, leaves
 mod shared_node; // members in a compact form
 mod stream; // messages on streams
-mod suspicion; // times of a suspicion
+mod suspicion; // suspicion timeouts and local health (Lifeguard)
 mod table; // members by name
 mod timers; // timers of a state machine
 mod trouble; // refusals and failed probes
-mod why; // reasons for people
+mod why; // explanations of why a member is unhealthy
 
 pub use config::Config;
 pub use coordinate::Coordinate;

@@ -12,7 +12,7 @@ const LITERAL_BITS: u8 = 8;
 const STEP_BYTES: usize = 8 * 1024;
 
 thread_local! {
-    // Their tables take more time to create than a packet takes to compress.
+    // Reused, because creating their tables takes longer than compressing a packet.
     static ENCODER: RefCell<Encoder> = RefCell::new(Encoder::new());
     static DECODER: RefCell<Decoder> = RefCell::new(Decoder::new(BitOrder::Lsb, LITERAL_BITS));
 }

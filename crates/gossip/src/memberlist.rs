@@ -1,13 +1,18 @@
-//! Membership and failure detection of a pool, as hashicorp/memberlist does it: a state machine without socket or clock.
-mod exchange; // streams: joins, comparison of states, probes over TCP
-mod facts; // what this member knows
-mod merge; // checks of other members' states and versions
+//! Membership and failure detection as in hashicorp/memberlist, as a state machine without sockets or a clock.
+//!
+//! The protocol is SWIM (Das, Gupta and Motivala, 2002) with the Lifeguard extensions (Dadgar, Phillips and Currey,
+//! 2018). Each member probes the others in turn, suspects a member that does not respond, and declares it dead unless
+//! it refutes the suspicion in time. These changes spread by gossip, and periodic push/pull exchanges of the whole
+//! state repair what gossip has missed.
+mod exchange; // streams: joins, push/pull exchanges and TCP probes
+mod facts; // read access to the member list
+mod merge; // merging the state from a push/pull exchange
 mod probe; // probes, direct and indirect
 mod receive; // packets
 mod rumours; // messages about members: alive, suspect, dead
 mod send; // packets and gossip
 #[cfg(test)]
-mod tests; // messages that no member sends
+mod tests; // malformed and unusual messages
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -78,9 +83,9 @@ pub struct Identity {
     pub name: Arc<str>,
     /// Address that others reach it at.
     pub address: SocketAddr,
-    /// Version of memberlist that it speaks: 1 to 5. Consul's members speak 2.
+    /// Version of memberlist's protocol that it speaks: 1 to 5. Consul's members speak 2.
     pub protocol: u8,
-    /// Versions above memberlist: lowest, highest, spoken.
+    /// Protocol versions of the delegate: the lowest and the highest that it understands, and the one that it speaks.
     pub delegate_versions: [u8; 3],
 }
 
@@ -89,11 +94,11 @@ enum Timer {
     Probe,
     Gossip,
     PushPull,
-    /// The direct probe with this number has no answer yet.
+    /// The direct probe with this sequence number has timed out, so indirect probes begin.
     ProbeLate(u32),
-    /// The probe with this number is over.
+    /// The probe with this sequence number has timed out for good.
     ProbeOver(u32),
-    /// A probe that was made for another member is over.
+    /// An indirect probe on behalf of another member has timed out.
     RelayOver(u32),
     /// A suspected member did not refute in time.
     Suspicion(Arc<str>),
@@ -101,11 +106,12 @@ enum Timer {
 
 /// A member of a pool.
 ///
-/// Call [`handle_timeout`](Self::handle_timeout) when [`next_timeout`](Self::next_timeout) says so, give it what arrives, and send what
-/// [`poll_transmit`](Self::poll_transmit) returns after each call.
+/// Pass it the packets and streams that arrive, and call [`handle_timeout`](Self::handle_timeout) at the time that
+/// [`next_timeout`](Self::next_timeout) returns. After each call, send everything that
+/// [`poll_transmit`](Self::poll_transmit) returns.
 #[derive(Debug)]
 pub struct Memberlist<D> {
-    /// The user, which stands above this memberlist.
+    /// The layer above this memberlist, such as Serf.
     pub delegate: D,
     config: Config,
     identity: Identity,
@@ -117,7 +123,7 @@ pub struct Memberlist<D> {
     timers: Timers<Timer>,
     awareness: Awareness,
     troubles: Troubles,
-    /// Suspicions of the members that are suspected.
+    /// The suspicion of each suspected member, by name.
     suspicions: BTreeMap<Arc<str>, Suspicion>,
     /// Last failed probe of members that are alive or suspected.
     failed_probes: BTreeMap<Arc<str>, FailedProbe>,
@@ -126,10 +132,11 @@ pub struct Memberlist<D> {
     sequence: u32,
     next_probe: usize,
     next_push_pull: Option<TimerId>,
-    /// Time of the last round of gossip, while there is nothing to send. No timer is set for the next round then.
+    /// Time of the last round of gossip, while the gossip timer is stopped because there is nothing to send. An idle
+    /// member thus does not wake up for gossip.
     gossip_rests_since: Option<Instant>,
     probe: Option<ActiveProbe>,
-    /// A probe was due while another was not over.
+    /// The probe timer fired while the previous probe was still running.
     probe_is_due: bool,
     relays: HashMap<u32, Relay>,
     streams: HashMap<StreamId, StreamPurpose>,
@@ -142,10 +149,10 @@ pub struct Memberlist<D> {
     pub(crate) has_gossiped: bool,
 }
 
-/// Messages about members that changed something, since the start.
+/// Counts of the alive, suspect and dead messages that have changed the member list since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Announcements.
+    /// Alive messages.
     pub alive: u64,
     /// Suspicions.
     pub suspect: u64,
@@ -158,7 +165,7 @@ impl<D: Delegate> Memberlist<D> {
     pub fn new(identity: Identity, config: Config, delegate: D, seed: u64, now: Instant) -> Self {
         let mut random = Rng::with_seed(seed);
         let mut timers = Timers::default();
-        // A random start keeps members apart that start together.
+        // Stagger the timers randomly, so that members that start together do not send at the same moments.
         let mut begin =
             |every: Duration, timer| (!every.is_zero()).then(|| timers.set(now + every.mul_f64(random.f64()), timer));
         begin(config.probe_interval, Timer::Probe);
@@ -197,7 +204,8 @@ impl<D: Delegate> Memberlist<D> {
         list
     }
 
-    /// Announces this member with its present metadata. `ticket` is returned by [`finished`](Self::finished) once others were told.
+    /// Gossips an alive message with this member's current metadata. [`finished`](Self::finished) returns `ticket` once
+    /// the message has been gossiped.
     pub fn announce(&mut self, ticket: Option<Ticket>, now: Instant) {
         self.incarnation = self.incarnation.saturating_add(1);
         let Identity { name, address, protocol, delegate_versions: [delegate_min, delegate_max, delegate_current] } =
@@ -214,7 +222,8 @@ impl<D: Delegate> Memberlist<D> {
         self.set_alive(node, self.incarnation, ticket, now);
     }
 
-    /// Says that this member leaves. `ticket` is returned by [`finished`](Self::finished) once others were told.
+    /// Gossips that this member leaves. [`finished`](Self::finished) returns `ticket` once the message has been
+    /// gossiped.
     pub fn leave(&mut self, ticket: Ticket, now: Instant) {
         if std::mem::replace(&mut self.has_left, true) {
             return;
@@ -223,7 +232,7 @@ impl<D: Delegate> Memberlist<D> {
         self.dead(&name, &name, self.incarnation, Some(ticket), now);
     }
 
-    /// Time of the next call of [`handle_timeout`](Self::handle_timeout). It may have passed.
+    /// Returns the time at which to call [`handle_timeout`](Self::handle_timeout) next. It may be in the past.
     pub fn next_timeout(&self) -> Option<Instant> {
         self.gossip_rests_since.filter(|_| self.has_gossip()).or_else(|| self.timers.next())
     }
@@ -244,7 +253,7 @@ impl<D: Delegate> Memberlist<D> {
         self.gossip_rests_since = None;
     }
 
-    /// Does what is due at `now`.
+    /// Runs the timers that have expired by `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
         while let Some(timer) = self.timers.fire(now) {
             match timer {
@@ -303,7 +312,7 @@ impl<D: Delegate> Memberlist<D> {
         *self.identity.name == *name
     }
 
-    /// Keys for what is sent; `None`: it is sent in clear.
+    /// Returns the keys for outgoing messages, or `None` if they are not encrypted.
     fn sealing(&self) -> Option<(&Keyring, SealVersion)> {
         let seals = self.config.verify_outgoing && !self.config.keyring.is_empty();
         seals.then_some((&self.config.keyring, self.seal_version()))
@@ -313,7 +322,8 @@ impl<D: Delegate> Memberlist<D> {
         if self.identity.protocol == 1 { SealVersion::Padded } else { SealVersion::Plain }
     }
 
-    /// Time between two exchanges of states. It grows with the pool, so that their traffic grows less.
+    /// Time between two push/pull exchanges. Each exchange carries all members, so the interval grows with the
+    /// logarithm of the pool's size, as in memberlist's `pushPullScale`.
     fn push_pull_interval(&self) -> Duration {
         const SMALL_POOL: f64 = 32.0;
         let doublings = (self.table.len() as f64 / SMALL_POOL).log2().ceil().max(0.0);
@@ -328,7 +338,7 @@ impl<D: Delegate> Memberlist<D> {
     /// Queues a message about a member, in place of an older one.
     fn broadcast(&mut self, about: &str, message: Vec<u8>, ticket: Option<Ticket>) {
         self.broadcasts.push(Some(about.into()), Bytes::from(message), ticket);
-        // There may be messages about members that are forgotten.
+        // The queue may also hold messages about members that were removed, so the size of the table does not limit it.
         self.broadcasts.prune(self.config.members_max);
     }
 }

@@ -58,7 +58,7 @@ impl Kind {
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Ping<'a> {
     pub(crate) seq_no: u32,
-    /// Name of the member that is meant; others do not answer.
+    /// Name of the target. A member with another name does not respond.
     pub(crate) node: Cow<'a, str>,
     #[wire(omit_empty)]
     pub(crate) source_addr: Cow<'a, [u8]>,
@@ -75,7 +75,7 @@ pub(crate) struct IndirectPing<'a> {
     pub(crate) target: Cow<'a, [u8]>,
     pub(crate) port: u16,
     pub(crate) node: Cow<'a, str>,
-    /// Wants a [`Nack`] if the target does not answer in time.
+    /// The sender wants a [`Nack`] if the target does not answer in time.
     pub(crate) nack: bool,
     #[wire(omit_empty)]
     pub(crate) source_addr: Cow<'a, [u8]>,
@@ -105,7 +105,7 @@ pub(crate) struct ErrorText<'a> {
     pub(crate) error: Cow<'a, str>,
 }
 
-/// A member did not answer to `from`.
+/// The member `from` suspects that the member `node` has failed.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Suspect<'a> {
     pub(crate) incarnation: u32,
@@ -121,7 +121,7 @@ pub(crate) struct Dead<'a> {
     pub(crate) from: Cow<'a, str>,
 }
 
-/// A member is there, at this address and with this metadata.
+/// A member is alive, at this address and with this metadata.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Alive<'a> {
     pub(crate) incarnation: u32,
@@ -135,16 +135,16 @@ pub(crate) struct Alive<'a> {
     pub(crate) vsn: Cow<'a, [u8]>,
 }
 
-/// Header of an exchange of states; `nodes` [`PushNode`]s and `user_state_len` bytes follow.
+/// Header of a push/pull message; `nodes` [`PushNode`]s and `user_state_len` bytes follow.
 #[derive(Wire, Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct PushPullHeader {
     pub(crate) nodes: i64,
     pub(crate) user_state_len: i64,
-    /// The sender joins. Otherwise it only compares.
+    /// True if the exchange is part of a join, and false if it is a periodic one.
     pub(crate) join: bool,
 }
 
-/// State of one member in an exchange of states.
+/// State of one member in a push/pull message.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct PushNode<'a> {
     pub(crate) name: Cow<'a, str>,
@@ -187,7 +187,7 @@ pub(crate) fn append(bytes: &mut Vec<u8>, message: &impl Serialize) {
     debug_assert!(appended.is_ok(), "only lengths above 4 GiB have no encoding");
 }
 
-/// Decodes the structure behind a type byte. Bytes that follow it do not matter, as in Go.
+/// Decodes the value that follows a type byte. Trailing bytes are ignored, as in Go.
 pub(crate) fn decode<'a, T: serde::Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, DecodeError> {
     decoding_leniently(|| Decoder::new(bytes).decode())
 }
@@ -200,7 +200,7 @@ pub(crate) fn address_bytes(address: IpAddr) -> Vec<u8> {
     }
 }
 
-/// Reads an address. An IPv4 address in 16 bytes stays one in 16 bytes, since members compare these bytes.
+/// Reads an address. An IPv4-mapped IPv6 address is not converted to IPv4, because members compare these bytes.
 pub(crate) fn read_address(bytes: &[u8]) -> Option<IpAddr> {
     match bytes.len() {
         4 => <[u8; 4]>::try_from(bytes).ok().map(IpAddr::from),
@@ -209,7 +209,7 @@ pub(crate) fn read_address(bytes: &[u8]) -> Option<IpAddr> {
     }
 }
 
-/// Source of a request, if it names one.
+/// Returns the reply address in a request, if it has one.
 pub(crate) fn source(address: &[u8], port: u16) -> Option<SocketAddr> {
     read_address(address).filter(|_| port > 0).map(|address| SocketAddr::new(address.to_canonical(), port))
 }

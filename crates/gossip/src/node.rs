@@ -20,7 +20,8 @@ pub(crate) fn check_names<const N: usize>(names: [&str; N]) -> Result<(), Refusa
     if names.iter().all(|name| name.len() <= NAME_BYTES_MAX) { Ok(()) } else { Err(Refusal::LongName) }
 }
 
-/// Protocol versions of several members, each for memberlist and for what stands above it.
+/// The ranges of protocol versions across a set of members. Each array has memberlist's range first, and then the
+/// delegate's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Agreement {
     /// Lowest and highest version that all members understand.
@@ -30,14 +31,15 @@ pub(crate) struct Agreement {
 }
 
 impl Default for Agreement {
-    /// Agreement of no members.
+    /// Returns the ranges of an empty set, to which any member can be added.
     fn default() -> Self {
         Self { understood: [(u8::MIN, u8::MAX); 2], spoken: [(u8::MAX, u8::MIN); 2] }
     }
 }
 
 impl Agreement {
-    /// Adds a member. `None`: it does not understand all others, or not all others understand it.
+    /// Returns the ranges with one more member, or `None` if that member and the others do not all understand each
+    /// other.
     pub(crate) fn with(self, member: Versions) -> Option<Self> {
         let Versions { min, max, current, delegate_min, delegate_max, delegate_current } = member;
         let mut both = self;
@@ -80,9 +82,9 @@ impl Node {
 /// State of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// It answers.
+    /// It responds to probes.
     Alive = 0,
-    /// It did not answer, and may still refute that.
+    /// It has missed a probe, and may still refute the suspicion.
     Suspect = 1,
     /// It failed.
     Dead = 2,

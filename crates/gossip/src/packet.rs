@@ -1,4 +1,4 @@
-//! Packets: messages together, compressed, with a checksum, encrypted.
+//! The layers of a UDP packet, from the inside out: compound messages, compression, a checksum, and encryption.
 use std::borrow::Cow;
 
 use bytes::Bytes;
@@ -20,7 +20,7 @@ pub(crate) const COMPOUND_ENTRY_BYTES: usize = 2;
 /// Most messages in a compound one.
 pub(crate) const COMPOUND_MESSAGES_MAX: usize = 255;
 
-/// Joins messages to one. At most [`COMPOUND_MESSAGES_MAX`] are taken, each shorter than 64 KiB.
+/// Combines messages into one compound message. At most [`COMPOUND_MESSAGES_MAX`] are taken, each shorter than 64 KiB.
 pub(crate) fn compound(messages: &[Bytes]) -> Vec<u8> {
     let messages = &messages[..messages.len().min(COMPOUND_MESSAGES_MAX)];
     let mut joined = vec![Kind::Compound as u8, messages.len() as u8];
@@ -33,7 +33,7 @@ pub(crate) fn compound(messages: &[Bytes]) -> Vec<u8> {
     joined
 }
 
-/// Splits what follows the type byte of a compound message. `true`: the last messages are cut off.
+/// Splits the body of a compound message into its complete parts. The flag is true if the message was truncated.
 pub(crate) fn split_compound(bytes: &[u8]) -> Result<(Vec<&[u8]>, bool), Refusal> {
     let (&count, rest) = bytes.split_first().ok_or(Refusal::Truncated)?;
     let (lengths, mut rest) = rest.split_at_checked(usize::from(count) * 2).ok_or(Refusal::Truncated)?;
@@ -52,7 +52,7 @@ pub(crate) fn compress(message: &[u8]) -> Vec<u8> {
     encode(Kind::Compressed, &Compressed { algo: 0, buf: lzw::compress(message).into() })
 }
 
-/// Expands what follows the type byte of a compressed message.
+/// Decompresses the body of a compressed message.
 pub(crate) fn expand(bytes: &[u8], bytes_max: usize) -> Result<Vec<u8>, Refusal> {
     let Compressed { algo: 0, buf } = decode(bytes).map_err(|_| Refusal::Malformed)? else {
         return Err(Refusal::Malformed);

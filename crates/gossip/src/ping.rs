@@ -1,4 +1,5 @@
-//! Questions of a program that is no member: a ping, and a request for the list of members. Neither changes anything in the pool.
+//! Requests that a diagnostic tool sends from outside the pool: a ping, and a request for the member list. Neither
+//! changes anything in the pool.
 //!
 //! Source: memberlist 0.5.0.
 use std::time::Instant;
@@ -14,13 +15,13 @@ use crate::{
     stream,
 };
 
-/// Most members that are read from an answer. Those behind them are left out.
+/// Most members that are read from an answer. The rest is ignored.
 pub const PROBED_MEMBERS_MAX: usize = 1024;
 
-/// Number of the ping, which its answer repeats.
+/// Sequence number of the ping, which its ack repeats.
 const NUMBER: u32 = 1;
 
-/// Asks a member without being one.
+/// Builds requests to a member and reads its responses, without joining the pool.
 #[derive(Clone, Debug, Default)]
 pub struct Probe {
     source: String,
@@ -43,7 +44,7 @@ pub enum Reply {
     InClear,
     /// The member refuses with this text.
     Error(String),
-    /// It is no answer to this probe.
+    /// The bytes are not a response to this probe.
     Foreign,
 }
 
@@ -59,14 +60,15 @@ impl Probe {
         packet::pack(self.ping(), false, self.sealing()).unwrap_or_default()
     }
 
-    /// Ping to send over TCP; empty as [`packet`](Self::packet).
+    /// Ping to send over TCP. Like [`packet`](Self::packet), it is empty if encryption fails.
     pub fn stream(&self) -> Vec<u8> {
         stream::pack(self.ping(), self.sealing()).unwrap_or_default()
     }
 
-    /// Request for the list of members, to send over TCP; empty as [`packet`](Self::packet).
+    /// Request for the list of members, to send over TCP. Like [`packet`](Self::packet), it is empty if encryption
+    /// fails.
     pub fn members_request(&self) -> Vec<u8> {
-        // An exchange of states in which this side has none.
+        // A push/pull message with an empty state: the member responds with its own, and has nothing to merge.
         stream::pack(encode(Kind::PushPull, &PushPullHeader::default()), self.sealing()).unwrap_or_default()
     }
 
@@ -111,7 +113,7 @@ impl Probe {
     }
 }
 
-/// Reads the text by which a member refuses a stream.
+/// Interprets the error text with which a member has refused a stream.
 fn refused(error: &str) -> Reply {
     match error {
         "Encryption is configured but remote state is not encrypted" => Reply::Encrypted,
@@ -121,7 +123,8 @@ fn refused(error: &str) -> Reply {
     }
 }
 
-/// Numbers of the probes that a packet answers. Members send gossip in the same packet, and compress it as a whole.
+/// Returns the sequence numbers of the acks in a packet. Members piggyback gossip on an ack and compress the whole
+/// packet, so the ack may be nested.
 fn acks_in(message: &[u8]) -> Option<Vec<u32>> {
     let expanded;
     let message = match message.split_first()? {
@@ -139,7 +142,7 @@ fn acks_in(message: &[u8]) -> Option<Vec<u32>> {
     Some(acks.filter_map(|body| decode::<Ack<'_>>(body).ok()).map(|ack| ack.seq_no).collect())
 }
 
-/// Reads the members that follow the type byte of an exchange of states.
+/// Reads the members from the body of a push/pull message.
 fn members(body: &[u8], now: Instant) -> Option<Vec<Member>> {
     let mut decoder = Decoder::new(body);
     let header: PushPullHeader = decoder.decode().ok()?;

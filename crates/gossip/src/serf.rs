@@ -1,9 +1,9 @@
-//! A pool with tags, events, queries and an orderly leave, as hashicorp/serf makes it on memberlist: a state machine without socket or
-//! clock.
+//! hashicorp/serf's layer on memberlist: tags, user events, queries and a graceful leave. It is a state machine without
+//! sockets or a clock.
 mod clock; // Lamport clocks
 mod config; // configuration
 mod events; // user events
-pub(crate) mod facts; // what this member knows
+pub(crate) mod facts; // read access to members and statistics
 mod hooks; // the delegate of memberlist
 mod intents; // joins and leaves that members announce
 mod internal; // queries that serf answers itself
@@ -16,7 +16,7 @@ mod roster; // members in a compact form
 mod snapshot; // members to rejoin after a restart
 mod state; // state behind the delegate
 #[cfg(test)]
-mod tests; // messages that no member sends
+mod tests; // malformed and unusual messages
 
 use std::{
     net::SocketAddr,
@@ -66,9 +66,9 @@ pub enum Event {
         /// Payload.
         payload: Bytes,
     },
-    /// A member asks; answer with [`Serf::respond`].
+    /// A member has sent a query. Respond with [`Serf::respond`].
     Query(Query),
-    /// A member answered a query of this one; without a payload it only acknowledged it.
+    /// A member has responded to one of this member's queries. Without a payload, it is only an acknowledgement.
     Answer {
         /// The query.
         query: QueryId,
@@ -77,11 +77,11 @@ pub enum Event {
         /// Its answer.
         payload: Option<Bytes>,
     },
-    /// A query of this member is over.
+    /// One of this member's queries has reached its timeout, and gets no more responses.
     QueryOver(QueryId),
-    /// The members have answered a change or list of keys, or their time is over.
+    /// A key operation has ended, because all members have responded or it has timed out.
     Keys(QueryId, KeySummary),
-    /// This member has left, and others know it.
+    /// This member's leave is complete.
     Left,
 }
 
@@ -91,18 +91,18 @@ enum SerfTimer {
     Reconnect,
     CheckQueues,
     QueryOver(QueryId),
-    /// A member that leaves is forgotten.
+    /// Remove this leaving member from the list, as a forced leave with `prune` has asked.
     Prune(Arc<str>),
-    /// The next step of this member's leave is due, whatever was gossiped.
+    /// Go on to the next step of this member's leave, even if the current step's message has not been gossiped yet.
     LeaveStep,
 }
 
-/// Interval at which queues are checked for their bounds.
+/// Interval at which the broadcast queues are trimmed to their limits.
 const QUEUES_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A member of a pool with tags, events and queries.
 ///
-/// Drive it as a [`Memberlist`], and take what [`poll_event`](Self::poll_event) returns after each call.
+/// Drive it like a [`Memberlist`]. After each call, also drain [`poll_event`](Self::poll_event).
 #[derive(Debug)]
 pub struct Serf {
     list: Memberlist<SerfState>,
@@ -137,27 +137,27 @@ impl Serf {
         Ok(Self { list, timers, leaving: Leaving::No })
     }
 
-    /// Takes a packet.
+    /// Handles a packet from `from`.
     pub fn receive_packet(&mut self, from: SocketAddr, packet: &[u8], now: Instant) {
         self.list.receive_packet(from, packet, now);
         self.settle(now);
     }
 
-    /// Takes the message of a stream that `from` opened.
+    /// Handles the request on an inbound stream from `from`.
     pub fn receive_stream(&mut self, from: SocketAddr, message: Vec<u8>, now: Instant) -> StreamReply {
         let reply = self.list.receive_stream(from, message, now);
         self.settle(now);
         reply
     }
 
-    /// Takes members of the pool as known, see [`Memberlist::meet`].
+    /// Adds members as alive without gossiping about them; see [`Memberlist::meet`].
     pub fn meet(&mut self, members: &[SharedNode], now: Instant) {
         self.list.meet(members, now);
         self.settle(now);
     }
 
-    /// Joins the pool of the member at `to`. The result comes from [`stream_ended`](Self::stream_ended). `ignore_old`: user events
-    /// from before the join do not matter.
+    /// Joins the pool of the member at `to`. The result comes from [`stream_ended`](Self::stream_ended). With
+    /// `ignore_old`, user events from before the join are not delivered.
     pub fn join(&mut self, to: SocketAddr, name: Option<Arc<str>>, ignore_old: bool, now: Instant) -> Option<StreamId> {
         if self.leaving != Leaving::No {
             return None;
@@ -166,7 +166,7 @@ impl Serf {
         self.list.join(to, name, now)
     }
 
-    /// Takes the message that came on a stream of this member, or the error that ended it.
+    /// Handles the response on an outbound stream, or the error that ended the stream.
     ///
     /// # Errors
     /// The reason why a join failed.
@@ -180,12 +180,12 @@ impl Serf {
         ended
     }
 
-    /// Time of the next call of [`handle_timeout`](Self::handle_timeout).
+    /// Returns the time at which to call [`handle_timeout`](Self::handle_timeout) next.
     pub fn next_timeout(&self) -> Option<Instant> {
         [self.list.next_timeout(), self.timers.next()].into_iter().flatten().min()
     }
 
-    /// Does what is due at `now`.
+    /// Runs the timers that have expired by `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.list.handle_timeout(now);
         while let Some(timer) = self.timers.fire(now) {
@@ -225,7 +225,8 @@ impl Serf {
         next
     }
 
-    /// Tries to reach a failed member again. Each is tried about once an interval by the whole pool.
+    /// Tries to rejoin a random failed member, which heals partitions. Across the pool, each failed member is tried
+    /// about once in each interval.
     fn reconnect(&mut self, now: Instant) {
         if self.leaving != Leaving::No {
             return;
@@ -235,7 +236,8 @@ impl Serf {
         }
     }
 
-    /// Does what the delegate asked for during a call.
+    /// Carries out the actions that the delegate has queued. The delegate is owned by the memberlist, so it cannot call
+    /// the memberlist itself.
     fn settle(&mut self, now: Instant) {
         let leaves = self.leaving != Leaving::No;
         if std::mem::take(&mut self.list.delegate.refutes_leave) && !leaves {
@@ -281,7 +283,7 @@ impl Serf {
         self.list.troubles(now)
     }
 
-    /// Refusals since the last call, each with its number, for a log.
+    /// Returns the refusals since the last call, each with its count, for logging.
     pub fn report_troubles(&mut self) -> Vec<(Trouble, u64)> {
         self.list.report_troubles()
     }

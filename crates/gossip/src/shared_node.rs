@@ -13,7 +13,7 @@ use crate::{
     node::{Node, Versions},
 };
 
-/// Bytes before the address: versions, port, and the lengths of address and name.
+/// Size of the fixed header, which holds the versions, port, and the lengths of address and name.
 const HEAD_BYTES: usize = 6 + 2 + 1 + 4;
 
 /// A [`Node`] in one allocation, which its clones share. A pool keeps its members in this form.
@@ -98,12 +98,12 @@ impl SharedNode {
         self.parts().versions
     }
 
-    /// Returns whether both are clones of one.
+    /// Returns true if both share the same allocation.
     pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Returns whether no clone is left.
+    /// Returns true if no other clone exists.
     pub(crate) fn is_last(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }

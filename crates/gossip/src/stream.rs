@@ -1,4 +1,5 @@
-//! Messages on streams: found in the bytes that arrive, decrypted and expanded.
+//! Framing, encryption and compression of the messages on TCP streams. An unencrypted message has no length prefix, so
+//! its end is found by scanning its MessagePack values.
 use proconsul_msgpack::{Scan, Scanner};
 
 use crate::{
@@ -24,23 +25,23 @@ pub struct Assembler {
     stage: Stage,
 }
 
-/// Part of the message that arrives.
+/// The part of the message that is being received.
 #[derive(Debug, Default)]
 enum Stage {
-    /// The type byte, or the length behind it.
+    /// The type byte and, in an encrypted message, the length that follows it.
     #[default]
     Head,
-    /// Values, the first of which begins at `from`.
+    /// MessagePack values, the first of which begins at offset `from`.
     Values { kind: Kind, scanner: Scanner, from: usize, values: u64, header_read: bool, raw: u64 },
-    /// Bytes up to this length of the whole.
+    /// Opaque bytes, until the whole message has this length.
     Raw(usize),
 }
 
 impl Assembler {
-    /// Takes the next bytes of the stream. Returns `true` when the message is whole; further bytes do not matter.
+    /// Adds the next bytes of the stream. Returns true once the message is complete. Any further bytes are ignored.
     ///
     /// # Errors
-    /// The bytes are no message, or too long.
+    /// The bytes are not a valid message, or the message is too long.
     pub fn feed(&mut self, chunk: &[u8]) -> Result<bool, Refusal> {
         if self.bytes.len() + chunk.len() > STREAM_BYTES_MAX + SEALED_HEADER_BYTES {
             return Err(Refusal::TooLong(STREAM_BYTES_MAX));
@@ -112,7 +113,7 @@ fn begin(bytes: &[u8]) -> Result<Option<Stage>, Refusal> {
     }
 }
 
-/// Values and bytes that follow a message's first value.
+/// Returns how many MessagePack values, and how many raw bytes after them, follow a message's first value.
 fn what_follows(kind: Kind, first: &[u8]) -> Result<(u64, u64), Refusal> {
     let count = |number: i64| u64::try_from(number).map_err(|_| Refusal::Malformed);
     match kind {
@@ -139,7 +140,7 @@ pub(crate) fn pack(message: Vec<u8>, key: Option<(&Keyring, SealVersion)>) -> Op
     keyring.seal(version, &header, &message, &mut sealed).then_some(sealed)
 }
 
-/// Decrypts and expands a message, up to its type byte.
+/// Decrypts and decompresses a message. The result begins with the type byte of the inner message.
 pub(crate) fn unpack(mut message: Vec<u8>, keyring: &Keyring, verify_incoming: bool) -> Result<Vec<u8>, Refusal> {
     if message.first() == Some(&(Kind::Encrypted as u8)) {
         if keyring.is_empty() {

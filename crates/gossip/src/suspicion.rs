@@ -1,4 +1,5 @@
-//! Times of a suspicion, and this member's trust in itself.
+//! Two parts of Lifeguard (Dadgar, Phillips and Currey, 2018): suspicion timeouts that shrink with each confirmation,
+//! and the local health multiplier.
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -13,7 +14,7 @@ pub(crate) struct Suspicion {
     begun: Instant,
     shortest: Duration,
     longest: Duration,
-    /// Confirmations after which the time is the shortest.
+    /// Number of confirmations at which the timeout reaches `shortest`.
     wanted: usize,
     /// Members that suspect it, the first one included.
     by: Vec<Arc<str>>,
@@ -33,7 +34,8 @@ impl SuspicionTimes {
         // In thousandths, as memberlist computes it.
         let shortest = probe_interval * multiplier * ((scale * 1000.0) as u32) / 1000;
         let wanted = (multiplier as usize).saturating_sub(2);
-        // Without this member and the suspected one.
+        // Neither this member nor the suspect can confirm. If too few others exist, use the shortest timeout from the
+        // start.
         let others = members.saturating_sub(2);
         Self { shortest, longest: shortest * longest_multiplier, wanted: if others < wanted { 0 } else { wanted } }
     }
@@ -50,12 +52,14 @@ impl Suspicion {
         Self { timer, begun: now, shortest, longest, wanted, by: vec![from] }
     }
 
-    /// Adds a confirmation. Returns the new time of the failure, or `None` if it tells nothing new.
+    /// Adds a confirmation. Returns the new deadline, or `None` if `from` has confirmed before or there are enough
+    /// confirmations.
     pub(crate) fn confirm(&mut self, from: &str) -> Option<Instant> {
         if self.confirmations() >= self.wanted || self.by.iter().any(|by| **by == *from) {
             return None;
         }
         self.by.push(from.into());
+        // The timeout falls logarithmically from `longest` to `shortest`, so the first confirmation counts the most.
         let share = (self.confirmations() as f64 + 1.0).ln() / (self.wanted as f64 + 1.0).ln();
         let seconds = self.longest.as_secs_f64() - share * (self.longest.as_secs_f64() - self.shortest.as_secs_f64());
         let time = Duration::from_millis((seconds * 1000.0).max(0.0) as u64).max(self.shortest);
@@ -67,8 +71,9 @@ impl Suspicion {
     }
 }
 
-/// Health of this member, from 0 (good) up. It is worse when probes fail that others succeed in, or when others suspect this member.
-/// Probes take longer then, so that a slow member accuses others less.
+/// Lifeguard's local health multiplier. The score is 0 for a healthy member. It rises when this member's probes fail or
+/// others suspect it, and falls with each successful probe. Probes are slowed by the score, so that an overloaded
+/// member accuses fewer healthy ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Awareness {
     score: u32,

@@ -62,7 +62,8 @@ impl Table {
         self.place(name).map(|place| &mut self.members[place])
     }
 
-    /// Adds a member at a random place, unless its name is known, so that all members together probe it soon.
+    /// Adds a member unless its name is known. It gets a random position, so that the members of a pool do not all
+    /// probe it at the same time, at the end of their rounds.
     pub(crate) fn insert(&mut self, member: MemberRecord, random: &mut Rng) {
         if !self.push(member) {
             return;
@@ -74,7 +75,7 @@ impl Table {
         }
     }
 
-    /// Adds a member behind all others, unless its name is known. Returns whether it did.
+    /// Adds a member at the end, unless its name is known. Returns whether it did.
     pub(crate) fn push(&mut self, member: MemberRecord) -> bool {
         let (name, place) = (member.node.name_bytes(), self.members.len());
         let hash = self.hasher.hash_one(name);
@@ -91,7 +92,7 @@ impl Table {
         true
     }
 
-    /// Makes room for as many more members.
+    /// Reserves capacity for `more` further members.
     pub(crate) fn reserve(&mut self, more: usize) {
         let Self { members, by_name, hasher, .. } = self;
         members.reserve_exact(more);
@@ -114,7 +115,8 @@ impl Table {
     fn swap(&mut self, one: usize, other: usize) {
         let Self { members, by_name, hasher, .. } = self;
         let [hash, other_hash] = [one, other].map(|place| hasher.hash_one(members[place].node.name_bytes()));
-        // Both are found before either changes: places tell names apart only while they are right.
+        // The index finds an entry by its hash and its position. Give the first entry a placeholder position during the
+        // swap, so that the two entries are never equal, even if their hashes collide.
         if let Some(place) = by_name.find_mut(hash, |place| *place as usize == one) {
             *place = u32::MAX;
         }
@@ -138,7 +140,8 @@ impl Table {
     /// Picks up to `count` distinct members that `fits` accepts.
     pub(crate) fn pick(&self, count: usize, random: &mut Rng, fits: impl Fn(&MemberRecord) -> bool) -> Vec<SharedNode> {
         let mut picked: Vec<SharedNode> = Vec::with_capacity(count);
-        // Exhaustive in small pools, cheap in large ones.
+        // As in memberlist's `kRandomNodes`, a limited number of random draws almost always finds enough members in a
+        // small pool, and avoids a scan of a large one.
         for _ in 0..3 * self.len() {
             if picked.len() >= count {
                 break;

@@ -8,16 +8,16 @@ use std::{
 
 use crate::node::NAME_BYTES_MAX;
 
-/// Distinct troubles that are kept. A new one replaces the oldest.
+/// Most distinct troubles that are recorded. A new one replaces the oldest.
 pub const TROUBLES_MAX: usize = 256;
 
 /// Time after which a trouble is forgotten.
 pub(crate) const TROUBLE_TIME: Duration = Duration::from_secs(600);
 
-/// Most bytes of a text of another member that a refusal repeats.
+/// Most bytes of a peer's error text that are quoted in a refusal.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// Returns the beginning of a text of another member, for a refusal.
+/// Truncates a peer's error text, to quote it in a refusal.
 pub(crate) fn beginning(text: &str) -> &str {
     let end = (0..=TEXT_BYTES_MAX).rev().find(|end| text.is_char_boundary(*end));
     &text[..end.unwrap_or_default()]
@@ -36,13 +36,13 @@ pub enum Refusal {
     /// It is encrypted with an unknown key.
     #[error("encrypts with a key that is not installed here: compare encrypt, or install the key with `keyring`")]
     OtherKey,
-    /// Its checksum does not fit.
+    /// Its checksum does not match.
     #[error("sends packets that arrive damaged")]
     Checksum,
     /// It belongs to a labelled pool.
     #[error("sends with a label: it belongs to another pool")]
     Labelled,
-    /// It is no message of memberlist.
+    /// It is not a memberlist message.
     #[error("sends data that is not gossip: another program may use this port")]
     Malformed,
     /// It ends in the middle of a message.
@@ -51,7 +51,7 @@ pub enum Refusal {
     /// It is longer than allowed, or expands to more.
     #[error("sends more than {0} bytes at once")]
     TooLong(usize),
-    /// It names a member with a name that none can have.
+    /// It contains a member name that is longer than [`NAME_BYTES_MAX`].
     #[error("names a member with more than {NAME_BYTES_MAX} bytes")]
     LongName,
     /// A probe that is meant for a member of another name.
@@ -60,7 +60,7 @@ pub enum Refusal {
     /// Its address is in no allowed network.
     #[error("has an address outside of the allowed networks")]
     Network,
-    /// Its versions do not fit.
+    /// Its protocol versions are incompatible with the pool's.
     #[error("speaks protocol versions that do not fit: {0}")]
     Versions(String),
     /// The rules of the pool keep it out.
@@ -129,7 +129,7 @@ impl Troubles {
         self.recent.iter().filter(move |trouble| now.saturating_duration_since(trouble.last) < TROUBLE_TIME)
     }
 
-    /// Troubles that came since the last report, each with the number of times since then.
+    /// Returns the troubles that have occurred since the last report, each with its count since then.
     pub(crate) fn report(&mut self) -> Vec<(Trouble, u64)> {
         let new = self.recent.iter_mut().filter(|trouble| trouble.count > trouble.reported);
         new.map(|trouble| (trouble.clone(), trouble.count - std::mem::replace(&mut trouble.reported, trouble.count)))
@@ -137,7 +137,7 @@ impl Troubles {
     }
 }
 
-/// Probe of a member that was not answered as it should be.
+/// A probe that got no ack over UDP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedProbe {
     /// Time of the probe.
@@ -157,7 +157,7 @@ pub enum TcpProbe {
     Off,
     /// It did not end in time.
     Silent,
-    /// It was answered: packets are lost, connections are not.
+    /// It was answered, so the member is alive and only UDP is being lost.
     Answered,
     /// It failed.
     Failed(String),

@@ -1,4 +1,4 @@
-//! Reasons why a member is not healthy, as sentences for people.
+//! Human-readable explanations of why a member is unhealthy.
 use std::{
     net::IpAddr,
     time::{Duration, Instant},
@@ -7,7 +7,8 @@ use std::{
 use crate::{FailedProbe, Member, Serf, Status, TcpProbe, Trouble};
 
 impl Serf {
-    /// Tells what was tried with a member and what failed. For this member itself it lists those that were refused and are no members.
+    /// Explains why a member is unhealthy, with one sentence for each failed probe or refusal. For this member's own
+    /// name, it lists the refused senders that are not members.
     pub fn why(&self, name: &str, now: Instant) -> Vec<String> {
         let Some(member) = self.member(name) else { return Vec::new() };
         let is_own = self.is_own(name);
@@ -29,8 +30,8 @@ impl Serf {
     }
 }
 
-/// Returns whether a refusal concerns the member with this name and address. One that names a member concerns no other at the same
-/// address.
+/// Returns whether a refusal concerns the member with this name and address. A refusal that has a member's name is
+/// matched by that name alone. Others are matched by IP address, except on loopback, which many members may share.
 fn is_about(trouble: &Trouble, name: &str, address: IpAddr) -> bool {
     match &trouble.member {
         Some(about) => **about == *name,

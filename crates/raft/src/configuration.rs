@@ -23,10 +23,10 @@ pub struct Configuration {
 /// Change of one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Adds the server, or updates the address of the server with its id, and promotes it if it is to be a voter. It never takes
-    /// a vote away.
+    /// Adds the server, or updates the address of the server with its id, and promotes it if it is to be a voter. It
+    /// never demotes a voter. See [`Raft::change`](crate::Raft::change) for how a new voter catches up first.
     Add(Server),
-    /// Takes the vote from the server with this id.
+    /// Makes the server with this id a non-voter.
     Demote(String),
     /// Removes the server with this id.
     Remove(String),
@@ -51,7 +51,7 @@ impl Configuration {
     /// Decodes the content of a configuration entry.
     ///
     /// # Errors
-    /// The bytes are no configuration.
+    /// The bytes are not a valid configuration.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let server = |WireServer { suffrage, id, address }| Server { id, address, voter: suffrage == 0 };
         Ok(Self { servers: from_slice::<WireConfiguration>(bytes)?.servers.into_iter().map(server).collect() })
@@ -103,7 +103,7 @@ impl Configuration {
     /// Checks that a cluster can run with this configuration.
     ///
     /// # Errors
-    /// An id or address is empty or stands twice, or no server votes.
+    /// An id or address is empty or occurs twice, or there is no voter.
     pub fn check(&self) -> Result<(), String> {
         for (at, Server { id, address, .. }) in self.servers.iter().enumerate() {
             let earlier = &self.servers[..at];

@@ -19,7 +19,8 @@ use crate::{
     wire::{Decoder, encode_reply, extended::Addressed},
 };
 
-/// Longest time in which a peer neither sends the rest of a message nor reads what this server sends.
+/// A connection fails if the peer makes no progress for this long, in sending a message that it has begun or in reading
+/// what this server sends.
 pub const STALL_MAX: Duration = Duration::from_secs(30);
 
 /// Room for one read, in bytes.
@@ -28,8 +29,8 @@ const READ_BYTES: usize = 16 << 10;
 /// Bytes that a buffer keeps after a longer message.
 const BUFFER_BYTES_KEPT: usize = 128 << 10;
 
-/// A connection between two servers. It is useless after an error, or a dropped future of a method that may not be
-/// cancelled.
+/// A connection between two servers. It must be dropped after an error, and after the cancellation of any method that
+/// is not documented as cancel-safe.
 pub(crate) struct Connection {
     stream: Box<dyn Stream>,
     decoder: Decoder,
@@ -54,7 +55,8 @@ impl Connection {
         Self { stream, decoder, has_grown: false, out: Vec::new(), written: None, progressed_at }
     }
 
-    /// Reads the next request; `None`: the peer has closed between two. Go's servers keep idle connections for good.
+    /// Reads the next request, or returns `None` if the peer has closed the connection between two requests. There is
+    /// no idle timeout, because Go servers keep idle connections indefinitely.
     pub(crate) async fn request(&mut self) -> io::Result<Option<Addressed>> {
         if self.decoder.buffer.is_empty() {
             if std::mem::take(&mut self.has_grown) {
@@ -73,7 +75,7 @@ impl Connection {
         }
     }
 
-    /// Waits for the first bytes of a reply. May be cancelled.
+    /// Waits for the first bytes of a reply. This method is cancel-safe.
     pub(crate) async fn response_begins(&mut self) -> io::Result<()> {
         if self.decoder.buffer.is_empty() { self.fill().await } else { Ok(()) }
     }
@@ -120,7 +122,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Time at which the request that is being written has stalled, unless the stream takes more; `None`: there is none.
+    /// Returns the time at which the request that is being written counts as stalled unless the stream accepts more of
+    /// it, or `None` if nothing is being written.
     pub(crate) fn stalls_at(&self) -> Option<Instant> {
         self.written.map(|_| self.progressed_at + STALL_MAX)
     }
@@ -129,8 +132,8 @@ impl Connection {
         self.written.is_some()
     }
 
-    /// Writes and reads at the same time, so that a large request does not delay the responses to earlier ones. May be
-    /// cancelled.
+    /// Writes and reads at the same time, so that a large request does not delay the responses to earlier ones. This
+    /// method is cancel-safe.
     pub(crate) async fn activity(&mut self) -> io::Result<Activity> {
         poll_fn(|context| {
             if self.is_writing() && self.poll_send(context)?.is_ready() {

@@ -1,7 +1,8 @@
-//! openraft, behind hashicorp/raft's log and wire.
+//! The adapter that runs openraft on hashicorp/raft's log model and wire format.
 //!
-//! openraft matches logs, counts votes, commits, and tracks replication. Its clock is off: heartbeats, leases, pre-votes and
-//! transfers are [`node`](crate::node)'s, because they must be compatible with Go's servers.
+//! openraft matches logs, counts votes, commits, and tracks replication. Its timers are disabled. The module
+//! [`node`](crate::node) implements heartbeats, leases, pre-votes and leadership transfer, because they must be
+//! compatible with Go servers.
 mod applier; // committed entries and snapshots for the state machine
 mod bursts; // predicts whether a write is followed by another
 mod compaction; // which entries the log keeps after a snapshot
@@ -27,7 +28,7 @@ pub(crate) type Engine = openraft::Raft<Types, Adapter>;
 /// Most entries in one request.
 pub(crate) const BATCH_ENTRIES_MAX: u64 = 1024;
 
-/// A year in milliseconds: openraft's own lease never ends.
+/// A year in milliseconds. It stands for "never" in openraft's timeouts.
 const NEVER_MS: u64 = 365 * 24 * 3600 * 1000;
 
 /// Storage, state machine and network of a server, as openraft asks for them.
@@ -49,12 +50,13 @@ pub(crate) async fn start(node: &Arc<Node>) -> io::Result<(Engine, impl Future<O
         // A restarted leader must not campaign before the leases that it has granted have run out, nor without a pre-vote.
         enable_leader_restore: Some(false),
         removed_leader_step_down: StepDownPolicy::Never,
-        // A follower that has lost entries gets them again, in place of a panic of its leader.
+        // A follower that has lost entries gets them again, instead of making its leader panic.
         allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::Never,
         // Only the module `compaction` drops entries.
         max_in_snapshot_log_to_keep: u64::MAX,
-        // Each commit is one command for the state machine, and the engine would wait for room.
+        // Each commit takes one slot in this channel. If it filled up behind a slow state machine, the engine would
+        // block.
         state_machine_channel_size: Some(PROPOSALS_MAX as u64 * 2),
         max_payload_entries: BATCH_ENTRIES_MAX,
         backoff: Some(format!("{}ms", node.timing.step.as_millis().max(1))),

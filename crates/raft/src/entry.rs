@@ -6,7 +6,8 @@ use proconsul_msgpack::{Time, Wire};
 
 use crate::Configuration;
 
-/// Place of an entry in the log. Positions are ordered by term, then by index. The default stands before the first entry.
+/// Place of an entry in the log. Positions are ordered by term, then by index. The default is the position before the
+/// first entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     /// Term of the leader that made the entry.
@@ -34,8 +35,8 @@ pub struct Entry {
     /// Content.
     #[wire(nil_when_empty)]
     pub data: Bytes,
-    /// Data of layers around the state machine, such as the number of a chunk. Empty travels as nil: go-raftchunking takes
-    /// anything else for a chunk, and Consul panics.
+    /// Data of layers around the state machine, such as the number of a chunk. Empty extensions are encoded as nil,
+    /// because go-raftchunking treats any other value as a chunk, and Consul would panic.
     #[wire(nil_when_empty)]
     pub extensions: Bytes,
     /// Time of the leader's clock at the proposal.
@@ -58,7 +59,7 @@ impl Entry {
         Self { kind, appended_at: std::time::SystemTime::now().into(), ..Self::default() }
     }
 
-    /// Configuration that the entry holds; `None`: it is of another kind.
+    /// Returns the configuration in the entry, or `None` if the entry is of another kind.
     pub fn configuration(&self) -> Option<Configuration> {
         (self.kind == Self::CONFIGURATION).then(|| Configuration::decode(&self.data).ok()).flatten()
     }

@@ -1,6 +1,7 @@
 //! Errors of requests to a running server.
 
-/// Reason why a request was not carried out. Texts are hashicorp/raft's where it has the case, as Consul's clients match on them.
+/// Reason why a request was not carried out. Where hashicorp/raft has the same error, the text is the same, because
+/// Consul's clients match on them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -10,7 +11,7 @@ pub enum Error {
     /// This server stopped leading after the append. The entry may be committed, or not.
     #[error("leadership lost while committing log")]
     LeadershipLost,
-    /// Too many proposals wait already. Nothing was appended.
+    /// Too many proposals are pending. Nothing was appended.
     #[error("timed out enqueuing operation")]
     Overloaded,
     /// The log cannot be written, as on a full disk. Nothing was appended.

@@ -1,14 +1,15 @@
-//! Consensus on hashicorp/raft's wire: a replicated log with snapshots, kept on disk. Its servers form clusters with each other and
-//! with Go's.
+//! A Raft implementation that is wire-compatible with hashicorp/raft: a replicated log with snapshots, stored on disk.
+//! Its servers form clusters with each other and with Go servers.
 //!
-//! Start at [`Raft`]. The caller brings the [`StateMachine`], a [`Connect`] that dials, and the connections that it accepts. Not here:
-//! the meaning of entries, ports and TLS, and the choice of servers.
+//! Start at [`Raft`]. The application supplies the [`StateMachine`], a [`Connect`] that dials other servers, and the
+//! connections that it accepts. It also defines what entries mean, owns the ports and TLS, and decides which servers
+//! are in the cluster.
 #![cfg_attr(feature = "engine", doc = include_str!("../README.md"))]
 mod configuration; // servers of a cluster
 #[cfg(feature = "engine")]
 mod connection; // requests and replies on a stream
 #[cfg(feature = "engine")]
-mod engine; // openraft behind this log and wire
+mod engine; // the adapter between openraft and this crate's log and wire format
 mod entry; // entries of the log
 mod error; // errors of requests
 #[doc(hidden)]
@@ -29,7 +30,7 @@ mod raft; // handle of a running server
 #[cfg(feature = "engine")]
 mod runtime; // threads that run a server, its syncs and its entries
 #[cfg(feature = "engine")]
-mod state; // a server's knowledge and decisions
+mod state; // a server's shared state, and the decisions based on it
 mod status; // role, leader and positions
 pub mod storage; // log, vote and snapshots on disk
 #[cfg(feature = "engine")]
@@ -37,7 +38,7 @@ mod tail; // the log in memory
 #[cfg(feature = "engine")]
 mod tenure; // a leader's state in one term
 #[cfg(feature = "engine")]
-mod timing; // times of elections and leases
+mod timing; // election and lease durations
 mod transport; // connections between servers
 pub mod wire; // hashicorp/raft's messages
 

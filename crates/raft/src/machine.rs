@@ -3,7 +3,7 @@ use std::{any::Any, io, sync::Arc};
 
 use crate::Entry;
 
-/// Result of a command, for its proposer. Its type is the state machine's.
+/// Result of a command, for its proposer. The state machine chooses the type, and the proposer downcasts to it.
 pub type Output = Box<dyn Any + Send>;
 
 /// State that committed entries change. It is kept in memory, and built from a snapshot and the log at each start.
@@ -27,7 +27,8 @@ pub trait StateMachine: Send + Sync + 'static {
         self.apply(entries)
     }
 
-    /// Runs a job that applies entries. The next job comes only when this one has ended; committed entries wait in the log.
+    /// Runs a job that applies entries. Only one job runs at a time. Entries that are committed meanwhile wait in the
+    /// log.
     ///
     /// By default the job runs at once, on the server's runtime. A machine whose entries can take long runs it on another
     /// thread, so that heartbeats, votes and commits do not wait for it.
@@ -35,24 +36,27 @@ pub trait StateMachine: Send + Sync + 'static {
         job();
     }
 
-    /// True if applying these entries usually costs less than waking another thread for them. On a [`RaftRuntime`](crate::RaftRuntime)
-    /// they are then applied without [`schedule`](Self::schedule), unless later entries are on their way or light entries have been slow
-    /// lately. A wrong guess delays heartbeats and votes by 25 ms at most.
+    /// True if applying these entries usually costs less than waking another thread for them. On a
+    /// [`RaftRuntime`](crate::RaftRuntime) they are then applied without [`schedule`](Self::schedule), unless the log
+    /// already has later entries, or recent light entries have turned out to be slow. A wrong guess delays heartbeats
+    /// and votes by 25 ms at most.
     fn are_light(&self, entries: &[Entry]) -> bool {
         let _ = entries;
         false
     }
 
-    /// Returns the state after the last applied entry. The next entry waits for this call.
+    /// Returns an image of the state after the last applied entry. No entry is applied during this call, so it should
+    /// be cheap, such as a clone of an `Arc`.
     fn image(&self) -> Arc<dyn Image>;
 
-    /// Reads the bytes of [`Image::write`] to their end, and leaves the state as it is. It may block.
+    /// Parses what [`Image::write`] wrote, reading to the end. It must not change this machine's state, and it may
+    /// block.
     ///
     /// # Errors
-    /// The bytes cannot be read, or are no image.
+    /// The bytes cannot be read, or are not a valid image.
     fn read(&self, from: &mut dyn io::Read) -> io::Result<Arc<dyn Image>>;
 
-    /// Replaces the state by an image of this machine, as the state after the entry with `index`.
+    /// Replaces the state with `image`, which represents the log up to `index`.
     fn replace(&self, index: u64, image: Arc<dyn Image>);
 }
 

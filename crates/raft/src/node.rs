@@ -1,6 +1,6 @@
 //! A running server: its state, and the tasks around the engine.
 mod applying; // entries and snapshots on their way into the state machine
-mod elections; // timeouts, pre-votes, steps down
+mod elections; // election timeouts, pre-votes, and stepping down
 mod follower; // requests of other servers
 mod heartbeats; // a leader's heartbeats
 mod leader; // confirmation of reads, and leadership transfer
@@ -11,9 +11,9 @@ mod peer; // requests to another server
 mod pipeline; // requests in flight to a follower
 mod proposals; // entries on their way into the log
 mod replica; // a follower's log, as its leader knows it
-mod rollback; // abandoning a restore or recovery that the cluster did not take
+mod rollback; // abandoning a restore or recovery that the cluster did not commit
 mod snapshot_transfer; // snapshots between servers
-mod snapshots; // snapshots of the own state, and restores
+mod snapshots; // taking snapshots, and restores
 mod start; // recovery from disk
 mod strangers; // leaders that are not known as voters
 
@@ -83,15 +83,16 @@ pub(crate) struct Node {
     state: Mutex<State>,
     /// Wakes all that wait for a condition of the state.
     changed: Notify,
-    /// Wakes the task that keeps time.
+    /// Wakes the election timer.
     timer: Notify,
     started: Instant,
-    /// Time until which this server [serves](crate::Raft::serves), in microseconds since the start; 0: it does not. Every call looks at
-    /// it, without a lock.
+    /// Time until which this server [serves](crate::Raft::serves), in microseconds since the start, or 0 if it does not
+    /// serve. It is atomic because every client request reads it.
     serves_until: AtomicU64,
-    /// The same for the lease that vouches for reads. It equals `serves_until`, or is 0 after a `TimeoutNow`.
+    /// Time until which reads may rely on the lease, in the same unit. It equals `serves_until`, but is 0 once this
+    /// leader has sent `TimeoutNow`.
     lease_end: AtomicU64,
-    /// The published result of [`State::is_behind_leader`]. Every call looks at it, without a lock.
+    /// The published result of [`State::is_behind_leader`]. It is atomic because every client request reads it.
     pub(crate) is_behind_leader: AtomicBool,
     /// Locked while the state machine changes, so that an image belongs to one index.
     applying: Arc<AsyncMutex<HeldBack>>,
@@ -103,34 +104,35 @@ pub(crate) struct Node {
     pub(crate) trailing_logs: AtomicU64,
     /// Time of the last warning about a stranger.
     stranger_logged: Mutex<Option<Instant>>,
-    /// Held from the decision on a new term or leader until the engine has it.
+    /// Held from the decision to vote, campaign or follow a new leader until the engine has recorded it.
     ballot: AsyncMutex<()>,
-    /// Held by a change of servers, a transfer or a restore.
+    /// Held while a membership change is committed, and during a leadership transfer or a restore.
     administration: AsyncMutex<()>,
     /// Held while a leader's entries are stored, or its snapshot is installed.
     storing: AsyncMutex<()>,
-    /// Held while a snapshot of the own state is written.
+    /// Held while this server writes a snapshot of its state.
     saving: AsyncMutex<()>,
-    /// Ends the snapshot that is being received. A newer one does, as the sender of the older may be gone.
+    /// Cancels the receipt of the current snapshot. A newer transfer sets it, because the sender of the older one may
+    /// be gone.
     receiving: Mutex<Latch>,
     proposals: mpsc::Sender<Proposal>,
     log: LogIo,
     snapshots: Snapshots,
     stopped: Latch,
-    /// The engine has ended, and the log's files are closed.
+    /// Set once the engine has ended and the log's files are closed.
     ended: Latch,
     metrics: Metrics,
 }
 
 impl Node {
-    /// Locks the state for a look at it.
+    /// Locks the state, and updates its clock. Use [`update`](Self::update) for changes that other tasks must notice.
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         state.now = Instant::now();
         state
     }
 
-    /// Changes the state, and publishes what follows from it.
+    /// Changes the state, publishes the resulting view and lease, and wakes the tasks that wait for a condition.
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state();
         let result = change(&mut state);
@@ -234,7 +236,7 @@ impl Node {
         });
     }
 
-    /// Runs `work` to its end on the server's own runtime, also if the caller goes.
+    /// Runs `work` to completion on the server's runtime, even if the caller drops the returned future.
     pub(crate) fn detach<T, F>(self: &Arc<Self>, work: F) -> impl Future<Output = Result<T, Error>> + use<T, F>
     where
         T: Send + 'static,
@@ -246,7 +248,7 @@ impl Node {
         async move { result.await.unwrap_or(Err(cut_short)) }
     }
 
-    /// Stops the server for an error after which it cannot vouch for its data.
+    /// Stops the server because of an error after which its data can no longer be trusted.
     fn fail(&self, error: io::Error) -> io::Error {
         self.stop(Some(error.to_string()));
         error
@@ -271,7 +273,7 @@ impl Node {
     }
 }
 
-/// Runs a blocking job beside the server's tasks.
+/// Runs a blocking job on one of the disk's threads.
 async fn offload<T: Send + 'static>(disk: &dyn Disk, job: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     let (done, result) = oneshot::channel();
     disk.offload(Box::new(move || drop(done.send(job()))));

@@ -13,15 +13,17 @@ pub struct Options {
     pub address: String,
     /// Directory of log, vote and snapshots: `data_dir/raft`.
     pub directory: PathBuf,
-    /// Silence of the leader after which a follower may start an election. Heartbeats go out ten times in it, and at
-    /// least every 100 ms. A leader that no quorum answers for half of this time stops leading. Servers of one cluster
-    /// may have different values.
+    /// Time without contact from the leader after which a follower may start an election. The leader sends ten
+    /// heartbeats in this time, and at least one every 100 ms. A leader stops serving when no quorum has responded for
+    /// half of this time, and steps down after the whole time. Servers of one cluster may have different values.
     pub heartbeat_timeout: Duration,
-    /// A candidate first asks whether it could win, so that a server that was cut off deposes no leader.
+    /// Use the pre-vote extension: a server first asks whether it could win an election, so that one that was cut off
+    /// does not depose a healthy leader when it returns.
     pub pre_vote: bool,
-    /// Number of entries since the last snapshot from which on another one is taken.
+    /// A snapshot is taken once at least this many entries have been applied since the last snapshot.
     pub snapshot_threshold: u64,
-    /// Shortest time between two looks at that number; the longest is twice as long.
+    /// Time between two checks of `snapshot_threshold`. Each wait is a random time between this and twice this, so that
+    /// servers take their snapshots at different times.
     pub snapshot_interval: Duration,
     /// Number of entries that the log keeps although a snapshot holds them, for followers that lag. A leader also keeps the
     /// entries that a reachable follower needs, while they take less room than the newest snapshot or `segment_bytes`.
@@ -29,7 +31,7 @@ pub struct Options {
     /// Bytes of the log's newest entries that may stay in memory until they are applied and every responsive follower has them. Older
     /// ones are read from disk.
     pub cache_bytes: usize,
-    /// Bytes of a log file after which the next one is begun.
+    /// Size of each log file in bytes.
     pub segment_bytes: u64,
     /// Seed of the random parts of timeouts.
     pub seed: u64,
@@ -39,7 +41,7 @@ pub struct Options {
 
 type Task = BoxFuture<'static, ()>;
 
-/// A function from a task to the task that runs in its place: [`Options::task_wrapper`].
+/// A function that wraps each task of a server. See [`Options::task_wrapper`].
 #[derive(Clone)]
 pub struct TaskWrapper(Arc<dyn Fn(Task) -> Task + Send + Sync>);
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// disk is the limit.
 const BATCHES_PER_ROUND_TRIP_MAX: u32 = 32;
 
-/// Longest round trip within which batches are not paced, because timers count whole milliseconds.
+/// Longest round trip within which batches are not paced, because tokio's timers have a resolution of one millisecond.
 const UNPACED_ROUND_TRIP_MAX: Duration = Duration::from_millis(2);
 
 /// Number of recent measurements that make an estimate.
@@ -22,7 +22,8 @@ const SAMPLES: usize = 5;
 /// Limits of the batches, which are the requests with entries, to one follower.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Pace {
-    /// Time after a batch for which the next one waits, unless all are acknowledged earlier.
+    /// Shortest time between two batches. The next batch goes out earlier if all batches in flight have been
+    /// acknowledged.
     pub(crate) interval: Duration,
     /// Most batches in flight.
     pub(crate) window: u32,
@@ -40,7 +41,7 @@ impl Pace {
 #[derive(Debug, Default)]
 pub(crate) struct Pacer {
     round_trips: [Option<Duration>; SAMPLES],
-    /// The shortest of them, since queues only add to a round trip.
+    /// The shortest of `round_trips`, since queues only add to a round trip.
     round_trip: Duration,
     service_times: [Duration; SAMPLES],
 }
@@ -52,8 +53,8 @@ impl Pacer {
         self.round_trip = self.round_trips.into_iter().flatten().fold(round_trip, Duration::min);
     }
 
-    /// Records the response to a batch. The follower began with the batch when it arrived, or after the previous
-    /// request if that was later.
+    /// Records the response to a batch. It estimates the follower's service time, which began when the batch arrived,
+    /// or when the follower finished the previous request if that was later.
     pub(crate) fn record_batch(&mut self, since_request: Duration, since_previous_response: Duration) {
         push(&mut self.service_times, since_request.saturating_sub(self.round_trip).min(since_previous_response));
     }

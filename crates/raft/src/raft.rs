@@ -17,16 +17,16 @@ use crate::{
     StartError, StateMachine, Stream, View, node::Node, storage::Disk,
 };
 
-/// A server of a cluster. Clones share it, and it runs until [`shutdown`](Self::shutdown).
+/// A server of a cluster. Clones refer to the same server, which runs until [`shutdown`](Self::shutdown).
 ///
 /// Dropping the future of a request does not withdraw the request.
 #[derive(Clone)]
 pub struct Raft(Arc<Node>);
 
 impl Raft {
-    /// Opens the directory, applies the entries that are known to be committed, and starts the server's tasks on the current
-    /// runtime, which is best a [`RaftRuntime`](crate::RaftRuntime). A `peers.json` in the directory replaces the configuration, and
-    /// is removed.
+    /// Opens the directory, applies the entries that are known to be committed, and starts the server's tasks on the
+    /// current tokio runtime. A [`RaftRuntime`](crate::RaftRuntime) needs the least CPU. A `peers.json` in the
+    /// directory replaces the configuration, and is removed.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -39,7 +39,8 @@ impl Raft {
         Node::start(options, disk, connect, machine).await.map(Self)
     }
 
-    /// Answers another server's connection until it ends or this server stops. The caller vouches for the peer.
+    /// Serves a connection from another server until it closes or this server stops. The caller must have authenticated
+    /// the peer, because Raft trusts it.
     ///
     /// # Errors
     /// The connection failed, or a request was refused: [`InvalidData`](io::ErrorKind::InvalidData) if it broke the protocol.
@@ -50,7 +51,8 @@ impl Raft {
     /// Bootstraps a cluster. Either a single voter calls this, or several voters call it with the same servers.
     ///
     /// # Errors
-    /// The server [has state](Self::has_state), or no vote in the configuration.
+    /// The server [has state](Self::has_state), or is not a voter in the configuration, or the configuration is
+    /// invalid.
     pub async fn bootstrap(&self, configuration: Configuration) -> Result<(), Error> {
         self.0.detach(Arc::clone(&self.0).bootstrap(configuration)).await
     }
@@ -70,7 +72,8 @@ impl Raft {
         self.0.view.borrow().clone()
     }
 
-    /// Changes of the [`view`](Self::view). The server waits while a value is borrowed: call none of its methods meanwhile.
+    /// Subscribes to changes of the [`view`](Self::view). The server blocks while you borrow a value from the receiver,
+    /// so drop the borrow before you call any method of the server.
     pub fn watch(&self) -> watch::Receiver<View> {
         self.0.view.subscribe()
     }
@@ -100,9 +103,10 @@ impl Raft {
         }
     }
 
-    /// True if this server is the leader, has applied all that earlier leaders committed, and has been answered by a quorum within the
-    /// time of a lease. It then accepts commands, and can [`confirm`](Self::confirm) reads. The only voter also serves while a full disk
-    /// keeps it from beginning a term: it serves reads, and refuses commands.
+    /// True if this server is the leader, has applied all that earlier leaders committed, and has heard from a quorum
+    /// within the lease duration. It then accepts commands, and can [`confirm`](Self::confirm) reads. There is one
+    /// exception: if the cluster's only voter cannot begin a term because its disk is full, this is true although
+    /// commands are refused, so that reads keep working.
     pub fn serves(&self) -> bool {
         self.0.serves()
     }
@@ -113,13 +117,14 @@ impl Raft {
         self.0.leads()
     }
 
-    /// Time for which this server still [serves](Self::serves) if no follower answers again; zero if it does not. A transfer of
-    /// leadership ends it earlier.
+    /// Returns how much longer this server [serves](Self::serves) if no follower responds again, or zero if it does not
+    /// serve now. A leadership transfer can end that earlier.
     pub fn lease_left(&self) -> Duration {
         self.0.lease_left()
     }
 
-    /// Time since a leader was heard; zero while this server [serves](Self::serves). `None`: none was since the start.
+    /// Returns the time since this server last heard from a leader, or zero while it [serves](Self::serves) as the
+    /// leader. Returns `None` if it has not heard from any leader since it started.
     pub fn last_contact(&self) -> Option<Duration> {
         if self.serves() {
             return Some(Duration::ZERO);
@@ -134,27 +139,29 @@ impl Raft {
         self.0.state().is_leader_overdue()
     }
 
-    /// True once the state machine has all that the cluster had committed at some moment after this server's start. Before that it
-    /// may be empty, or older than what this server has answered before. It is false again while this server
-    /// [is behind its leader](Self::is_behind_leader).
+    /// True once the state machine has applied everything that the cluster had committed at some moment after this
+    /// server started. Until then the state may be empty, or older than what this server returned before its restart.
+    /// It becomes false again while this server [is behind its leader](Self::is_behind_leader).
     pub fn has_caught_up(&self) -> bool {
         let state = self.0.state();
         state.catch_up_to.is_some_and(|index| state.visible.index >= index) && !self.is_behind_leader()
     }
 
-    /// True while this follower holds a snapshot back that it does not know to be committed, or fetches the log again after rolling such
-    /// a snapshot back. Leave reads and checks of permissions to the leader then. Without a leader, fail them: the state machine may be
-    /// older than what the leader has answered in this server's place.
+    /// True while this follower has received a snapshot that it does not yet know to be committed, or is fetching the
+    /// log again after rolling such a snapshot back. Forward reads and permission checks to the leader during that
+    /// time, and fail them if there is no leader. The local state may be older than what the leader has already
+    /// returned to this server's clients.
     ///
-    /// The state machine gets a snapshot only when it is committed, because the cluster may not take a [restore](Self::restore).
-    /// A hashicorp/raft leader sends no commit index between two snapshots, so a follower that is slower than the writes keeps
-    /// its old state without limit.
+    /// A snapshot reaches the state machine only once it is committed, because it may come from a
+    /// [restore](Self::restore) that the cluster never commits. A hashicorp/raft leader sends no commit index between
+    /// two snapshots. So under such a leader, a follower that is slower than the writes can keep its old state
+    /// indefinitely.
     pub fn is_behind_leader(&self) -> bool {
         self.0.is_behind_leader.load(SeqCst)
     }
 
-    /// Age to report with a stale read: the [`last_contact`](Self::last_contact). `None`: this server has not
-    /// [caught up](Self::has_caught_up), and must answer no stale read.
+    /// Returns the age to report with a stale read, which is the [`last_contact`](Self::last_contact). Returns `None`
+    /// if this server has not [caught up](Self::has_caught_up), and so must not serve stale reads.
     pub fn state_age(&self) -> Option<Duration> {
         self.last_contact().filter(|_| self.serves() || self.has_caught_up())
     }
@@ -166,7 +173,7 @@ impl Raft {
     /// still be behind at the time of this call. If you build a command from the current state, check [`serves`](Self::serves) first.
     ///
     /// # Errors
-    /// After [`Error::LeadershipLost`] the command may take effect; after any other it does not.
+    /// After [`Error::LeadershipLost`], the command may or may not take effect. After any other error it does not.
     pub fn propose(
         &self,
         data: Bytes,
@@ -195,8 +202,9 @@ impl Raft {
         self.0.wait_for(|state| state.has_applied(index)).await
     }
 
-    /// Has a quorum confirm this leader. A read of the state machine after it shows every command that was acknowledged before
-    /// it, whatever clocks do. All callers between two heartbeats share one round.
+    /// Confirms with a quorum that this server is still the leader, like Raft's read index protocol. A read of the
+    /// state machine after that is linearizable, regardless of clocks. Concurrent callers share one round of
+    /// heartbeats.
     ///
     /// # Errors
     /// This server does not lead, or stops leading.
@@ -220,11 +228,12 @@ impl Raft {
         self.0.detach(Arc::clone(&self.0).change(change)).await
     }
 
-    /// Transfers leadership to the voter with the id `to`, or to the voter with the longest log. Earlier commands end first;
-    /// later ones are refused.
+    /// Transfers leadership to the voter with the id `to`, or to the voter with the longest log. Pending commands
+    /// complete first, and new ones are refused during the transfer.
     ///
-    /// The request to take over may arrive after the transfer has failed. So once it is sent, this server no longer
-    /// [holds a lease](Self::leads) in this term, and must [`confirm`](Self::confirm) each read.
+    /// The `TimeoutNow` request that starts the other server's election may arrive even after the transfer has failed.
+    /// So once it is sent, this server no longer [holds a lease](Self::leads) in this term, and must
+    /// [`confirm`](Self::confirm) each read.
     ///
     /// # Errors
     /// This server does not lead, or no such voter took over within the heartbeat timeout.
@@ -232,13 +241,15 @@ impl Raft {
         self.0.detach(Arc::clone(&self.0).transfer(to.map(str::to_owned))).await
     }
 
-    /// Leaves elections to the other servers. A reluctant server still campaigns after six heartbeat timeouts without a
-    /// leader, since it may be the only server whose log can win.
+    /// While `reluctant` is true, this server does not campaign, so that another server becomes the leader. A reluctant
+    /// server still campaigns after six heartbeat timeouts without a leader, since it may be the only server whose log
+    /// can win.
     pub fn set_reluctant(&self, reluctant: bool) {
         self.0.state().reluctant = reluctant;
     }
 
-    /// Replaces the options `snapshot_threshold` and `snapshot_interval`. The wait that is under way keeps its length.
+    /// Replaces the options `snapshot_threshold` and `snapshot_interval`. The new interval applies after the current
+    /// one has ended.
     pub fn set_snapshot_policy(&self, threshold: u64, interval: Duration) {
         *self.0.snapshot_policy.lock() = (threshold, interval);
     }
@@ -257,11 +268,12 @@ impl Raft {
         self.0.detach(async move { node.save_snapshot().await }).await
     }
 
-    /// Replaces the state of the whole cluster by `image`, and waits until a quorum has it. The log goes on above `index`, in a new
-    /// term. Either every server comes to have the image or none does, and no server shows it before that is decided.
+    /// Replaces the state of the whole cluster by `image`, and waits until a quorum has it. The log continues at an
+    /// index above `index`, in a new term. Either every server eventually gets the image or none does, and no state
+    /// machine sees it before it is committed.
     ///
     /// # Errors
-    /// After [`Error::LeadershipLost`] the restore may take effect; after any other it does not.
+    /// After [`Error::LeadershipLost`], the restore may or may not take effect. After any other error it does not.
     pub async fn restore(&self, index: u64, image: Arc<dyn Image>) -> Result<(), Error> {
         self.0.detach(Arc::clone(&self.0).restore(index, image)).await
     }
@@ -274,7 +286,8 @@ impl Raft {
         self.0.read_all(range).await
     }
 
-    /// Stops the server and closes its log. Leadership is not handed over: [`transfer`](Self::transfer) does that.
+    /// Stops the server and closes its log. It does not transfer leadership, so call [`transfer`](Self::transfer) first
+    /// to spare the cluster an election timeout.
     pub async fn shutdown(&self) {
         self.0.shutdown().await;
     }

@@ -3,10 +3,11 @@
 //! Handing a job to another thread and taking its result back wakes two threads, which costs more CPU than the sync of a small
 //! append. But a job that blocks the runtime also blocks heartbeats and votes, and no sync is known to be quick before it is done.
 //!
-//! So two threads share one single-threaded runtime. The *driver* runs its tasks. When they are all waiting and a job is queued, the
-//! driver leaves the runtime, runs the job, and returns. The other thread is the *standby*. If a job lasts [`TAKEOVER_DELAY`], the
-//! standby becomes the driver, and the stalled thread becomes the standby once its job has ended. If jobs have been slow lately,
-//! they go to other threads from the start, so a slow disk runs in parallel with replication. Each [`JobKind`] is judged by itself.
+//! So two threads share one single-threaded runtime. The *driver* runs its tasks. When they are all waiting and a job
+//! is queued, the driver leaves the runtime, runs the job, and returns. The other thread is the *standby*. If a job
+//! lasts [`TAKEOVER_DELAY`], the standby becomes the driver, and the stalled thread becomes the standby once its job
+//! has ended. If jobs have been slow lately, they go to other threads from the start, so a slow disk runs in parallel
+//! with replication. Durations are averaged separately for each [`JobKind`].
 use std::{
     cell::OnceCell,
     collections::VecDeque,
@@ -191,7 +192,7 @@ struct QueueState {
     is_closed: bool,
 }
 
-/// At most one of the two threads runs a job.
+/// What the driver is doing. At most one of the two threads runs a job.
 #[derive(Clone, Copy, Default, PartialEq)]
 enum DriverActivity {
     #[default]
@@ -237,8 +238,9 @@ impl JobQueue {
         }
     }
 
-    /// Delivers the result of the last job, and waits for the next; `None`: the runtime is closed. tokio polls this future only after
-    /// the tasks that are ready, so a leader has sent its entries to the followers before it syncs them.
+    /// Delivers the result of the last job, and waits for the next. Returns `None` if the runtime is closed. tokio
+    /// polls this future only after the tasks that are ready, so a leader has sent its entries to the followers before
+    /// it syncs them.
     async fn next_job(&self, delivery: Option<Action>) -> Option<Job> {
         if let Some(deliver) = delivery {
             deliver();
@@ -269,7 +271,7 @@ impl JobQueue {
         }
     }
 
-    /// Waits until the driver has been in one job for [`TAKEOVER_DELAY`]. False: the runtime is closed.
+    /// Waits until the driver has been in one job for [`TAKEOVER_DELAY`]. Returns false if the runtime is closed.
     fn stand_by(&self) -> bool {
         let mut state = self.state.lock();
         while !state.is_closed {

@@ -1,4 +1,4 @@
-//! Everything that a server knows of its cluster, and the decisions that follow from it.
+//! The state that a server's tasks share, and the decisions that are based on it, such as whether to grant a vote.
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
@@ -29,7 +29,7 @@ pub(crate) struct State {
     /// Time of the current update.
     pub(crate) now: Instant,
     pub(crate) vote: Vote,
-    /// The vote's candidate has won.
+    /// True if the candidate in `vote` is known to have won the election.
     pub(crate) decided: bool,
     pub(crate) tail: Tail,
     pub(crate) committed: Position,
@@ -40,7 +40,8 @@ pub(crate) struct State {
     pub(crate) visible: Position,
     /// This server is restoring a snapshot, which it holds back until it has won the next term.
     pub(crate) is_restoring: bool,
-    /// Stands in for the entries that this server acknowledged before a rollback.
+    /// After a rollback, this server votes as if it still had the entries that it acknowledged before. The floor
+    /// records where they ended.
     pub(crate) floor: Floor,
     /// Newest snapshot of applied entries.
     pub(crate) snapshot: Option<SnapshotMeta>,
@@ -49,18 +50,21 @@ pub(crate) struct State {
     unapplied_servers: VecDeque<ConfigurationAt>,
     /// `Some` while this server is the elected leader.
     pub(crate) tenure: Option<Tenure>,
-    /// Other server that leads this term, until it falls silent.
+    /// The leader of this term if that is another server. It is cleared when the election timer fires.
     pub(crate) leader: Option<Header>,
     /// Term of the last request that the engine accepted, and the position up to which that request showed the log to match.
     pub(crate) acknowledged: Option<(u64, Position)>,
-    /// Term of the last leader that this server heard while its disk was full.
+    /// Term of a leader that this server has heard but cannot follow, because a full disk keeps it from storing the new
+    /// term. It is 0 if there is none.
     overheard_term: u64,
-    /// Last time at which a leader was heard, or this server was a confirmed one.
+    /// Last time at which this server heard from a leader, or was itself confirmed as the leader by a quorum.
     pub(crate) contact: Option<Instant>,
     started: Instant,
-    /// End of the lease that the vote's candidate may hold from answers before this server's start.
+    /// End of the lease that this server may have granted before its restart, to the candidate in `vote`. Until then it
+    /// neither campaigns nor votes for another server.
     inherited_lease: Instant,
-    /// Lease that this server grants to its leader. The disk has it, for the next start.
+    /// Lease that this server grants to its leader. It is stored on disk, so that the server can honour it after a
+    /// restart.
     pub(crate) granted_lease: Duration,
     /// Time of the next campaign.
     pub(crate) campaign_at: Instant,
@@ -71,9 +75,11 @@ pub(crate) struct State {
     /// Term in which the leader asked this server to campaign, to transfer leadership.
     pub(crate) invited: u64,
     pub(crate) reluctant: bool,
-    /// First commit index of the whole cluster that this server learnt since its start.
+    /// The cluster's commit index when this server first learnt it after starting. The server has caught up once it has
+    /// applied that index.
     pub(crate) catch_up_to: Option<u64>,
-    /// Last term whose leader had another history than this server.
+    /// Last term whose leader's log contradicted this server's committed entries. That error is logged once in each
+    /// term.
     pub(crate) contradicted_in: Option<u64>,
     /// Error of the write to the log that is being retried.
     pub(crate) disk_error: Option<String>,
@@ -149,8 +155,9 @@ impl State {
         responsive.map(|follower| follower.matched).fold(self.applied.index, u64::min)
     }
 
-    /// True if a request has no entries and no new commit index, and only asks again for an acknowledgement that the engine has given.
-    /// A leader sends an idle follower up to ten of these a second.
+    /// True if a request has no entries and no new commit index, and only repeats the previous request that the engine
+    /// has acknowledged. A leader sends an idle follower up to ten of these a second, and they are answered without
+    /// calling the engine.
     pub(crate) fn is_repetition(&self, request: &AppendEntriesRequest, commit: Option<Position>) -> bool {
         request.entries.is_empty()
             && self.acknowledged == Some((request.term, request.previous()))
@@ -159,7 +166,8 @@ impl State {
             && commit.is_none_or(|commit| commit <= self.committed)
     }
 
-    /// Newest configuration in the log. It counts before it is committed.
+    /// Newest configuration in the log. In Raft, a configuration takes effect as soon as it is appended, before it is
+    /// committed.
     pub(crate) fn servers(&self) -> &ConfigurationAt {
         self.unapplied_servers.back().unwrap_or(&self.applied_servers)
     }
@@ -233,12 +241,13 @@ impl State {
         self.view_changed = true;
     }
 
-    /// Takes the engine's new vote. True if it differs from the vote on disk.
+    /// Records the engine's new vote. Returns true if it differs from the vote on disk.
     pub(crate) fn set_vote(&mut self, vote: Vote, decided: bool) -> bool {
         let is_new = vote != self.vote;
         let has_won = decided && vote.candidate == self.own.id && !self.stopped;
         (self.vote, self.decided, self.leader, self.overheard_term) = (vote, decided, None, 0);
-        // A leader of a later term shows that the lease is over. The lease's own holder still counts on it.
+        // Once another leader has won an election, the lease from before the restart must be over. If the vote is
+        // unchanged, the same leader still relies on that lease.
         if decided && is_new {
             self.inherited_lease = self.now;
         }
@@ -254,7 +263,8 @@ impl State {
         is_new
     }
 
-    /// Records a request of the leader. False if the sender is not known to lead the current term.
+    /// Records a request from the leader, and postpones the next campaign. Returns false if the sender is not known to
+    /// lead the current term.
     pub(crate) fn heard(&mut self, term: u64, from: &Header) -> bool {
         if !(self.decided && self.vote.term == term && self.vote.candidate == from.id) {
             return false;
@@ -276,14 +286,15 @@ impl State {
         }
     }
 
-    /// True if this follower has not heard its leader for twice the heartbeat timeout. An overheard leader leaves no time of contact.
+    /// True if this follower has not heard its leader for twice the heartbeat timeout. It is always false for an
+    /// [overheard](Self::overheard) leader, whose requests do not update `contact`.
     pub(crate) fn is_leader_overdue(&self) -> bool {
         let follows = self.leader.is_some() && self.tenure.is_none() && self.overheard_term == 0;
         follows && self.contact.is_some_and(|contact| contact + self.timing.timeout * 2 < self.now)
     }
 
-    /// See [`Raft::is_behind_leader`](crate::Raft::is_behind_leader). A server that restores a snapshot is not behind: as the latest leader
-    /// it has applied every entry before that snapshot.
+    /// See [`Raft::is_behind_leader`](crate::Raft::is_behind_leader). The server that performs a restore does not count
+    /// as behind, because it was the latest leader and has applied every entry before the restored snapshot.
     pub(crate) fn is_behind_leader(&self) -> bool {
         self.visible.index != self.applied.index && !self.is_restoring
     }
@@ -322,7 +333,8 @@ impl State {
         tenure.count(&self.own.id, &configuration, self.now);
     }
 
-    /// Time at which a quorum last confirmed this leader; `None`: none has, or this server does not lead.
+    /// Returns the time at which a quorum last confirmed this leader, or `None` if that has not happened or this server
+    /// is not the leader.
     pub(crate) fn confirmed_at(&self) -> Option<Instant> {
         let confirmed = self.tenure.as_ref()?.confirmed?;
         Some(if self.is_alone() { self.now } else { confirmed.at })
@@ -333,7 +345,7 @@ impl State {
         self.tenure.as_ref().is_some_and(|tenure| !tenure.paused) && self.applied.term == self.vote.term
     }
 
-    /// True if ordinary elections have had their time, and brought no leader.
+    /// True if this server has been without a leader for much longer than an election normally takes.
     pub(crate) fn is_long_without_leader(&self) -> bool {
         self.tenure.is_none() && self.now >= self.contact.unwrap_or(self.started) + self.timing.reluctance
     }
@@ -370,8 +382,9 @@ impl State {
             && self.disk_error.is_none()
     }
 
-    /// True if the server with `id` needs no evidence of belonging to this cluster: it is a voter, or this server has no cluster.
-    /// A non-voter does need it, since autopilot adds whichever server it meets in gossip.
+    /// True if the server with `id` needs no evidence of belonging to this cluster: it is a voter, or this server has
+    /// no cluster. A non-voter does need it, because autopilot adds every server that it finds in gossip, even one of
+    /// another cluster.
     pub(crate) fn trusts(&self, id: &str) -> bool {
         match self.configuration() {
             known if known.servers.is_empty() => {
@@ -381,13 +394,14 @@ impl State {
         }
     }
 
-    /// True if `other` has a voter that is this server or one of its voters, which no other cluster's configuration has.
+    /// True if one of the voters in `other` is this server or a voter that this server knows. No other cluster's
+    /// configuration has such a voter.
     pub(crate) fn shares_voter(&self, other: &Configuration) -> bool {
         other.voters().any(|voter| voter.id == self.own.id || self.trusts(&voter.id))
     }
 
-    /// True if the log begins at a snapshot, and no later entry is known to be committed. The snapshot may then be of a restore
-    /// or a recovery that the cluster has not taken.
+    /// True if the log begins at a snapshot, and no later entry is known to be committed. The snapshot may then come
+    /// from a restore or a recovery that the cluster never committed.
     pub(crate) fn may_roll_back(&self) -> bool {
         self.committed.index > 0
             && !self.is_alone()
@@ -399,13 +413,13 @@ impl State {
     pub(crate) fn roll_back(&mut self) {
         (self.tail, self.committed, self.applied, self.snapshot, self.applied_servers) = Default::default();
         self.unapplied_servers.clear();
-        // The next engine must hear of the leader from the leader.
+        // The new engine knows no leader. Clear these, so that the leader's next request is passed to the engine.
         (self.decided, self.leader, self.acknowledged) = (false, None, None);
         self.inherited_lease = self.inherited_lease.max(self.now + self.timing.promise);
         self.servers_changed();
     }
 
-    /// True if a leader that has an entry at `position` cannot have what this server holds as committed.
+    /// True if a log with an entry at `position` cannot contain the entries that this server considers committed.
     pub(crate) fn contradicts(&self, position: Position) -> bool {
         if position.index > self.committed.index {
             return position.term < self.committed.term;
@@ -414,7 +428,8 @@ impl State {
             || self.tail.has(self.committed) && self.tail.position(position.index).is_some_and(|own| own != position)
     }
 
-    /// Last entry that a request shows to be committed. Go tells an index alone, which may lie beyond the entries that match.
+    /// Returns the last entry that a request shows to be committed. hashicorp/raft sends only a commit index, which may
+    /// lie beyond the entries that are known to match, so it is capped at the end of the request.
     pub(crate) fn commit_of(&self, request: &AppendEntriesRequest) -> Option<Position> {
         let index = request.leader_commit_index.min(request.covered().index);
         match index.checked_sub(request.prev_log_entry + 1) {
@@ -429,7 +444,7 @@ impl State {
         self.tail.push(entry);
     }
 
-    /// Takes the configuration of an entry that is not applied yet, if it has one.
+    /// Records the configuration of an entry that is not applied yet, if it has one.
     pub(crate) fn note_configuration(&mut self, entry: &Entry) {
         if let Some(configuration) = entry.configuration() {
             self.unapplied_servers
@@ -446,7 +461,8 @@ impl State {
 
     pub(crate) fn set_applied(&mut self, applied: Position) {
         (self.applied, self.committed) = (applied, self.committed.max(applied));
-        // Not at the election: a later leader may cut this log below the tenure's first entry.
+        // A leader has caught up once it has applied an entry of its own term. The index is not fixed at the election,
+        // because a later leader may truncate the log below this leader's first entry.
         if self.is_serving() {
             self.catch_up_to.get_or_insert(applied.index);
         }
@@ -461,7 +477,7 @@ impl State {
         }
     }
 
-    /// Records that the log goes on from a snapshot.
+    /// Records that the log now continues after a snapshot.
     pub(crate) fn set_installed(&mut self, meta: SnapshotMeta) {
         self.set_applied(meta.last);
         self.applied_servers =

@@ -11,7 +11,7 @@ pub struct View {
     pub role: Role,
     /// Current term.
     pub term: u64,
-    /// The leader; `None`: none was heard within the heartbeat timeout.
+    /// The leader, or `None` if this server has not heard from one within the heartbeat timeout.
     pub leader: Option<Server>,
     /// Newest configuration in the log, committed or not. Empty before the server is part of a cluster.
     pub configuration: Arc<Configuration>,
@@ -24,7 +24,7 @@ pub struct View {
 /// Role of a server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// It takes entries from a leader, or waits for one.
+    /// It receives entries from a leader, or waits for one.
     #[default]
     Follower,
     /// It asks for votes.
@@ -71,6 +71,6 @@ pub struct FollowerProgress {
     pub id: String,
     /// Index up to which its log is known to equal the leader's.
     pub matched: u64,
-    /// Time since it last answered; `None`: it has not in this term.
+    /// Time since it last responded, or `None` if it has not responded in this term.
     pub last_contact: Option<Duration>,
 }

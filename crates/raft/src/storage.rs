@@ -2,7 +2,7 @@
 //!
 //! Every call blocks, and belongs inside [`Disk::offload`]. A change is durable when its call returns. `docs/run/data-directory.md`
 //! has the format.
-pub(crate) mod consul; // Consul's log stores: import, and the way back
+pub(crate) mod consul; // import from and export to Consul's log stores
 pub(crate) mod disk; // file operations, real or simulated
 mod document; // small files with a version and a checksum
 pub(crate) mod error; // damage, and its remedy
@@ -10,7 +10,7 @@ mod frame; // bytes of one append
 pub(crate) mod log; // changes of log and vote
 #[cfg(feature = "engine")]
 pub(crate) mod promises; // the vote floor and the lease
-pub(crate) mod recovery; // the log at a start
+pub(crate) mod recovery; // opening and verifying the log at startup
 pub(crate) mod segment; // files of entries, and their reader
 pub(crate) mod snapshot_meta; // meta.json
 pub(crate) mod snapshots; // the store of snapshots

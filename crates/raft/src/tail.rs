@@ -1,12 +1,12 @@
-//! The log as memory has it: the term of every index, and the newest entries.
+//! The in-memory part of the log: the term of every index, and a cache of the newest entries.
 use std::{collections::VecDeque, ops::Range};
 
 use crate::{Entry, Position};
 
-/// Room for entries that the cache keeps when it empties.
+/// Capacity in entries up to which the cache is never shrunk.
 const SLOTS_KEPT: usize = 2048;
 
-/// The log as memory has it. It is ahead of the disk by the entries that wait for their sync.
+/// The in-memory part of the log. It includes entries that are not synced to disk yet.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     /// The entry before the first one.
@@ -36,7 +36,7 @@ impl Tail {
         self.cache_bytes
     }
 
-    /// Position of the entry with `index`; `None`: it lies before the start or after the end.
+    /// Returns the position of the entry at `index`, or `None` if that is before the start or after the end of the log.
     pub(crate) fn position(&self, index: u64) -> Option<Position> {
         let first = self.terms.iter().rfind(|first| first.index <= index).unwrap_or(&self.start);
         (self.start.index..=self.last.index).contains(&index).then_some(Position { term: first.term, index })
@@ -67,7 +67,7 @@ impl Tail {
         self.cache_bytes -= self.cache.drain(kept..).map(|entry| entry.size()).sum::<usize>();
     }
 
-    /// Drops the entries up to `start`, or all if the log does not have that one.
+    /// Drops the entries up to `start`, or all entries if the log has no entry with that index and term.
     pub(crate) fn purge(&mut self, start: Position) {
         if self.has(start) {
             self.start = start;
@@ -78,7 +78,8 @@ impl Tail {
         }
     }
 
-    /// Forgets entries up to the index `durable`, until `bytes_max` are left.
+    /// Evicts the oldest entries from the cache until at most `bytes_max` bytes are left. Entries after the index
+    /// `durable` stay.
     pub(crate) fn evict(&mut self, durable: u64, bytes_max: usize) {
         while let Some(entry) = self.cache.front().filter(|entry| entry.index <= durable)
             && self.cache_bytes > bytes_max
@@ -91,8 +92,8 @@ impl Tail {
         }
     }
 
-    /// Returns the first entries of `range`, about `bytes_max` bytes; none if the log lacks the first. The error is the range to
-    /// read from disk instead.
+    /// Returns about `bytes_max` bytes of entries from the start of `range`, or no entries if the log lacks the first.
+    /// If the first entries are not cached, the error is the range to read from disk.
     pub(crate) fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Range<u64>> {
         let end = range.end.min(self.last.index + 1);
         if range.start <= self.start.index || range.start >= end {

@@ -1,4 +1,4 @@
-//! A leader's time in office: its followers' answers, its lease, and the reads that wait for a quorum.
+//! A leader's state during one term: its followers' responses, its lease, and the reads that wait for a quorum.
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -17,14 +17,16 @@ pub const PROPOSED_BYTES_MAX: usize = 256 << 20;
 /// Number of proposals that may wait to be applied. Further ones are refused.
 pub const PROPOSALS_MAX: usize = 1 << 16;
 
-/// Moment at which a request went out. The number orders requests and reads that the clock cannot tell apart.
+/// Identifies when the leader sent a request. The sequence number orders requests and reads even if the clock shows the
+/// same time for both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Stamp {
     pub(crate) number: u64,
     pub(crate) at: Instant,
 }
 
-/// Heartbeats in a row that a follower has accepted on one connection, with all its entries.
+/// An unbroken series of heartbeats that a follower has accepted on one connection, while reporting that it still has
+/// all its acknowledged entries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeartbeatRun {
     pub(crate) first_answered: Instant,
@@ -45,12 +47,12 @@ pub(crate) struct Follower {
     pub(crate) reachable_since: Option<Instant>,
     /// Last index of the snapshot that is on its way to it.
     pub(crate) snapshot_in_flight: Option<u64>,
-    /// Snapshots that it has installed since it last kept up with the log.
+    /// Number of snapshots that it has installed since it last kept up with the log.
     pub(crate) snapshots_in_a_row: u32,
     pub(crate) pacer: Pacer,
     /// Asks its heartbeat task for a heartbeat now.
     pub(crate) beat: Arc<Notify>,
-    /// Ends that task; `None`: it is not started yet.
+    /// Ends its heartbeat task. It is `None` until that task has been started.
     pub(crate) dismissed: Option<Latch>,
 }
 
@@ -64,15 +66,17 @@ impl Follower {
 /// State of a leader in one term. Dropping it wakes all that wait for the leader.
 #[derive(Debug)]
 pub(crate) struct Tenure {
-    /// Start of the time in which a quorum must answer.
+    /// Time of the election or of the last membership change. The leader does not step down for lack of a quorum until
+    /// a heartbeat timeout after it.
     pub(crate) since: Instant,
     pub(crate) followers: BTreeMap<String, Follower>,
-    /// Leadership is being handed over, or the state restored: nothing is served.
+    /// True during a leadership transfer or a restore. The leader then refuses commands and reads.
     pub(crate) paused: bool,
-    /// This leader has asked another server to take over. Even after a failed transfer the request may still arrive, at any time,
-    /// and voters do not hold that server's election to the lease. So the lease vouches for no further read of this term.
+    /// This leader has asked another server to take over. Even after a failed transfer the request may still arrive, at
+    /// any time, and voters ignore the lease in the election that it starts. So no further read in this term may rely
+    /// on the lease.
     pub(crate) has_sent_timeout_now: bool,
-    /// Bytes that proposals may still take.
+    /// The remaining byte budget for pending proposals.
     pub(crate) budget: Arc<Semaphore>,
     /// Tells proposers that the outcome of their entries is unknown.
     pub(crate) lost: Latch,
@@ -82,9 +86,10 @@ pub(crate) struct Tenure {
     pub(crate) confirmed: Option<Stamp>,
     /// End of the time in which a quorum votes for no other server. A server that is the only voter needs none.
     pub(crate) lease_end: Option<Instant>,
-    /// Number of the last request.
+    /// Sequence number of the last request that was sent.
     sent: u64,
-    /// Reads by the number of the last request before them; one element for all between two requests.
+    /// Reads that wait for a quorum, each with the sequence number of the last request that was sent before it. Reads
+    /// with the same number share one element.
     reads: VecDeque<(u64, Latch)>,
 }
 
@@ -111,7 +116,7 @@ impl Tenure {
         Stamp { number: self.sent, at: now }
     }
 
-    /// Follows a new configuration.
+    /// Updates the set of followers for a new configuration.
     pub(crate) fn configure(&mut self, own: &str, configuration: &Configuration, now: Instant) {
         self.since = now;
         self.followers.retain(|id, _| configuration.server(id).is_some());
@@ -121,8 +126,10 @@ impl Tenure {
         self.count(own, configuration, now);
     }
 
-    /// Counts the answers, and releases the reads that a quorum has confirmed.
+    /// Recomputes `confirmed` and the lease from the followers' responses, and releases the reads that a quorum has
+    /// confirmed.
     pub(crate) fn count(&mut self, own: &str, configuration: &Configuration, now: Instant) {
+        // The leader counts as having responded to all of its own requests.
         let itself = Stamp { number: self.sent + 1, at: now };
         let answer = |id: &str| if id == own { Some(itself) } else { self.followers.get(id)?.answered };
         self.confirmed = reached_by(configuration.quorum(), || configuration.voters().filter_map(|it| answer(&it.id)));

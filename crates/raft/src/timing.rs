@@ -1,25 +1,29 @@
 //! Times of elections and leases, all derived from the heartbeat timeout.
 use std::time::Duration;
 
-/// Lease that a follower grants if it states none. Consul's servers state none, and with any `raft_multiplier` they vote for no
-/// other candidate within a second of a heartbeat.
+/// Lease that the leader assumes for a follower that does not report one. Consul's servers report none. With any
+/// `raft_multiplier`, they vote for no other candidate within a second of a heartbeat.
 pub(crate) const UNSTATED_LEASE: Duration = Duration::from_millis(500);
 
 /// Times that follow from [`Options::heartbeat_timeout`](crate::Options::heartbeat_timeout).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
-    /// Silence of the leader after which a follower campaigns, and of a quorum after which the leader steps down.
+    /// A follower campaigns after this long without contact from the leader. A leader steps down after this long
+    /// without a quorum.
     pub(crate) timeout: Duration,
     /// Time between two of a leader's checks of its quorum.
     pub(crate) heartbeat: Duration,
-    /// Time after a heartbeat was sent for which a quorum's answers let the leader serve, unless its followers grant less.
+    /// The leader's lease. Once a quorum has responded to a heartbeat, the leader serves until this long after it sent
+    /// that heartbeat, unless the followers grant a shorter lease.
     pub(crate) lease: Duration,
-    /// Time after a heartbeat came for which a follower votes for no other. It exceeds the lease by more than clocks drift.
+    /// After a heartbeat, a follower votes for no other server for this long. It exceeds `lease` by more than clocks
+    /// can drift.
     pub(crate) promise: Duration,
     /// Unit of short waits, and the time between two heartbeats. It does not grow with long timeouts, since
     /// autopilot expects a contact every 200 ms whatever they are.
     pub(crate) step: Duration,
-    /// Time without a leader after which a reluctant server campaigns. Go's servers have had two tries by then.
+    /// Time without a leader after which a reluctant server campaigns. By then, Go servers have had time for two
+    /// elections.
     pub(crate) reluctance: Duration,
     /// Longest time that a membership change waits for a new voter's log to catch up.
     pub(crate) catch_up: Duration,

@@ -9,7 +9,7 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Stream for T {}
 
-/// Dialler of other servers.
+/// Opens connections to other servers.
 pub trait Connect: Send + Sync + 'static {
     /// Opens a stream to the server with `id`, which the configuration lists with `address`.
     ///

@@ -70,7 +70,7 @@ pub struct AppendEntriesRequest {
     /// The entries.
     #[wire(nil_when_empty)]
     pub entries: Vec<Entry>,
-    /// Index up to which entries are committed; 0: not told.
+    /// Index up to which entries are committed, or 0 if the request does not say.
     pub leader_commit_index: u64,
 }
 
@@ -104,7 +104,7 @@ pub struct VoteRequest {
     pub last_log_index: u64,
     /// Term of that entry.
     pub last_log_term: u64,
-    /// The leader asked for this election, so that voters need not wait for its silence.
+    /// The leader asked for this election, so voters grant their vote even if they have heard from the leader recently.
     pub leadership_transfer: bool,
 }
 
@@ -155,7 +155,7 @@ pub struct InstallSnapshotResponse {
     pub header: Header,
     /// Its term.
     pub term: u64,
-    /// It has all that the snapshot holds.
+    /// The follower has installed the snapshot, or already had all its entries.
     pub success: bool,
 }
 
@@ -211,12 +211,13 @@ impl AppendEntriesRequest {
         Position { term: self.prev_log_term, index: self.prev_log_entry }
     }
 
-    /// Position up to which the request vouches for the follower's log.
+    /// Position up to which the follower's log matches the leader's if it accepts this request.
     pub fn covered(&self) -> Position {
         self.entries.last().map_or(self.previous(), Entry::position)
     }
 
-    /// True if the request only says that the leader lives. Followers answer it without waiting for their disk.
+    /// True if the request is a heartbeat, which has neither entries nor a previous entry. Followers answer it without
+    /// waiting for their disk.
     pub fn is_heartbeat(&self) -> bool {
         self.prev_log_entry == 0 && self.entries.is_empty()
     }

@@ -1,11 +1,13 @@
+//! The buffer of a subject's latest batches. All subscribers read from it, each at its own position.
 use std::{collections::VecDeque, sync::Arc, time::Instant};
 
 use crate::{Batch, Limits};
 
-/// Place between two batches of a subject: the number of batches published before it.
+/// A position in a subject's sequence of batches: the number of batches published before that point.
 pub(crate) type BatchPosition = u64;
 
-/// Latest batches of a subject. The newest one always stays.
+/// The latest batches of a subject. The newest batch is never dropped, so a subscriber that is up to date can always
+/// resume.
 #[derive(Debug)]
 pub(crate) struct History<B> {
     kept: VecDeque<BufferedBatch<B>>,
@@ -13,7 +15,8 @@ pub(crate) struct History<B> {
     start: BatchPosition,
     /// Weight of all batches published so far.
     published_bytes: u64,
-    /// Time of the last look at the batches' age, and the end of the history then.
+    /// A time, and the end of the history at that time. Batches have no timestamps, but all those before that position
+    /// are at least that old.
     aged: Option<(Instant, BatchPosition)>,
 }
 
@@ -44,19 +47,21 @@ impl<B> History<B> {
         self.published_bytes - self.bytes_before(self.start)
     }
 
-    /// Returns the batch behind `position`, `None` at the end. A position before the start is an error.
+    /// Returns the batch at `position`, or `None` if it has not been published yet. Fails if it has left the buffer.
     pub(crate) fn get(&self, position: BatchPosition) -> Result<Option<&Arc<B>>, Evicted> {
         let at = position.checked_sub(self.start).ok_or(Evicted)?;
         Ok(self.kept.get(at as usize).map(|kept| &kept.batch))
     }
 
-    /// True if a reader at `position` has at least half of the limits left.
+    /// True if the batches from `position` on take up at most half of the limits, so that a reader there has room to
+    /// fall behind.
     pub(crate) fn is_recent(&self, position: BatchPosition, limits: &Limits) -> bool {
         let bytes = self.published_bytes - self.bytes_before(position);
         position >= self.start && self.end() - position <= limits.batches as u64 / 2 && bytes <= limits.bytes as u64 / 2
     }
 
-    /// Drops batches older than [`Limits::history_for`], as far as earlier calls have noted their age.
+    /// Drops the batches that are known to be older than [`Limits::history_for`]. It checks once in each such period,
+    /// so a batch can stay for up to twice that time.
     pub(crate) fn age(&mut self, now: Instant, limits: &Limits) {
         let (since, old) = *self.aged.get_or_insert((now, self.end()));
         if now.saturating_duration_since(since) < limits.history_for {
@@ -82,7 +87,8 @@ impl<B> History<B> {
 }
 
 impl<B: Batch> History<B> {
-    /// Appends a batch, and drops those that are over the limits. A batch whose index does not rise is refused.
+    /// Appends a batch, and drops the oldest batches while the buffer exceeds a limit. The new batch does not count
+    /// towards the limits, so any batch can be published. Fails unless its index is higher than the previous batch's.
     pub(crate) fn push(&mut self, batch: Arc<B>, limits: &Limits) -> Result<(), OutOfOrder> {
         if self.kept.back().is_some_and(|newest| newest.batch.index() >= batch.index()) {
             return Err(OutOfOrder);
@@ -114,6 +120,6 @@ impl<B: Batch> History<B> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Evicted;
 
-/// A batch does not belong behind the newest one.
+/// A batch's index is not higher than the previous batch's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OutOfOrder;

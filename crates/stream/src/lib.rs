@@ -1,20 +1,20 @@
-//! Publishes batches of events to the subscribers of subjects: a snapshot of the state first, then every change behind it.
+//! Publishes batches of events to the subscribers of subjects: first a snapshot of the state, then every later change.
 //!
-//! Pure: no task, clock or socket. It is generic over subjects and over what a batch holds. Start at [`Publisher`], whose caller
-//! decides when to compare states and publish; a [`Subscription`] is polled by any runtime. A subscriber folds what it receives into a
-//! [`View`].
+//! The crate has no task, clock or socket, and is generic over subjects and batches. Start at [`Publisher`]. The
+//! application decides when to publish, and any runtime can poll a [`Subscription`]. A subscriber applies what it
+//! receives to a [`View`].
 //!
-//! Not here: topics and what their events mean, permissions, how messages travel.
+//! The application defines what events mean, checks permissions, and carries the messages to remote subscribers.
 #![doc = include_str!("../README.md")]
-mod history; // latest batches of a subject, and their bounds
-mod limits; // named bounds, with their defaults
+mod history; // the buffer of a subject's latest batches
+mod limits; // limits, with their defaults
 mod message; // what subscribers receive
 mod publisher; // all subjects
 mod snapshots; // snapshots that subscribers share
 mod subject; // what the subscribers of one subject share
-mod subscribers; // wakers and ends of a subject's subscriptions
-mod subscription; // one subscriber's end
-mod view; // state of a subject, folded by a subscriber
+mod subscribers; // each subscription's waker, and why it was closed
+mod subscription; // the handle from which a subscriber reads
+mod view; // a subscriber's materialized view
 mod wakes; // tasks to wake
 
 pub use limits::{Limits, RESUMABLE_SNAPSHOTS_MAX};

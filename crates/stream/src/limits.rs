@@ -1,22 +1,24 @@
+//! Limits on the memory of a publisher.
 use std::time::Duration;
 
 /// Number of snapshots of a subject whose index a subscriber can resume from. The oldest is forgotten first.
 pub const RESUMABLE_SNAPSHOTS_MAX: usize = 32;
 
-/// Bounds on what a publisher keeps for each subject.
+/// Limits on what a publisher buffers for each subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Number of batches behind the newest one. A subscriber that is further behind ends with [`TooSlow`](crate::End::TooSlow).
+    /// Most batches that are buffered in addition to the newest one. A subscriber that falls further behind is closed
+    /// with [`TooSlow`](crate::End::TooSlow).
     pub batches: usize,
-    /// Weight of the batches behind the newest one, in bytes.
+    /// Most bytes in the batches that are buffered in addition to the newest one.
     pub bytes: usize,
-    /// Age at which a batch is dropped, unless it is the newest one. [`prune`](crate::Publisher::prune) applies it, and may take
-    /// twice as long.
+    /// Age at which a batch is dropped, unless it is the newest one. [`prune`](crate::Publisher::prune) enforces it,
+    /// and may keep a batch for up to twice this time.
     pub history_for: Duration,
-    /// Number of snapshots that are kept while subscribers read them. The readers of a further one end with
-    /// [`TooSlow`](crate::End::TooSlow).
+    /// Most snapshots that subscribers can be reading at the same time. When one more is built, the readers of the
+    /// oldest snapshot are closed with [`TooSlow`](crate::End::TooSlow).
     pub snapshots: usize,
-    /// Time in which new subscribers share a snapshot.
+    /// Time after a snapshot was built during which new subscribers share it.
     pub snapshot_for: Duration,
 }
 
@@ -27,7 +29,7 @@ impl Default for Limits {
             bytes: 8 * 1024 * 1024,
             history_for: Duration::from_secs(60),
             snapshots: 8,
-            snapshot_for: Duration::from_secs(10), // as Consul
+            snapshot_for: Duration::from_secs(10), // as in Consul
         }
     }
 }

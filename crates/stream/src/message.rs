@@ -1,30 +1,34 @@
+//! The messages that a subscriber receives, and the reasons why a subscription is closed.
 use std::{error::Error, fmt, sync::Arc};
 
-/// Batch of events of one log index. It is immutable, and all subscribers share it.
+/// The events that one log entry caused for one subject. A batch is immutable, and all subscribers share it.
 pub trait Batch {
-    /// Index of the log entry that made the events: 2 or more, and higher than the index of the subject's previous batch.
+    /// Index of the log entry that caused the events. It must be higher than the index of the subject's previous batch,
+    /// and at least 2, because the snapshot of an empty state has index 1.
     fn index(&self) -> u64;
 
-    /// Number of bytes that it holds.
+    /// Size of the batch in bytes, which counts towards [`Limits::bytes`](crate::Limits::bytes).
     fn weight(&self) -> usize;
 }
 
 /// State of a subject at one index, as batches that a new subscriber reads first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot<B> {
-    /// Index of the state. Subscribers receive all batches above it, also those that the state covers already. Zero, the index of
-    /// a state that was never written to, is announced as 1.
+    /// Index of the state. After the snapshot, subscribers receive every batch with a higher index, even if the
+    /// snapshot already includes its changes. A state that was never written to has index 0, which subscribers receive
+    /// as 1.
     pub index: u64,
-    /// The state. The indexes of these batches are not looked at.
+    /// The state. The publisher ignores the indexes of these batches.
     pub batches: Vec<B>,
 }
 
 /// Message to a subscriber.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Message<B> {
-    /// The index that the subscriber had is unknown: it discards what it has, and a snapshot follows.
+    /// The publisher cannot resume from the subscriber's index. The subscriber must discard its state, and a snapshot
+    /// follows.
     NewSnapshotToFollow,
-    /// Part of a snapshot before [`EndOfSnapshot`](Self::EndOfSnapshot), a change after it.
+    /// Before [`EndOfSnapshot`](Self::EndOfSnapshot), a part of the snapshot. After it, a change.
     Batch(Arc<B>),
     /// The snapshot is complete.
     EndOfSnapshot {
@@ -46,13 +50,13 @@ impl<B> Clone for Message<B> {
 /// Reason why a subscription ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum End {
-    /// The state was replaced, or its history is broken. The subscriber can start over.
+    /// The state was replaced, or a batch was published out of order. The subscriber can subscribe again.
     Reset,
-    /// The permissions of the subscriber changed. It can start over, if it still may.
+    /// The permissions of the subscriber changed. It can subscribe again if its new permissions allow that.
     RightsChanged,
-    /// The subscriber was further behind than [`Limits`](crate::Limits) allow. It can start over.
+    /// The subscriber fell further behind than [`Limits`](crate::Limits) allow. It can subscribe again.
     TooSlow,
-    /// The publisher stops. The subscriber can turn to another one.
+    /// The publisher is shutting down. The subscriber can connect to another one.
     Stopped,
 }
 

@@ -1,10 +1,11 @@
+//! The publisher, which owns all subjects.
 use std::{collections::HashMap, hash::Hash, sync::Arc, time::Instant};
 
 use crate::{Batch, End, Limits, Snapshot, Subscription, Wakes, subject::Subject};
 
 /// Publishes batches of events to the subscribers of each subject.
 ///
-/// The caller holds it under a lock. Subscribers do not need that lock.
+/// To share it between threads, put it in a lock. Subscribers do not need that lock.
 #[derive(Debug)]
 pub struct Publisher<K, B> {
     limits: Limits,
@@ -12,7 +13,7 @@ pub struct Publisher<K, B> {
     snapshots_built: u64,
 }
 
-/// Figures of a publisher, for tests, benches and monitoring.
+/// Statistics of a publisher, for tests, benchmarks and monitoring.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Number of subjects that have subscribers.
@@ -33,12 +34,13 @@ impl<K: Clone + Eq + Hash, B: Batch> Publisher<K, B> {
 
     /// Subscribes to a subject.
     ///
-    /// `after` is the index that the subscriber has, zero for none. If it is the index of a batch that is still kept, or of a recent
-    /// snapshot, the subscriber receives what follows it. Otherwise it receives a snapshot first.
+    /// `after` is the index of the state that the subscriber already has, or 0 if it has none. If it is the index of a
+    /// batch that is still kept, or of a recent snapshot, the subscriber receives what follows it. Otherwise it
+    /// receives a snapshot first.
     ///
-    /// `read` returns the subject's state, which covers all batches published so far. It runs only when there is no snapshot to
-    /// share. If batches are made by comparing two states, it must read the state last compared: a later one may have changes that
-    /// the next comparison does not see.
+    /// `read` returns the subject's state, which must include all batches published so far. It is called only if there
+    /// is no snapshot to share. If you build batches by diffing two states, return the state that was last diffed. A
+    /// newer state may have a change that is undone before the next diff, and no batch would then correct it.
     pub fn subscribe(
         &mut self,
         subject: &K,
@@ -47,7 +49,7 @@ impl<K: Clone + Eq + Hash, B: Batch> Publisher<K, B> {
         read: impl FnOnce() -> Snapshot<B>,
     ) -> Subscription<B> {
         let limits = self.limits;
-        // From here on the subject has a subscriber, so that it keeps its batches while `read` runs.
+        // Register the subscriber first: a subject without subscribers buffers nothing.
         let mut subscription = Subscription::new(self.subject(subject));
         let placed = after > 0 && subscription.place(|state| state.resume(after))
             || subscription.place(|state| state.join_snapshot(after, now, &limits));
@@ -59,15 +61,16 @@ impl<K: Clone + Eq + Hash, B: Batch> Publisher<K, B> {
         subscription
     }
 
-    /// Publishes a batch to a subject and wakes its subscribers. Returns false, and keeps nothing, if it has none.
+    /// Publishes a batch to a subject and wakes its subscribers. If the subject has no subscribers, it drops the batch
+    /// and returns false.
     ///
     /// A batch whose index is not higher than the index of the previous batch ends the subject's subscriptions with [`End::Reset`].
     pub fn publish(&mut self, subject: &K, batch: impl Into<Arc<B>>) -> bool {
         self.publish_quietly(subject, batch, &mut Wakes::default())
     }
 
-    /// Like [`publish`](Self::publish), but leaves it to the caller to wake the subscribers, when it has published all that it has
-    /// and released its lock.
+    /// Like [`publish`](Self::publish), but adds the subscribers' tasks to `wakes` instead of waking them. The caller
+    /// can then wake them once, after it has published all its batches and released its lock.
     pub fn publish_quietly(&mut self, subject: &K, batch: impl Into<Arc<B>>, wakes: &mut Wakes) -> bool {
         let Some(subject) = self.subjects.get(subject) else { return false };
         subject.lock().push(batch.into(), &self.limits, wakes)
@@ -78,9 +81,9 @@ impl<K: Clone + Eq + Hash, B: Batch> Publisher<K, B> {
         self.subjects.get(subject).is_some_and(|subject| subject.lock().open() > 0)
     }
 
-    /// Forgets subjects without subscribers, and batches and snapshots past their time. Returns the forgotten subjects.
+    /// Removes subjects without subscribers, and drops expired batches and snapshots. Returns the removed subjects.
     ///
-    /// Call it every few seconds. A subject that lost its last subscriber keeps only its name until then.
+    /// Call it every few seconds. A subject that lost its last subscriber takes only the memory for its key until then.
     pub fn prune(&mut self, now: Instant) -> Vec<K> {
         let unused = |subject: &Subject<B>| {
             let mut state = subject.lock();
@@ -90,7 +93,7 @@ impl<K: Clone + Eq + Hash, B: Batch> Publisher<K, B> {
         self.subjects.extract_if(|_, subject| unused(subject)).map(|(subject, _)| subject).collect()
     }
 
-    /// Ends every subscription of a subject, and forgets it.
+    /// Closes every subscription of a subject, and removes the subject.
     pub fn reset(&mut self, subject: &K, why: End) {
         let mut wakes = Wakes::default();
         if let Some(subject) = self.subjects.remove(subject) {
@@ -98,7 +101,7 @@ impl<K: Clone + Eq + Hash, B: Batch> Publisher<K, B> {
         }
     }
 
-    /// Ends every subscription, and forgets all subjects.
+    /// Closes every subscription, and removes all subjects.
     pub fn reset_all(&mut self, why: End) {
         let mut wakes = Wakes::default();
         for (_, subject) in self.subjects.drain() {
@@ -106,7 +109,7 @@ impl<K: Clone + Eq + Hash, B: Batch> Publisher<K, B> {
         }
     }
 
-    /// Returns the current figures.
+    /// Returns the current statistics.
     pub fn counts(&self) -> Counts {
         let mut counts = Counts { snapshots_built: self.snapshots_built, ..Counts::default() };
         for state in self.subjects.values().map(|subject| subject.lock()) {

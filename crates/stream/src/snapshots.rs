@@ -1,3 +1,5 @@
+//! The snapshots of one subject. Subscribers that arrive at about the same time share a snapshot, so it is built only
+//! once.
 use std::{collections::VecDeque, sync::Arc, time::Instant};
 
 use crate::{
@@ -9,9 +11,10 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct SnapshotCache<B> {
     shared: VecDeque<SharedSnapshot<B>>,
-    /// Indexes of snapshots, also of those no longer kept, with the position behind each. The batches behind it are kept.
+    /// The index of each recent snapshot, with the position of the first batch after it. An entry outlives its
+    /// snapshot, so that a subscriber can resume from that index for as long as the later batches are buffered.
     resumable: VecDeque<(u64, BatchPosition)>,
-    /// Number of snapshots added so far, and the number of the newest one.
+    /// Count of the snapshots added so far. Snapshots are numbered by it, so it also identifies the newest one.
     added: u32,
 }
 
@@ -35,7 +38,9 @@ impl<B> Default for SnapshotCache<B> {
 }
 
 impl<B> SnapshotCache<B> {
-    /// Adds a reader to the newest snapshot and returns the snapshot's number, or `None` if a new one is due.
+    /// Adds a reader to the newest snapshot and returns the snapshot's number, or `None` if that snapshot is too old to
+    /// share. It is too old if its time is up, or if so many batches have followed it that a new reader would soon be
+    /// too slow.
     pub(crate) fn join(&mut self, now: Instant, history: &History<B>, limits: &Limits) -> Option<u32> {
         let newest = self.shared.back_mut()?;
         let shared = newest.is_young(now, limits) && history.is_recent(newest.then, limits);
@@ -45,7 +50,7 @@ impl<B> SnapshotCache<B> {
         })
     }
 
-    /// Returns a snapshot that a subscriber reads. `None` if it was dropped because the subscriber was slow.
+    /// Returns the snapshot with this number, or `None` if it was dropped because its readers were too slow.
     pub(crate) fn get(&self, number: u32) -> Option<&SharedSnapshot<B>> {
         self.shared.iter().find(|shared| shared.number == number)
     }
@@ -57,7 +62,7 @@ impl<B> SnapshotCache<B> {
         }
     }
 
-    /// True if there was a snapshot with exactly this index, and all batches behind it are kept.
+    /// True if there was a snapshot with exactly this index, and all later batches are still buffered.
     pub(crate) fn is_resumable(&self, index: u64) -> bool {
         self.resumable.iter().any(|(known, _)| *known == index)
     }
@@ -68,13 +73,15 @@ impl<B> SnapshotCache<B> {
         self.shared.retain(|shared| shared.readers > 0 || shared.number == newest && shared.is_young(now, limits));
     }
 
-    /// Drops snapshots whose next batch is no longer kept.
+    /// Drops the snapshots from which no reader could continue, because the batch that follows them has left the
+    /// buffer.
     pub(crate) fn forget_before(&mut self, start: BatchPosition) {
         self.shared.retain(|shared| shared.then >= start);
         self.resumable.retain(|(_, then)| *then >= start);
     }
 
-    /// Drops all snapshots. Their numbers are not used again.
+    /// Drops all snapshots. Their numbers are not reused, because the cursors of closed subscriptions may still refer
+    /// to them.
     pub(crate) fn clear(&mut self) {
         *self = Self { added: self.added, ..Self::default() };
     }
@@ -94,13 +101,15 @@ impl<B> SnapshotCache<B> {
 }
 
 impl<B: Batch> SnapshotCache<B> {
-    /// Adds a snapshot with one reader and returns its number. Over the limit, the oldest is dropped.
+    /// Adds a snapshot with one reader and returns its number. If that would exceed [`Limits::snapshots`], it drops the
+    /// oldest snapshot first.
     pub(crate) fn add(&mut self, snapshot: Snapshot<B>, now: Instant, history: &History<B>, limits: &Limits) -> u32 {
         self.shared.retain(|shared| shared.readers > 0);
         while !self.shared.is_empty() && self.shared.len() >= limits.snapshots {
             self.shared.pop_front();
         }
         self.added = self.added.wrapping_add(1);
+        // For a subscriber, index 0 means that it has no state.
         let index = snapshot.index.max(1);
         let then = history.above(index);
         self.note_index(index, then);

@@ -1,3 +1,4 @@
+//! The state of one subject, and the cursors with which subscribers read it.
 use std::{sync::Arc, task::Waker, time::Instant};
 
 use parking_lot::Mutex;
@@ -28,14 +29,14 @@ pub(crate) struct Cursor {
     next: NextRead,
 }
 
-/// Next part that a subscriber reads.
+/// What a subscriber reads next.
 #[derive(Clone, Copy, Debug)]
 enum NextRead {
-    /// The notice that the snapshot with this number follows.
+    /// [`Message::NewSnapshotToFollow`], and then the snapshot with this number.
     Notice(u32),
-    /// The batch at `at` in the snapshot `number`, or its end.
+    /// Batch `at` of snapshot `number`, or [`Message::EndOfSnapshot`] if there is no such batch.
     Snapshot { number: u32, at: u32 },
-    /// The batch behind this position.
+    /// The batch at this position of the history.
     Live(BatchPosition),
 }
 
@@ -48,7 +49,8 @@ impl<B> Default for SubjectState<B> {
 impl Cursor {
     pub(crate) const START: Self = Self { index: 0, next: NextRead::Live(0) };
 
-    /// Creates the cursor of a subscriber that has the state of index `after`, zero for none, and reads a snapshot.
+    /// Creates a cursor at the start of snapshot `number`. `after` is the index of the state that the subscriber has,
+    /// or 0 if it has none. A subscriber that has a state is first told to discard it.
     fn at_snapshot(number: u32, after: u64) -> Self {
         let next = if after == 0 { NextRead::Snapshot { number, at: 0 } } else { NextRead::Notice(number) };
         Self { index: 0, next }
@@ -78,7 +80,8 @@ impl<B> SubjectState<B> {
         self.subscribers.add()
     }
 
-    /// Removes a subscriber that has read up to `cursor`. The caller drops the waker without the lock.
+    /// Removes a subscriber that has read up to `cursor`. The caller must release the lock before it drops the returned
+    /// waker, because that can drop a task that owns other subscriptions.
     pub(crate) fn remove_subscriber(&mut self, key: SlotKey, cursor: &Cursor) -> Option<Waker> {
         if let Some(number) = cursor.snapshot() {
             self.snapshots.leave(number);
@@ -88,14 +91,14 @@ impl<B> SubjectState<B> {
         waker
     }
 
-    /// Ends a subscription unless it has ended, and returns the task to wake.
+    /// Closes a subscription if it is still open, and returns the waker of its task.
     pub(crate) fn end(&mut self, key: SlotKey, why: End) -> Option<Waker> {
         let waker = self.subscribers.end(key, why);
         self.forget_if_unused();
         waker
     }
 
-    /// Ends all subscriptions.
+    /// Closes all subscriptions.
     pub(crate) fn end_all(&mut self, why: End, wakes: &mut Wakes) {
         self.subscribers.end_all(why, wakes);
         self.forget_if_unused();
@@ -105,18 +108,19 @@ impl<B> SubjectState<B> {
         self.subscribers.why_ended(key).is_none()
     }
 
-    /// Notes the task that waits for the next message. The caller drops the returned one without the lock.
+    /// Registers the waker for the next message, and returns the waker that it replaces. The caller must release the
+    /// lock before it drops that one.
     pub(crate) fn wait(&mut self, key: SlotKey, waker: &Waker) -> Option<Waker> {
         self.subscribers.wait(key, waker)
     }
 
-    /// Returns a cursor behind the shared snapshot, if there is one that new subscribers can still use.
+    /// Returns a cursor at the start of the newest snapshot, if new subscribers can still share it.
     pub(crate) fn join_snapshot(&mut self, after: u64, now: Instant, limits: &Limits) -> Option<Cursor> {
         let number = self.snapshots.join(now, &self.history, limits)?;
         Some(Cursor::at_snapshot(number, after))
     }
 
-    /// Drops what is past its time.
+    /// Drops expired batches and snapshots.
     pub(crate) fn prune(&mut self, now: Instant, limits: &Limits) {
         self.history.age(now, limits);
         self.snapshots.forget_before(self.history.start());
@@ -132,7 +136,8 @@ impl<B> SubjectState<B> {
 }
 
 impl<B: Batch> SubjectState<B> {
-    /// Appends a batch. One out of order ends all subscriptions, as they would have a gap or read an index twice.
+    /// Appends a batch, and returns true if the subject still has subscribers. A batch that is out of order closes all
+    /// subscriptions, because they would miss it or see an index twice.
     pub(crate) fn push(&mut self, batch: Arc<B>, limits: &Limits, wakes: &mut Wakes) -> bool {
         if self.open() == 0 {
             return false;
@@ -147,13 +152,14 @@ impl<B: Batch> SubjectState<B> {
         self.open() > 0
     }
 
-    /// Returns a cursor behind the batch or the snapshot with exactly this index.
+    /// Returns a cursor that continues after index `after`, if a buffered batch or a recent snapshot has exactly that
+    /// index.
     pub(crate) fn resume(&self, after: u64) -> Option<Cursor> {
         let known = self.history.has(after) || self.snapshots.is_resumable(after);
         known.then(|| Cursor { index: after, next: NextRead::Live(self.history.above(after)) })
     }
 
-    /// Adds a snapshot, and returns a cursor of its first reader.
+    /// Adds a snapshot, and returns the cursor for its first reader.
     pub(crate) fn add_snapshot(&mut self, snapshot: Snapshot<B>, after: u64, now: Instant, limits: &Limits) -> Cursor {
         let number = self.snapshots.add(snapshot, now, &self.history, limits);
         Cursor::at_snapshot(number, after)
@@ -165,7 +171,7 @@ impl<B: Batch> SubjectState<B> {
             return Err(why);
         }
         self.read(cursor).map_err(|Evicted| {
-            // No waker is lost: the batches that the subscriber missed have taken it.
+            // The slot has no waker that would need waking: publishing the missed batches has already taken it.
             drop(self.end(key, End::TooSlow));
             End::TooSlow
         })
@@ -196,6 +202,7 @@ impl<B: Batch> SubjectState<B> {
         while let Some(batch) = self.history.get(position)? {
             position += 1;
             cursor.next = NextRead::Live(position);
+            // A snapshot can be ahead of the published batches. Skip the batches that it already includes.
             if batch.index() > cursor.index {
                 cursor.index = batch.index();
                 return Ok(Some(Message::Batch(Arc::clone(batch))));

@@ -1,3 +1,4 @@
+//! The table of a subject's subscriptions, a slab whose keys have serial numbers.
 use std::task::Waker;
 
 use crate::{End, Wakes};
@@ -22,7 +23,8 @@ struct Slot {
     end: Option<End>,
 }
 
-/// Subscription in a slot, told apart from later ones in the same slot.
+/// Identifies a subscription. Slots are reused, so the serial number tells it apart from later subscriptions in the
+/// same slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SlotKey {
     pub(crate) slot: usize,
@@ -50,7 +52,8 @@ impl Subscribers {
         SlotKey { slot, serial }
     }
 
-    /// Removes a subscription. The caller drops its waker without the lock, since that may drop a task with subscriptions.
+    /// Removes a subscription. The caller must release the lock before it drops the returned waker, because that can
+    /// drop a task that owns other subscriptions.
     pub(crate) fn remove(&mut self, key: SlotKey) -> Option<Waker> {
         let waker = self.end(key, End::Stopped);
         self.free.push(key.slot);
@@ -60,7 +63,7 @@ impl Subscribers {
         waker
     }
 
-    /// Ends a subscription unless it has ended, and returns the task to wake.
+    /// Closes a subscription if it is still open, and returns the waker of its task.
     pub(crate) fn end(&mut self, key: SlotKey, why: End) -> Option<Waker> {
         let slot = self.slots.get_mut(key.slot).filter(|slot| slot.serial == key.serial && slot.end.is_none())?;
         slot.end = Some(why);
@@ -83,7 +86,8 @@ impl Subscribers {
         self.slots.get(key.slot).filter(|slot| slot.serial == key.serial).map_or(Some(End::Stopped), |slot| slot.end)
     }
 
-    /// Notes the task that waits for the next message. The caller drops the returned one without the lock.
+    /// Registers the waker for the next message, and returns the waker that it replaces. The caller must release the
+    /// lock before it drops that one.
     pub(crate) fn wait(&mut self, key: SlotKey, waker: &Waker) -> Option<Waker> {
         let noted = &mut self.slots[key.slot].waker;
         match noted {
@@ -92,7 +96,7 @@ impl Subscribers {
         }
     }
 
-    /// Takes the tasks that wait.
+    /// Moves the wakers of all waiting subscribers to `wakes`.
     pub(crate) fn take_waiting(&mut self, wakes: &mut Wakes) {
         self.slots.iter_mut().filter_map(|slot| slot.waker.take()).for_each(|waker| wakes.add(waker));
     }

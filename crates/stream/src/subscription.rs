@@ -1,3 +1,4 @@
+//! The handles for reading and for cancelling a subscription.
 use std::{
     fmt,
     future::poll_fn,
@@ -11,7 +12,7 @@ use crate::{
     subscribers::SlotKey,
 };
 
-/// Subscriber's end of a subscription. Dropping it ends the subscription.
+/// The handle from which a subscriber reads messages. Dropping it closes the subscription.
 pub struct Subscription<B> {
     subject: Arc<Subject<B>>,
     key: SlotKey,
@@ -25,7 +26,7 @@ impl<B> Subscription<B> {
         Self { subject: Arc::clone(subject), key, cursor: Cursor::START }
     }
 
-    /// Sets the cursor to what `place` returns, unless that is `None`.
+    /// Sets the cursor to the one that `place` returns. Returns false, and changes nothing, if `place` returns `None`.
     pub(crate) fn place(&mut self, place: impl FnOnce(&mut SubjectState<B>) -> Option<Cursor>) -> bool {
         let placed = place(&mut self.subject.lock());
         placed.map(|cursor| self.cursor = cursor).is_some()
@@ -33,16 +34,19 @@ impl<B> Subscription<B> {
 }
 
 impl<B: Batch> Subscription<B> {
-    /// Returns the next message, or notes the task to wake when there is one.
+    /// Returns the next message. If there is none yet, the task is woken when one arrives.
     ///
     /// # Errors
-    /// The end of the subscription, with its reason. Messages not read before are lost, and later calls return the error again.
+    /// The subscription was closed, for the reason in the error. Unread messages are lost, and later calls return the
+    /// same error.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Message<B>, End>> {
         let mut state = self.subject.lock();
         match state.next(self.key, &mut self.cursor).transpose() {
             Some(result) => Poll::Ready(result),
             None => {
                 let replaced = state.wait(self.key, cx.waker());
+                // Release the lock first: dropping a waker can drop a task that owns another subscription of this
+                // subject.
                 drop(state);
                 drop(replaced);
                 Poll::Pending
@@ -50,7 +54,7 @@ impl<B: Batch> Subscription<B> {
         }
     }
 
-    /// Waits for the next message. Dropping the future loses nothing.
+    /// Waits for the next message. This method is cancel-safe.
     ///
     /// # Errors
     /// As [`poll_next`](Self::poll_next).
@@ -107,7 +111,7 @@ impl fmt::Debug for CancelHandle {
     }
 }
 
-/// Subject of any type of batch.
+/// A subject without its batch type, so that [`CancelHandle`] need not be generic.
 trait Endable: Send + Sync {
     fn end(&self, key: SlotKey, why: End);
     fn is_open(&self, key: SlotKey) -> bool;

@@ -1,10 +1,11 @@
-//! State of a subject, folded from its events: the subscriber's side.
+//! A materialized view: the subscriber's copy of a subject's state, built from its events.
 //!
-//! A [`View`] reads a snapshot, then live batches. It waits for nothing: its driver subscribes after [`View::subscribe`], passes every
-//! message to [`View::receive`], and wakes readers when the index has changed. After a [`Violation`] the view is empty, and the driver
-//! subscribes again.
+//! A [`View`] reads a snapshot, then live batches. It does no I/O. Its driver subscribes with the index that
+//! [`View::subscribe`] returns, passes every message to [`View::receive`], and wakes readers when the index has
+//! changed. After a [`Violation`] the view is empty, and the driver subscribes again.
 //!
-//! Source of the behaviour: Consul's `agent/submatview`, which also compares no indexes.
+//! The behaviour follows Consul's `agent/submatview`. As there, a new snapshot is accepted even if its index is lower
+//! than the index of the state that it replaces.
 mod violation; // messages that break the rules of a subscription
 
 use std::sync::Arc;
@@ -13,12 +14,14 @@ use crate::{Batch, Message};
 
 pub use violation::Violation;
 
-/// Size of a snapshot from which on a view takes it for endless. Each batch counts [`BATCH_BYTES`] more than its weight.
+/// Largest snapshot that a view accepts by default, so that a publisher that never ends one cannot exhaust the memory.
+/// Each batch counts as its weight plus [`BATCH_BYTES`].
 pub const SNAPSHOT_BYTES_MAX: usize = 512 * 1024 * 1024;
-/// Size that a batch counts beside its weight, so that a snapshot of empty ones has an end, too.
+/// Bytes that each batch of a snapshot counts in addition to its weight, so that an endless series of empty batches
+/// also reaches the limit.
 pub const BATCH_BYTES: usize = 64;
 
-/// Batch whose events can be folded.
+/// A batch whose events a [`View`] can read.
 pub trait Events: Batch {
     /// One event.
     type Event;
@@ -27,13 +30,13 @@ pub trait Events: Batch {
     fn events(&self) -> impl Iterator<Item = (u64, &Self::Event)>;
 }
 
-/// Folds events into a state.
+/// The state inside a [`View`], which is built by applying one event after another.
 pub trait Fold {
     /// One event.
     type Event;
     /// Value that readers get.
     type Output;
-    /// Reason why an event cannot be folded.
+    /// Reason why an event cannot be applied.
     type Error: std::error::Error + Send + Sync + 'static;
 
     /// Applies an event.
@@ -42,7 +45,7 @@ pub trait Fold {
     /// The event is of another topic, or its content cannot be used.
     fn apply(&mut self, event: &Self::Event) -> Result<(), Self::Error>;
 
-    /// Forgets everything.
+    /// Resets the state to empty.
     fn clear(&mut self);
 
     /// Returns the state for readers.
@@ -71,7 +74,7 @@ pub enum Effect {
     Published,
     /// The state is discarded: readers wait for the next snapshot.
     Discarded,
-    /// None yet.
+    /// Readers see no change yet.
     Nothing,
 }
 
@@ -80,7 +83,7 @@ pub enum Effect {
 enum Phase {
     /// Batches of a snapshot, then its end.
     Snapshot(SnapshotProgress),
-    /// Batches behind `View::index`.
+    /// Batches with indexes above `View::index`.
     Live,
 }
 
@@ -106,18 +109,19 @@ pub struct View<F: Fold> {
 }
 
 impl<F: Fold> View<F> {
-    /// An empty view, which takes snapshots of up to [`SNAPSHOT_BYTES_MAX`].
+    /// Creates an empty view that accepts snapshots of up to [`SNAPSHOT_BYTES_MAX`].
     pub fn new(fold: F) -> Self {
         Self::with_limit(fold, SNAPSHOT_BYTES_MAX)
     }
 
-    /// An empty view with another limit for snapshots.
+    /// Creates an empty view that accepts snapshots of up to `snapshot_bytes_max` bytes.
     pub fn with_limit(fold: F, snapshot_bytes_max: usize) -> Self {
         let phase = Phase::Snapshot(SnapshotProgress::default());
         Self { fold, phase, index: 0, output: None, snapshot_bytes_max }
     }
 
-    /// Prepares for the first message of a new subscription, and returns the index to subscribe after. 0: from the beginning.
+    /// Prepares for the first message of a new subscription, and returns the index to resume from, or 0 if the view
+    /// needs a snapshot.
     pub fn subscribe(&mut self) -> u64 {
         // A snapshot that was cut off cannot be continued.
         if self.index == 0 {
@@ -126,10 +130,10 @@ impl<F: Fold> View<F> {
         self.index
     }
 
-    /// Takes the next message of the subscription.
+    /// Applies the next message of the subscription.
     ///
     /// # Errors
-    /// The message breaks the rules. The view is empty now, and the subscription is of no more use.
+    /// The message breaks the rules. The view is empty now, and the caller must subscribe again.
     pub fn receive<B: Events<Event = F::Event>>(&mut self, message: &Message<B>) -> Result<Effect, Violation> {
         let taken = match (message, self.phase) {
             (Message::NewSnapshotToFollow, phase) => self.begin(phase),
@@ -154,7 +158,8 @@ impl<F: Fold> View<F> {
         self.index
     }
 
-    /// Returns the state if it is complete and newer than `after`; otherwise the reader waits.
+    /// Returns the state if it is complete and its index is above `after`. On `None`, a blocking reader should wait for
+    /// the next [`Effect::Published`].
     pub fn newer_than(&mut self, after: u64) -> Option<Reading<F::Output>> {
         if self.index <= after {
             return None;
@@ -175,7 +180,7 @@ impl<F: Fold> View<F> {
         Ok(Effect::Discarded)
     }
 
-    /// Takes a batch of a snapshot.
+    /// Applies a batch of a snapshot.
     fn read<B: Events<Event = F::Event>>(&mut self, batch: &B, before: SnapshotProgress) -> Result<Effect, Violation> {
         let bytes = before.bytes.saturating_add(BATCH_BYTES).saturating_add(batch.weight());
         if bytes > self.snapshot_bytes_max {
@@ -196,7 +201,7 @@ impl<F: Fold> View<F> {
         Ok(Effect::Published)
     }
 
-    /// Takes a live batch.
+    /// Applies a batch that follows the snapshot.
     fn update<B: Events<Event = F::Event>>(&mut self, batch: &B) -> Result<Effect, Violation> {
         let index = batch.index();
         if index == self.index {

@@ -1,14 +1,16 @@
+//! Deferred wake-ups, so that no task is woken while a lock that it needs is held.
 use std::task::Waker;
 
 /// Tasks to wake, collected while locks are held.
 ///
-/// [`Publisher::publish_quietly`](crate::Publisher::publish_quietly) adds to it. Dropping it wakes them, too.
+/// [`Publisher::publish_quietly`](crate::Publisher::publish_quietly) adds to it. The tasks are woken by
+/// [`wake`](Self::wake), or when this value is dropped.
 #[derive(Debug, Default)]
 #[must_use = "dropping it wakes the tasks at once"]
 pub struct Wakes(Vec<Waker>);
 
 impl Wakes {
-    /// Wakes the tasks. Call it without a lock that they need.
+    /// Wakes the tasks. Release any lock that they need first.
     pub fn wake(&mut self) {
         self.0.drain(..).for_each(Waker::wake);
     }
@@ -23,8 +25,8 @@ impl Wakes {
         self.0.is_empty()
     }
 
-    /// Adds a task. One that has several subscriptions in a row is woken once. No task ends here, even if this drops its waker, as
-    /// the other one stays.
+    /// Adds a task, unless it is the one that was added last. Dropping such a duplicate is safe under a lock: the
+    /// stored waker keeps the task alive.
     pub(crate) fn add(&mut self, waker: Waker) {
         if self.0.last().is_none_or(|last| !last.will_wake(&waker)) {
             self.0.push(waker);

@@ -4,10 +4,10 @@ use std::{collections::HashMap, time::Duration};
 use super::{BuildVersion, ServerMeta, build_version, client_datacenter};
 use crate::{Member, Rules, Status};
 
-/// Tag by which a member sets the time after which it is forgotten when it failed, as `72h0m0s`.
+/// Tag in which a member states how long the others keep it in their lists after it has failed, such as `72h0m0s`.
 pub const RECONNECT_TIMEOUT_TAG: &str = "rc_tm";
 
-/// Version from which on node ids are unique.
+/// First version of Consul that requires unique node ids.
 const UNIQUE_IDS: BuildVersion = BuildVersion(0, 8, 5);
 
 /// Rules of a datacenter's pool.

@@ -1,7 +1,7 @@
 //! Tags by which a server describes itself.
 use crate::Tags;
 
-/// Facts that a server's tags tell.
+/// The information in a server's tags.
 #[derive(Clone, Debug, Default)]
 pub struct ServerTags {
     /// Datacenter.
@@ -16,11 +16,11 @@ pub struct ServerTags {
     pub grpc_port: Option<u16>,
     /// gRPC port with TLS; `None`: off.
     pub grpc_tls_port: Option<u16>,
-    /// Port of the pool between datacenters, in the datacenter's own pool.
+    /// The server's WAN gossip port, which it advertises in the LAN pool.
     pub wan_join_port: Option<u16>,
-    /// Founds a cluster alone.
+    /// The server bootstraps a cluster by itself.
     pub bootstrap: bool,
-    /// Number of servers that found a cluster together; 0: not told.
+    /// Number of servers that bootstrap a cluster together, or 0 if that is not set.
     pub bootstrap_expect: u32,
     /// Never votes.
     pub read_replica: bool,
@@ -46,7 +46,7 @@ impl ServerTags {
         set("build", &self.build);
         set("port", &self.port.to_string());
         set("acls", if self.acls { "1" } else { "0" });
-        // Federation states and service intentions as config entries.
+        // Consul's feature flags for federation states, and for service intentions as config entries.
         set("ft_fs", "1");
         set("ft_si", "1");
         let ports = [

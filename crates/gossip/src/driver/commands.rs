@@ -1,4 +1,4 @@
-//! Commands of a program to its member.
+//! The methods with which an application inspects and controls its member.
 use std::{
     collections::BTreeMap,
     fmt,
@@ -21,7 +21,7 @@ use crate::{
     QueryOptions, Snapshot, Stats, Tags, TagsTooLong, Trouble, serf::Unread,
 };
 
-/// Time after which a member counts as left, whoever knows it.
+/// Longest time that [`Pool::leave`] waits for the leave to be gossiped.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Reason in a [`JoinError`] after [`Pool::shut_down`].
@@ -56,7 +56,7 @@ pub(super) struct QueryCollector {
 }
 
 impl PendingCommands {
-    /// Gives an event to the command that waits for it, or returns it.
+    /// Passes an event to the command that is waiting for it. Returns the event if the application should get it.
     pub(super) fn claim(&mut self, event: Event) -> Option<Event> {
         match event {
             Event::Keys(id, summary) => {
@@ -122,13 +122,14 @@ impl Pool {
         self.0.shared.address
     }
 
-    /// Members by name, this one included.
+    /// Returns all members, including this one, sorted by name.
     pub fn members(&self) -> Vec<Member> {
         let members = self.0.shared.serf.lock().unread_members("");
         members.into_iter().map(Unread::read).collect()
     }
 
-    /// Members by name that have a tag with this value. In a large pool it takes a fraction of the time of [`members`](Self::members).
+    /// Returns the members that have a tag with this value, sorted by name. In a large pool it takes a fraction of the
+    /// time of [`members`](Self::members).
     pub fn members_with_tag(&self, tag: &str, value: &str) -> Vec<Member> {
         let members = self.0.shared.serf.lock().unread_members(value);
         members.into_iter().map(Unread::read).filter(|member| member.tag(tag) == value).collect()
@@ -149,8 +150,8 @@ impl Pool {
         self.0.shared.serf.lock().failed_probe(name).cloned()
     }
 
-    /// Tells what was tried with a member and what failed, one sentence each. For this member itself it lists those that were refused and
-    /// are no members.
+    /// Explains why a member is unhealthy, with one sentence for each failed probe or refusal. For this member's own
+    /// name, it lists the refused senders that are not members.
     pub fn why(&self, name: &str) -> Vec<String> {
         self.0.shared.serf.lock().why(name, Instant::now())
     }
@@ -165,7 +166,7 @@ impl Pool {
         self.0.shared.serf.lock().coordinate(name)
     }
 
-    /// Numbers of the pool.
+    /// Statistics of the pool.
     pub fn stats(&self) -> Stats {
         self.0.shared.serf.lock().stats()
     }
@@ -180,8 +181,8 @@ impl Pool {
         &self.0.shared.counters
     }
 
-    /// Joins the pools of the members at these addresses, `[NODE/]HOST[:PORT]`, and returns how many members were reached.
-    /// `ignore_old`: user events from before the join do not matter.
+    /// Joins the pools of the members at these addresses, `[NODE/]HOST[:PORT]`, and returns how many members were
+    /// reached. With `ignore_old`, user events from before the join are not delivered.
     ///
     /// # Errors
     /// None was reached.
@@ -194,7 +195,7 @@ impl Pool {
         }
     }
 
-    /// Joins every address of a host. An error has the address and the reason.
+    /// Joins every address that a host name resolves to. Each error is a pair of the address and the reason.
     async fn join_host(&self, address: &str, ignore_old: bool) -> Vec<Result<(), (String, String)>> {
         let shared = &self.0.shared;
         let (name, resolved) = match shared.until_shutdown(resolve(address, self.address().port())).await {
@@ -206,7 +207,7 @@ impl Pool {
         staggered(resolved.into_iter().map(attempt).collect(), |_| false).await
     }
 
-    /// Leaves the pool, and waits until others know it.
+    /// Leaves the pool, and waits until the leave has been gossiped, for at most 20 seconds.
     pub async fn leave(&self) {
         let (done, left) = oneshot::channel();
         match &mut *self.0.shared.waiting.lock() {
@@ -226,7 +227,7 @@ impl Pool {
         self.0.shared.shut_down();
     }
 
-    /// Declares that a failed member has left. `prune`: it is forgotten at once.
+    /// Marks a failed member as having left. With `prune`, it is also removed from the member list at once.
     pub fn force_leave(&self, name: &str, prune: bool) {
         self.0.shared.serf.lock().force_leave(name, prune, Instant::now());
         self.0.shared.wake.notify_one();
@@ -255,7 +256,7 @@ impl Pool {
         fired
     }
 
-    /// Asks members, and waits until the time for their answers is over.
+    /// Sends a query to the pool, and collects the responses until the query's timeout.
     ///
     /// # Errors
     /// The query was not sent, or this member was shut down while it waited.
@@ -281,7 +282,8 @@ impl Pool {
         answered
     }
 
-    /// Changes or lists the keys of all members. `relay_factor`: number of other members that pass each answer on, too.
+    /// Changes or lists the keys of all members. Each response is also relayed through `relay_factor` other members, in
+    /// case the direct packet is lost.
     ///
     /// # Errors
     /// The members were not asked, or this member was shut down while it waited. In the second case the keys may have changed.
@@ -299,7 +301,7 @@ impl Pool {
         summary.await.map_err(|_| QueryError::ShutDown)
     }
 
-    /// Begins a query and registers who waits for it, before its first answer can be delivered.
+    /// Starts a query and registers its waiter under the same lock, so that no response can be delivered in between.
     fn wait_for<T>(
         &self,
         begin: impl FnOnce(&mut crate::Serf, &mut PendingCommands, oneshot::Sender<T>) -> Result<QueryId, QueryError>,
@@ -312,14 +314,14 @@ impl Pool {
         Ok(result)
     }
 
-    /// Takes a packet that came by another way than this member's own socket.
+    /// Handles a packet that arrived through a custom [`Transport`](super::Transport).
     pub fn receive_packet(&self, from: SocketAddr, packet: &[u8]) {
         self.0.shared.counters.udp_received_bytes.fetch_add(packet.len() as u64, Relaxed);
         self.0.shared.serf.lock().receive_packet(from, packet, Instant::now());
         self.0.shared.wake.notify_one();
     }
 
-    /// Answers a stream that came by another way than this member's own port.
+    /// Serves a stream that arrived through a custom [`Transport`](super::Transport).
     pub async fn serve_stream<IO: AsyncRead + AsyncWrite + Unpin>(&self, stream: IO, from: SocketAddr) {
         streams::serve(Arc::clone(&self.0.shared), stream, from).await;
     }

@@ -1,4 +1,4 @@
-//! Addresses of members as people write them: `[NODE/]HOST[:PORT]`.
+//! Parsing and resolving of join addresses, which have the form `[NODE/]HOST[:PORT]`.
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,

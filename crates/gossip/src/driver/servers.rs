@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 use super::Pool;
 use crate::{Member, internal::Measurement};
 
-/// The servers, as they were at or after a revision of the members.
+/// The cached servers. They are at least as recent as `revision` of the member list.
 pub(super) struct CachedServers {
     revision: u64,
     servers: Arc<[Member]>,

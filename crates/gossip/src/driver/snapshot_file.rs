@@ -13,12 +13,13 @@ use proconsul_os::{Saver, set_aside};
 
 use crate::{Event, LEAVE_LINE, SNAPSHOT_BYTES_MIN, Snapshot};
 
-/// The snapshot, and its file.
+/// A [`Snapshot`] with the file that stores it.
 pub(super) struct SnapshotFile {
-    /// Lamport times, and members of the last run that are not back. The pool knows the others.
+    /// The Lamport times, and the members from the previous run that have not been seen again. Current members are not
+    /// duplicated here, because the pool has them.
     content: Snapshot,
     bytes: usize,
-    /// Length from which on the file may be worth writing anew.
+    /// File size above which compaction is considered.
     bytes_max: usize,
     has_left: bool,
     writer: Arc<Writer>,
@@ -30,7 +31,7 @@ struct Writer {
     unsaved: Mutex<Unsaved>,
 }
 
-/// Text that waits for the disk. It is never longer than the file may be, since writing the file anew replaces the text too.
+/// Text that is not written yet. Compaction replaces it too, so it never outgrows the size limit of the file.
 #[derive(Default)]
 struct Unsaved {
     text: Vec<u8>,
@@ -38,7 +39,8 @@ struct Unsaved {
 }
 
 impl SnapshotFile {
-    /// Reads the file. A file that cannot be read is set aside: it only helps to rejoin.
+    /// Reads the file. An unreadable file is renamed and does not stop the member, because it only serves to rejoin the
+    /// pool.
     pub(super) fn open(path: &Path, rejoins: bool) -> Self {
         let read = fs::read(path).inspect_err(|error| {
             if error.kind() != io::ErrorKind::NotFound {
@@ -69,7 +71,8 @@ impl SnapshotFile {
         &self.content
     }
 
-    /// Appends what changed, or writes the file anew when it is long, with the members that `alive` returns.
+    /// Appends lines for the changes. If the file has become too long, it is compacted instead, with the members that
+    /// `alive` returns.
     pub(super) fn follow(
         &mut self,
         events: &[Event],
@@ -95,7 +98,7 @@ impl SnapshotFile {
             return;
         }
         self.bytes += lines.len();
-        // The whole content has no line for a leave.
+        // Do not compact after a leave: the compacted text would lack the line that records it.
         match self.shorter(alive).filter(|_| !self.has_left) {
             Some(text) => *self.writer.unsaved.lock() = Unsaved { text: text.into(), replaces_file: true },
             None => self.writer.unsaved.lock().text.extend(lines.bytes()),
@@ -104,7 +107,7 @@ impl SnapshotFile {
         self.saver.save(move || writer.write().map(drop));
     }
 
-    /// Returns the whole content if the file is too long for it.
+    /// Returns the compacted text if the file has become much longer than that text.
     fn shorter(&mut self, alive: impl FnOnce() -> BTreeMap<String, SocketAddr>) -> Option<String> {
         if self.bytes <= self.bytes_max {
             return None;
@@ -149,14 +152,14 @@ impl Writer {
         Ok(file)
     }
 
-    /// Writes a new file beside the old one, and puts it in its place.
+    /// Replaces the file atomically, by writing a temporary file and renaming it.
     fn replace(&self, text: &[u8]) -> io::Result<File> {
         self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
         let mut beside = self.path.clone().into_os_string();
         beside.push(".compact");
         let mut file = File::create(&beside)?;
         file.write_all(text)?;
-        // A new file has no content to protect.
+        // The sync keeps a crash from replacing good content with an empty file. The first file has nothing to lose.
         if self.path.exists() {
             file.sync_all()?;
         }

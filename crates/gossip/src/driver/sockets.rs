@@ -17,10 +17,10 @@ use tokio::{
 /// Receive buffer of the UDP socket, in bytes: packets of a large pool come in bursts.
 const RECEIVE_BYTES: usize = 2 * 1024 * 1024;
 
-/// Attempts to find a port that is free for both.
+/// Attempts to find a port that is free for both TCP and UDP.
 const ATTEMPTS: usize = 10;
 
-/// Connections that wait to be accepted.
+/// Length of the listener's accept queue.
 const BACKLOG: i32 = 128;
 
 /// A member's UDP socket and TCP listener.
@@ -107,7 +107,7 @@ pub(super) async fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStrea
 
 fn open_udp(address: SocketAddr) -> io::Result<UdpSocket> {
     let socket = listen::udp(address)?;
-    // The system may allow less.
+    // The member also works with a smaller buffer, so a failure is ignored.
     let _ = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BYTES);
     UdpSocket::from_std(socket)
 }

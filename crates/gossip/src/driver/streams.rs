@@ -1,4 +1,4 @@
-//! Streams: one message each way.
+//! TCP streams between members. Each carries one request and one response.
 use std::{
     collections::HashMap,
     io,
@@ -19,18 +19,18 @@ use tokio::{
 use super::{MemberStream, PoolShared, sockets};
 use crate::{Assembler, Refusal, StreamId};
 
-/// Most streams of other members at a time. Further ones are closed.
+/// Most inbound streams at a time. Further ones are closed.
 pub const STREAMS_MAX: usize = 128;
 /// Most streams from one address at a time. Further ones are closed.
 pub const STREAMS_PER_PEER_MAX: usize = 32;
-/// Most bytes that all streams of other members hold at a time. The stream that would hold more is closed.
+/// Most bytes that all inbound streams buffer together. The stream that would exceed the limit is closed.
 pub const STREAM_BYTES_TOTAL_MAX: usize = 256 * 1024 * 1024;
 
 /// Pause after an error of the listener, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Bounds of the streams that others open, and the source address of the streams that this member opens.
+/// Accounting for the limits on inbound streams, and the source address of outbound streams.
 pub(super) struct Streams {
     source: IpAddr,
     timeout: Duration,
@@ -112,7 +112,7 @@ async fn answer<IO: AsyncRead + AsyncWrite + Unpin>(shared: &Arc<PoolShared>, mu
     let message = match read {
         Ok(Ok(message)) => message,
         Ok(Err(ReadError::Refused(refusal))) => return shared.serf.lock().refuse(from, refusal, Instant::now()),
-        // It closed before it said anything, as health checks do, or was too slow.
+        // The peer was too slow, or closed without a message, as TCP health checks do.
         Ok(Err(ReadError::Ended(_))) | Err(_) => return,
     };
     let reply = shared.serf.lock().receive_stream(from, message, Instant::now());
@@ -127,7 +127,7 @@ async fn answer<IO: AsyncRead + AsyncWrite + Unpin>(shared: &Arc<PoolShared>, mu
     }
 }
 
-/// Opens a stream for the member, and gives it the answer.
+/// Opens an outbound stream, sends `bytes`, and passes the response or the error to [`Serf`](crate::Serf).
 pub(super) async fn connect(
     shared: Arc<PoolShared>,
     id: StreamId,
@@ -173,7 +173,8 @@ enum ReadError {
     Refused(Refusal),
 }
 
-/// Reads one message. `hold` counts its bytes.
+/// Reads one message. `hold` is called with the length of each chunk, and returns false if the memory limit is
+/// exceeded.
 async fn read(
     stream: &mut (impl AsyncRead + Unpin),
     mut hold: impl FnMut(usize) -> bool,

@@ -1,5 +1,5 @@
-//! Compression by LZW. Members of a large pool compress the states of all members, so it takes about a third of the time that `weezl`
-//! takes.
+//! An LZW encoder. A member of a large pool compresses the whole member list for each push/pull exchange, and this
+//! encoder needs about a third of the time of `weezl`'s.
 
 /// Code that empties the dictionary.
 const CLEAR: u32 = 256;
@@ -8,19 +8,20 @@ const END: u32 = 257;
 /// Bits of the first codes, and of the last ones before the dictionary is emptied.
 const BITS_MIN: u32 = 9;
 const BITS_MAX: u32 = 12;
-/// Code that no entry gets: the dictionary is emptied in its place.
+/// The highest code, which is never assigned. When it is reached, the dictionary is cleared instead.
 const LAST: u32 = (1 << BITS_MAX) - 1;
 
 /// Slots of the dictionary, at least twice as many as it has entries.
 const SLOTS: usize = 1 << 13;
 /// An empty slot.
 const EMPTY: u32 = u32::MAX;
-/// Entries up to which they are removed one by one.
+/// With up to this many entries, the dictionary is cleared slot by slot instead of being overwritten as a whole.
 const FEW: usize = 1 << 9;
 
 /// Compresses texts. Its dictionary is empty between two texts.
 pub(super) struct Encoder {
-    /// Entries: the code of a string and the byte behind it in the upper bits, the code of both together in the lower ones.
+    /// A hash table with open addressing. The upper bits of a slot hold its key, which is the code of a prefix and the
+    /// next byte. The lower bits hold the code of that longer string.
     slots: Box<[u32; SLOTS]>,
     /// Slots that are not empty.
     used: Vec<u16>,
@@ -77,7 +78,8 @@ impl Encoder {
         self.used.clear();
     }
 
-    /// Code of a string and the byte behind it, or the slot for it.
+    /// Looks up a key, which is a prefix code and the next byte. Returns its code, or as the error the free slot in
+    /// which to insert it.
     fn find(&self, key: u32) -> Result<u32, usize> {
         let mut slot = (key.wrapping_mul(0x9e37_79b1) >> 19) as usize % SLOTS;
         loop {

@@ -1,4 +1,5 @@
-//! Streams: members exchange their whole states when one joins, and now and then afterwards.
+//! Push/pull: two members exchange their whole state over a stream, when one joins and periodically afterwards. This is
+//! anti-entropy, which repairs what gossip has missed.
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use proconsul_msgpack::Decoder;
@@ -21,11 +22,11 @@ pub struct StreamId(u64);
 /// Purpose of a stream that this member opened.
 #[derive(Debug)]
 pub(super) enum StreamPurpose {
-    /// Joins the other's pool.
+    /// A push/pull exchange that joins the pool of the member at this address.
     Join(SocketAddr),
-    /// Compares states.
+    /// A periodic push/pull exchange.
     Compare(SocketAddr),
-    /// Probes over TCP, for the probe with this number.
+    /// The TCP fallback of the probe with this sequence number.
     Probe(u32),
 }
 
@@ -48,7 +49,7 @@ impl<D: Delegate> Memberlist<D> {
         matches!(self.streams.get(&id), Some(StreamPurpose::Join(_)))
     }
 
-    /// Compares states with a random member.
+    /// Starts a push/pull exchange with a random live member.
     pub(super) fn compare_states(&mut self, now: Instant) {
         let own = self.identity.name.as_bytes();
         let fits = |member: &MemberRecord| member.state == State::Alive && member.node.name_bytes() != own;
@@ -77,7 +78,8 @@ impl<D: Delegate> Memberlist<D> {
         Some(id)
     }
 
-    /// Takes the message that came on a stream of this member, or the error that ended it. Every stream must be ended.
+    /// Handles the response on an outbound stream, or the error that ended the stream. Call it for every
+    /// [`Transmit::Stream`].
     ///
     /// # Errors
     /// The reason why a join failed.
@@ -128,7 +130,7 @@ impl<D: Delegate> Memberlist<D> {
         })
     }
 
-    /// Takes the message of a stream that `from` opened.
+    /// Handles the request on an inbound stream from `from`.
     pub fn receive_stream(&mut self, from: SocketAddr, message: Vec<u8>, now: Instant) -> StreamReply {
         let answered = unpack(message, &self.config.keyring, self.config.verify_incoming)
             .and_then(|message| self.answer_stream(from, &message, now));
@@ -148,7 +150,8 @@ impl<D: Delegate> Memberlist<D> {
         match Kind::of(kind) {
             Some(Kind::PushPull) => {
                 let join = decode::<PushPullHeader>(body).map_err(|_| Refusal::Malformed)?.join;
-                // The other side gets this state in any case: it decides itself whether the pools fit.
+                // Send this member's state even if the merge is refused. The peer runs its own checks on it, and so can
+                // report the reason too.
                 let state = self.own_state(join);
                 if let Err(refusal) = self.merge(from, body, None, now) {
                     self.troubles.note(from.ip(), None, refusal, now);
@@ -176,7 +179,7 @@ impl<D: Delegate> Memberlist<D> {
         }
     }
 
-    /// State of all members and of the user, as a message.
+    /// Encodes a push/pull message with all members and the delegate's state.
     fn own_state(&mut self, join: bool) -> Vec<u8> {
         let user_state = self.delegate.local_state(join);
         let header = PushPullHeader { nodes: self.table.len() as i64, user_state_len: user_state.len() as i64, join };

@@ -1,4 +1,4 @@
-//! This member's knowledge of its pool.
+//! Read access to the member list and to statistics.
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use super::{Counts, Memberlist, Timer};
@@ -16,7 +16,7 @@ impl<D: Delegate> Memberlist<D> {
         self.nodes().map(|(node, state)| (Arc::new(node.into()), state))
     }
 
-    /// Members with their states, this one included, as they are kept.
+    /// Members with their states, this one included, in their compact form and without copying.
     pub fn nodes(&self) -> impl Iterator<Item = (&SharedNode, State)> {
         self.table.iter().map(|member| (&member.node, member.state))
     }
@@ -32,8 +32,8 @@ impl<D: Delegate> Memberlist<D> {
         self.table.get(name).map(|member| member.state)
     }
 
-    /// Takes members of the pool as known and alive, as if each had announced itself once. Nothing is gossiped about them. A large pool in a
-    /// simulation or a test begins this way at once.
+    /// Adds members as alive, as if each had announced itself once, without gossiping about them. A simulation or a
+    /// test uses this to set up a large pool instantly.
     pub fn meet(&mut self, members: &[SharedNode], now: Instant) {
         let mut order: Vec<&SharedNode> = members.iter().collect();
         self.random.shuffle(&mut order);
@@ -47,7 +47,7 @@ impl<D: Delegate> Memberlist<D> {
                 self.delegate.changed_shared(Change::Joined, node, now);
             }
         }
-        // The first exchange is as far away as in a pool that has long been there.
+        // Reschedule the first push/pull exchange with the longer interval of the enlarged pool.
         if let Some(timer) = self.next_push_pull.take() {
             self.timers.cancel(timer);
             let at = now + self.push_pull_interval().mul_f64(self.random.f64());
@@ -60,22 +60,22 @@ impl<D: Delegate> Memberlist<D> {
         self.table.iter().filter(|member| !member.state.is_gone()).count()
     }
 
-    /// Returns whether another member is there.
+    /// Returns true if any other member is alive or suspected.
     pub fn has_others(&self) -> bool {
         self.table.iter().any(|member| !member.state.is_gone() && !self.is_own(member.node.name()))
     }
 
-    /// Health of this member: 0 is good.
+    /// This member's health score (Lifeguard). It is 0 when the member is healthy, and higher values slow its probes.
     pub fn health_score(&self) -> u32 {
         self.awareness.score()
     }
 
-    /// Messages about members that changed something.
+    /// Counts of the messages that have changed the member list.
     pub fn counts(&self) -> Counts {
         self.counts
     }
 
-    /// Number of announcements that wait to be gossiped.
+    /// Number of alive, suspect and dead messages that wait to be gossiped.
     pub fn queued(&self) -> usize {
         self.broadcasts.len()
     }
@@ -90,7 +90,7 @@ impl<D: Delegate> Memberlist<D> {
         self.troubles.recent(now)
     }
 
-    /// Refusals since the last call, each with its number, for a log.
+    /// Returns the refusals since the last call, each with its count, for logging.
     pub fn report_troubles(&mut self) -> Vec<(Trouble, u64)> {
         self.troubles.report()
     }

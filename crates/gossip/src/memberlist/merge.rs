@@ -1,4 +1,4 @@
-//! States of other members: whether they fit to this pool, and what they tell.
+//! Checks the state that another member has sent in a push/pull exchange, and merges it.
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use bytes::Bytes;
@@ -14,8 +14,8 @@ use crate::{
 };
 
 impl<D: Delegate> Memberlist<D> {
-    /// Merges what follows the type byte of an exchange of states. `join`: whether this member asked to join; `None`: the other one asked,
-    /// and its header says it.
+    /// Merges the body of a push/pull message. If this member began the exchange, `join` says whether it is a join.
+    /// Otherwise `join` is `None`, and the message's header says so.
     pub(super) fn merge(
         &mut self,
         from: SocketAddr,
@@ -32,7 +32,7 @@ impl<D: Delegate> Memberlist<D> {
                 return Err(Refusal::Full(self.config.members_max));
             }
             let node: PushNode<'_> = decoder.decode().map_err(|_| Refusal::Malformed)?;
-            // One member that cannot be does not keep the others out.
+            // Skip a member whose name is invalid, and merge the rest.
             match check_names([&node.name]) {
                 Ok(()) => nodes.push(node),
                 Err(refusal) => self.troubles.note(from.ip(), None, refusal, now),
@@ -70,13 +70,13 @@ impl<D: Delegate> Memberlist<D> {
                 self.alive(from, &alive, now);
             }
             Some(State::Left) => self.dead(&node.name, &node.name, node.incarnation, None, now),
-            // A member that others hold for dead is suspected only, so that it can refute.
+            // A member that the peer considers dead is only suspected here, so that it gets the chance to refute that.
             Some(State::Dead | State::Suspect) => self.suspect(&node.name, own, node.incarnation, now),
             None => {}
         }
     }
 
-    /// Checks that all members, here and there, speak versions that every member understands.
+    /// Checks that all local and remote members speak protocol versions that every live member understands.
     fn check_versions(&self, remote: &[PushNode<'_>]) -> Result<(), Refusal> {
         let theirs = remote.iter().map(|node| {
             let is_alive = State::of(node.state) == Some(State::Alive);
@@ -109,7 +109,8 @@ impl<D: Delegate> Memberlist<D> {
     }
 }
 
-/// A member of another pool, for the decision on a join. `None`: it is refused in any case.
+/// Converts a remote member for [`Delegate::admit`]. Returns `None` if its record is invalid, because the merge refuses
+/// it anyway.
 fn candidate(node: &PushNode<'_>) -> Option<(Node, State)> {
     let candidate = Node {
         name: (&*node.name).into(),

@@ -1,4 +1,5 @@
-//! Probes: each member is asked in turn whether it is there; directly, then through others and over TCP.
+//! SWIM's failure detector. Members are pinged in turn over UDP. If no ack arrives in time, other members are asked to
+//! ping the target, and it is pinged over TCP too. If all of that fails, the target is suspected.
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use bytes::Bytes;
@@ -14,10 +15,10 @@ use crate::{
     trouble::{FailedProbe, Refusal, TcpProbe},
 };
 
-/// Most probes that are made for other members at a time. Further requests are dropped.
+/// Most indirect probes on behalf of other members at a time. Further requests are dropped.
 pub const RELAYS_MAX: usize = 1024;
 
-/// A probe that is not over.
+/// A probe in progress.
 #[derive(Debug)]
 pub(super) struct ActiveProbe {
     number: u32,
@@ -26,7 +27,7 @@ pub(super) struct ActiveProbe {
     sent: Instant,
     /// Time by which the member must have answered.
     deadline: Instant,
-    /// Members that were asked to probe it, and will say so if they get no answer; `None`: the direct probe runs.
+    /// Progress of the indirect probes, or `None` while the direct probe has not timed out.
     indirect: Option<Indirect>,
     /// The timeouts of the probe. An ack cancels them, so that they do not wake an idle member.
     timers: [TimerId; 2],
@@ -35,20 +36,20 @@ pub(super) struct ActiveProbe {
 #[derive(Debug)]
 struct Indirect {
     asked: usize,
-    /// Members among `asked` that report a missing answer.
+    /// Number of the asked members that will send a nack if they get no ack.
     reporting: usize,
     nacks: usize,
     tcp: TcpProbe,
 }
 
-/// A probe that is made for another member.
+/// An indirect probe on behalf of another member.
 #[derive(Debug)]
 pub(super) struct Relay {
-    /// Number of the probe there.
+    /// Sequence number of the requester's probe.
     number: u32,
     to: SocketAddr,
     name: Option<Arc<str>>,
-    /// It wants to know that there was no answer.
+    /// The requester wants a nack if the target does not respond.
     nack: bool,
 }
 
@@ -60,6 +61,8 @@ impl<D: Delegate> Memberlist<D> {
             return;
         }
         for _ in 0..=self.table.len() {
+            // A round is complete. Drop the members that have long been gone, and shuffle the rest: SWIM's randomized
+            // round robin limits the time until a failed member is probed.
             if self.next_probe >= self.table.len() {
                 self.next_probe = 0;
                 let (epoch, to_the_dead) = (self.table.epoch, self.config.gossip_to_the_dead);
@@ -86,7 +89,8 @@ impl<D: Delegate> Memberlist<D> {
         if state == State::Alive {
             self.send(node.socket(), Some(node.name()), ping);
         } else {
-            // A suspected member learns of the suspicion with the probe, so that it can refute at once.
+            // A suspected member learns of the suspicion with the probe, so that it can refute it at once (Lifeguard's
+            // buddy system).
             let suspect = Suspect { incarnation, node: node.name().into(), from: (&*self.identity.name).into() };
             let messages = [Bytes::from(ping), Bytes::from(encode(Kind::Suspect, &suspect))];
             self.send_packet(&node, compound(&messages));
@@ -110,7 +114,8 @@ impl<D: Delegate> Memberlist<D> {
         }
     }
 
-    /// Asks others to probe the member, and probes it over TCP, which tells lost packets from a lost member.
+    /// Asks other members to probe the target, and also probes it over TCP. That distinguishes lost UDP packets from a
+    /// failed member.
     pub(super) fn probe_indirectly(&mut self, number: u32, now: Instant) {
         let Some(probe) = self.probe.as_ref().filter(|probe| probe.number == number && probe.indirect.is_none()) else {
             return;
@@ -123,7 +128,7 @@ impl<D: Delegate> Memberlist<D> {
         });
         let mut reporting = 0;
         for peer in &asked {
-            // Members with version 4 report a missing answer.
+            // Nacks exist since protocol version 4.
             let nack = peer.versions().max >= 4;
             reporting += usize::from(nack);
             let request = IndirectPing {
@@ -139,7 +144,7 @@ impl<D: Delegate> Memberlist<D> {
             let request = encode(Kind::IndirectPing, &request);
             self.send(peer.socket(), Some(peer.name()), request);
         }
-        // Members with version 3 answer over TCP.
+        // TCP pings exist since protocol version 3.
         let is_probed = self.config.tcp_probes && node.name().ends_with(&self.config.tcp_probes_ending);
         let tcp = if is_probed && node.versions().max >= 3 {
             let ping = encode(Kind::Ping, &self.ping(number, node.name()));
@@ -156,7 +161,7 @@ impl<D: Delegate> Memberlist<D> {
         }
     }
 
-    /// Takes the result of a probe over TCP.
+    /// Records the result of a probe over TCP.
     pub(super) fn tcp_probed(&mut self, number: u32, result: TcpProbe) {
         let current = self.probe.as_mut().filter(|probe| probe.number == number);
         if let Some(indirect) = current.and_then(|probe| probe.indirect.as_mut()) {
@@ -164,6 +169,8 @@ impl<D: Delegate> Memberlist<D> {
         }
     }
 
+    /// Handles an ack. It is forwarded if it belongs to a probe on behalf of another member, and otherwise completes
+    /// this member's probe.
     pub(super) fn acked(&mut self, ack: &Ack<'_>, now: Instant) {
         if let Some(relay) = self.relays.remove(&ack.seq_no) {
             let answer = encode(Kind::Ack, &Ack { seq_no: relay.number, payload: [][..].into() });
@@ -175,6 +182,7 @@ impl<D: Delegate> Memberlist<D> {
         }
         self.awareness.improve();
         self.failed_probes.remove(probe.node.name());
+        // Only a direct probe measures the round trip, because a later ack may have come through another member.
         if probe.indirect.is_none() {
             self.delegate.probed(&Node::from(&probe.node), now.saturating_duration_since(probe.sent), &ack.payload);
         }
@@ -188,7 +196,7 @@ impl<D: Delegate> Memberlist<D> {
         }
     }
 
-    /// Ends a probe without an answer to a packet.
+    /// Ends a probe that got no ack over UDP. The target is suspected unless it has responded over TCP.
     pub(super) fn probe_over(&mut self, number: u32, now: Instant) {
         let Some(probe) = self.probe.take_if(|probe| probe.number == number) else { return };
         let Indirect { asked, reporting, nacks, tcp } =
@@ -199,7 +207,8 @@ impl<D: Delegate> Memberlist<D> {
         if reached {
             self.awareness.improve();
         } else {
-            // Members that were asked and are silent, too, show that the fault may be here.
+            // A missing nack means that the helper did not respond either, so the fault may be this member's
+            // (Lifeguard).
             self.awareness.worsen(if reporting > 0 { reporting - nacks } else { 1 });
             let own = Arc::clone(&self.identity.name);
             self.suspect(name, &own, probe.incarnation, now);

@@ -1,4 +1,4 @@
-//! Packets that arrive.
+//! Decoding and dispatch of incoming packets.
 use std::{net::SocketAddr, time::Instant};
 
 use super::Memberlist;
@@ -14,7 +14,7 @@ use crate::{
 const NESTING_MAX: u32 = 4;
 
 impl<D: Delegate> Memberlist<D> {
-    /// Takes a packet that came from `from`.
+    /// Handles a packet from `from`.
     pub fn receive_packet(&mut self, from: SocketAddr, packet: &[u8], now: Instant) {
         let taken = unpack(packet, &self.config.keyring, self.config.verify_incoming)
             .and_then(|message| self.take(from, &message, 0, now));
@@ -25,11 +25,13 @@ impl<D: Delegate> Memberlist<D> {
 
     fn take(&mut self, from: SocketAddr, message: &[u8], depth: u32, now: Instant) -> Result<(), Refusal> {
         let Some((&first, body)) = message.split_first() else { return Err(Refusal::Truncated) };
-        // An encrypted packet begins like a probe, whose structure does not follow then.
+        // The version byte of an encrypted packet equals the type byte of a ping or an indirect ping. So a message that
+        // fails to decode may be encrypted.
         let malformed = |_| unreadable(first, message.len());
         match Kind::of(first) {
             Some(Kind::Compound) if depth >= NESTING_MAX => return Err(Refusal::Malformed),
-            // Members compress whole packets. Each part of a compressed one could expand again, and take seconds in all.
+            // Members only compress whole packets. Nested compression is refused, because each part could expand again
+            // and the packet would take seconds to process.
             Some(Kind::Compressed) if depth > 0 => return Err(Refusal::Malformed),
             Some(Kind::Compound) => {
                 let (parts, cut) = split_compound(body)?;

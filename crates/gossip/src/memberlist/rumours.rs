@@ -1,4 +1,7 @@
-//! Messages about members. The incarnation decides which is the latest: only the member itself raises its incarnation.
+//! SWIM's alive, suspect and dead messages.
+//!
+//! Each carries an incarnation number, and the higher number wins. Only a member itself raises its incarnation, which
+//! is how it refutes a suspicion: its new alive message overrides every earlier message about it.
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use proconsul_members::internal::VersionBytes;
@@ -16,14 +19,14 @@ use crate::{
 };
 
 impl<D: Delegate> Memberlist<D> {
-    /// Takes the announcement of a member, which `from` sent.
+    /// Handles an alive message that arrived from the address `from`.
     pub(super) fn alive(&mut self, from: SocketAddr, alive: &Alive<'_>, now: Instant) {
         let own = self.is_own(&alive.node);
         if own && self.has_left {
-            return; // it would bring this member back
+            return; // refuting it would make this member alive again after its leave
         }
         let known = self.table.get(&alive.node);
-        // Most announcements are old ones.
+        // Gossip repeats each message many times, so return early for one that is already known.
         let is_old = |known: &MemberRecord| alive.incarnation <= known.incarnation && is_same_place(&known.node, alive);
         if !own && known.is_some_and(is_old) {
             return;
@@ -35,6 +38,8 @@ impl<D: Delegate> Memberlist<D> {
         let Some(known) = known else { return self.joined(node, alive.incarnation, from, now) };
         let mut replaces = false;
         if !is_same_place(&known.node, alive) {
+            // The name is known with another address. It may move only if its owner has left or has long been dead.
+            // Otherwise two members claim the same name.
             let reclaim = self.config.dead_node_reclaim;
             let is_long_dead = !reclaim.is_zero() && self.table.epoch.since(known.since, now) > reclaim;
             replaces = known.state == State::Left || (known.state == State::Dead && is_long_dead);
@@ -53,7 +58,7 @@ impl<D: Delegate> Memberlist<D> {
         }
     }
 
-    /// Reads an announcement, and checks that the member may be in the pool.
+    /// Reads an alive message, and checks that the member may be in the pool.
     fn announced(&self, alive: &Alive<'_>, now: Instant) -> Result<SharedNode, Refusal> {
         let address = read_address(&alive.addr).ok_or(Refusal::Malformed)?;
         if !self.config.allows(address) {
@@ -66,7 +71,8 @@ impl<D: Delegate> Memberlist<D> {
         if versions.min == 0 || versions.max == 0 || versions.min > versions.max {
             return Err(Refusal::Versions(format!("{} to {}", versions.min, versions.max)));
         }
-        // Members compare the versions of a whole pool before they join it: one that does not fit would keep all others out.
+        // A joining member checks the versions of the whole pool. So a single incompatible member would keep everyone
+        // else from joining.
         if !self.is_own(&alive.node) && self.agreement.with(versions).is_none() {
             return Err(Refusal::Versions(format!("the pool does not agree with {versions}")));
         }
@@ -87,7 +93,7 @@ impl<D: Delegate> Memberlist<D> {
         self.set_alive(node, incarnation, None, now);
     }
 
-    /// Stores an announcement, and gossips it.
+    /// Marks a member as alive, and gossips its alive message.
     pub(super) fn set_alive(&mut self, node: SharedNode, incarnation: u32, ticket: Option<Ticket>, now: Instant) {
         self.agreement = self.agreement.with(node.versions()).unwrap_or(self.agreement);
         let node = match &self.config.interner {
@@ -106,7 +112,7 @@ impl<D: Delegate> Memberlist<D> {
             }
             Some(member) => {
                 let updated = member.node.meta() != node.meta();
-                // An equal announcement is not replaced, because serf shares the stored announcement.
+                // Keep the stored record if it is equal, because Serf shares its allocation.
                 if member.node != node {
                     member.node = node.clone();
                 }
@@ -129,7 +135,8 @@ impl<D: Delegate> Memberlist<D> {
         }
     }
 
-    /// Answers an announcement of this member by somebody else, unless it is an echo of this member's announcement.
+    /// Refutes an alive message about this member that has a newer incarnation or other metadata, as a message from
+    /// before a restart can. An echo of this member's own message is ignored.
     fn refute_alive(&mut self, node: &SharedNode, incarnation: u32) {
         let Some(member) = self.table.get(node.name()) else { return };
         let is_same = node.meta() == member.node.meta() && node.versions() == member.node.versions();
@@ -139,7 +146,8 @@ impl<D: Delegate> Memberlist<D> {
         }
     }
 
-    /// Announces this member with an incarnation above the accused one.
+    /// Gossips an alive message for this member with an incarnation above `accused`. Having to refute suggests that
+    /// this member is slow, so it also worsens the health score (Lifeguard).
     fn refute(&mut self, accused: u32) {
         self.incarnation = self.incarnation.max(accused).saturating_add(1);
         self.awareness.worsen(1);
@@ -152,14 +160,14 @@ impl<D: Delegate> Memberlist<D> {
         }
     }
 
-    /// Takes the suspicion of `from` that a member failed.
+    /// Handles the message that the member `from` suspects the member `name`.
     pub(super) fn suspect(&mut self, name: &str, from: &str, incarnation: u32, now: Instant) {
         let (own, since) = (self.is_own(name), self.table.epoch.moment(now));
         let (members, interval) = (self.table.len(), self.config.probe_interval);
         let Some(member) = self.table.get_mut(name).filter(|member| incarnation >= member.incarnation) else { return };
         let message = || encode(Kind::Suspect, &Suspect { incarnation, node: name.into(), from: from.into() });
         if let Some(suspicion) = self.suspicions.get_mut(name) {
-            // Only changes are gossiped further.
+            // An independent confirmation shortens the timeout and is gossiped further. A repeated one is dropped.
             let Some(at) = suspicion.confirm(from) else { return };
             self.timers.cancel(suspicion.timer);
             suspicion.timer = self.timers.set(at, Timer::Suspicion(name.into()));
@@ -182,14 +190,14 @@ impl<D: Delegate> Memberlist<D> {
         self.broadcast(name, message(), None);
     }
 
-    /// Declares a member dead that did not refute.
+    /// Declares a suspected member dead, because it has not refuted the suspicion in time.
     pub(super) fn suspicion_over(&mut self, name: &str, now: Instant) {
         let Some(member) = self.table.get(name).filter(|member| member.state == State::Suspect) else { return };
         let (incarnation, own) = (member.incarnation, Arc::clone(&self.identity.name));
         self.dead(name, &own, incarnation, None, now);
     }
 
-    /// Takes the message that a member failed, or left if it says so itself.
+    /// Handles the message of `from` that the member `name` is dead. If a member says that about itself, it has left.
     pub(super) fn dead(&mut self, name: &str, from: &str, incarnation: u32, ticket: Option<Ticket>, now: Instant) {
         let (own, since) = (self.is_own(name), self.table.epoch.moment(now));
         if self.table.get(name).is_none_or(|member| incarnation < member.incarnation) {

@@ -1,4 +1,5 @@
-//! Packets that this member sends, and gossip on them.
+//! Outgoing packets. As in SWIM, gossip is piggybacked on probes and acks, and memberlist also sends it in rounds of
+//! its own.
 use std::{net::SocketAddr, sync::Arc, time::Instant};
 
 use bytes::Bytes;
@@ -46,7 +47,7 @@ impl<D: Delegate> Memberlist<D> {
     /// Sends a message, with gossip in the rest of the packet.
     pub(super) fn send(&mut self, to: SocketAddr, name: Option<&str>, message: Vec<u8>) {
         if !self.can_send() {
-            return; // gossip that is taken for a packet must go out with it
+            return; // checked first, because taking gossip from the queue counts as sending it
         }
         let mut messages = vec![Bytes::from(message)];
         if let Some(room) = self.packet_room().checked_sub(messages[0].len()) {
@@ -57,7 +58,7 @@ impl<D: Delegate> Memberlist<D> {
         self.send_as(to, name.map(Into::into), None, message);
     }
 
-    /// Sends a message of the user to an address, without gossip.
+    /// Sends a message of the delegate to an address, without gossip.
     pub fn send_user(&mut self, to: SocketAddr, name: Option<Arc<str>>, message: &[u8]) {
         let mut framed = Vec::with_capacity(message.len() + 1);
         framed.push(Kind::User as u8);
@@ -73,7 +74,7 @@ impl<D: Delegate> Memberlist<D> {
         if !self.can_send() {
             return;
         }
-        // Members with version 5 check a checksum.
+        // Only members that understand protocol version 5 accept a checksum.
         let checksum = versions.is_some_and(|versions| versions.max >= 5);
         let bytes = pack(message, checksum, self.sealing());
         self.transmits.extend(bytes.map(|bytes| Transmit::Packet { to, name, bytes }));
@@ -94,7 +95,7 @@ impl<D: Delegate> Memberlist<D> {
         self.packet_room().saturating_sub(DELEGATE_ENTRY_BYTES)
     }
 
-    /// Takes messages to gossip: first those about members, then the user's.
+    /// Takes messages to gossip: first those about members, then the delegate's.
     fn take_broadcasts(&mut self, room: usize) -> Vec<Bytes> {
         let limit = retransmit_limit(self.config.retransmit_mult, self.table.len());
         let mut messages = Vec::new();

@@ -14,14 +14,14 @@ impl Clock {
         self.0
     }
 
-    /// Returns the present time, and goes on.
+    /// Returns the current time, and increments the clock.
     pub(crate) fn tick(&mut self) -> u64 {
         let now = self.0;
         self.0 = self.0.wrapping_add(1);
         now
     }
 
-    /// Goes past a time that another member had.
+    /// Advances the clock past a time that was seen in another member's message.
     pub(crate) fn witness(&mut self, time: u64) {
         if time >= self.0 {
             self.0 = time.wrapping_add(1);

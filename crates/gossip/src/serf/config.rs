@@ -6,7 +6,8 @@ use crate::{config::Config, keyring::Keyring};
 
 /// Rules for who may be in a pool.
 pub trait Rules: Send + Sync + 'static {
-    /// Decides on all members of a pool that joins this one, or on one member that announces itself.
+    /// Decides whether these members may be in the pool. It is called with all members of the other pool during a join,
+    /// and with a single member when one announces itself.
     ///
     /// # Errors
     /// The reason why they may not be in the pool. It is shown on both sides.
@@ -19,7 +20,7 @@ pub trait Rules: Send + Sync + 'static {
     }
 }
 
-/// Keeps the keys of a pool between two starts.
+/// Persists a pool's encryption keys across restarts.
 pub trait KeyStore: Send + Sync + 'static {
     /// Saves the keys before they are in effect.
     ///
@@ -51,7 +52,7 @@ pub struct SerfConfig {
     pub name: String,
     /// Tags that all members see.
     pub tags: Tags,
-    /// Times and numbers of memberlist.
+    /// Memberlist's timing and limits.
     pub memberlist: Config,
     /// Version of memberlist's protocol that this member speaks.
     pub memberlist_protocol: u8,
@@ -59,7 +60,7 @@ pub struct SerfConfig {
     pub protocol: u8,
     /// Rules for who may be in the pool.
     pub rules: Arc<dyn Rules>,
-    /// Keeps the keys that are changed at run time; `None`: they are lost at the end.
+    /// Persists keys that are changed at run time. With `None`, such changes are lost when the member stops.
     pub key_store: Option<Arc<dyn KeyStore>>,
     /// Time after which a failed member is forgotten.
     pub reconnect_timeout: Duration,
@@ -71,13 +72,15 @@ pub struct SerfConfig {
     pub reconnect_interval: Duration,
     /// Longest time that a leave waits for its gossip.
     pub broadcast_timeout: Duration,
-    /// Time for which a member that leaves still answers, until others know.
+    /// Time for which a leaving member still responds to probes, so that nobody suspects it before the leave has
+    /// spread.
     pub leave_propagate_delay: Duration,
     /// Longest user event, name and payload together, in bytes. An event must also fit one packet of [`Config::packet_bytes_max`].
     pub event_bytes_max: usize,
     /// Longest query, and longest answer to one, in bytes. A query must also fit one packet of [`Config::packet_bytes_max`].
     pub query_bytes_max: usize,
-    /// Queued messages that are always kept; beyond it, two for each member.
+    /// Lower bound for the capacity of each broadcast queue. The capacity is this number or twice the number of
+    /// members, whichever is larger.
     pub queue_depth_min: usize,
 }
 
@@ -87,7 +90,7 @@ impl SerfConfig {
     /// Highest version of serf's protocol that this crate understands.
     pub const PROTOCOL_MAX: u8 = 5;
 
-    /// Configuration with the times of Consul's members.
+    /// Creates a configuration with Consul's default timing.
     pub fn new(name: impl Into<String>, tags: Tags, memberlist: Config) -> Self {
         Self {
             name: name.into(),

@@ -1,4 +1,4 @@
-//! User events: each reaches every member, and is taken once.
+//! User events. They are gossiped to every member, and deduplicated by their Lamport time and content.
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -9,14 +9,16 @@ use super::{
     state::{EVENTS_PER_TIME_MAX, SerfState, TIMES_KEPT, encode},
 };
 
-/// Most bytes of the user events that are taken with one time, so that all that are remembered fit in an exchange of states.
+/// Most bytes of user events that are accepted with the same Lamport time. The limit keeps all recent events small
+/// enough for a push/pull exchange.
 pub const EVENT_BYTES_PER_TIME_MAX: usize = 32 * 1024;
 
 /// Longest user event that any configuration allows, in bytes.
 const EVENT_BYTES_LIMIT: usize = 9 * 1024;
 
 impl SerfState {
-    /// Takes a user event. Returns true if it was not known before.
+    /// Delivers a user event unless it is a duplicate, too old, or over a limit. Returns true if it should be gossiped
+    /// further.
     pub(super) fn user_event(&mut self, event: &UserEvent<'_>) -> bool {
         self.event_clock.witness(event.l_time);
         if event.l_time < self.event_time_min || is_too_old(event.l_time, self.event_clock.time()) {
@@ -44,12 +46,13 @@ impl SerfState {
     }
 }
 
-/// Place of a time among those that are remembered.
+/// Returns the slot of a Lamport time in the ring buffer of recent messages.
 pub(super) fn slot(time: u64) -> u16 {
     (time % TIMES_KEPT as u64) as u16
 }
 
-/// Returns whether a message is older than what is remembered.
+/// Returns true if a message's Lamport time has left the ring buffer. The message must be dropped then, because it may
+/// be a duplicate.
 pub(super) fn is_too_old(time: u64, now: u64) -> bool {
     now.checked_sub(TIMES_KEPT as u64).is_some_and(|oldest| time < oldest)
 }
@@ -76,7 +79,8 @@ pub enum EventError {
 }
 
 impl Serf {
-    /// Sends an event to all members, this one included. `coalesce`: members may merge events of the same name.
+    /// Sends an event to all members, this one included. With `coalesce`, Go members may deliver only the latest of
+    /// several events with the same name.
     ///
     /// # Errors
     /// It is too long.

@@ -1,4 +1,4 @@
-//! This member's knowledge of its pool.
+//! Read access to the members and to statistics.
 use std::time::Duration;
 
 use super::{
@@ -8,13 +8,13 @@ use super::{
 use crate::{coordinate::Coordinate, memberlist::Counts, shared_node::SharedNode};
 
 impl Serf {
-    /// Members by name, this one included.
+    /// Returns all members, including this one, sorted by name.
     pub fn members(&self) -> impl Iterator<Item = Member> {
         self.list.delegate.members.iter().map(|row| row.member())
     }
 
-    /// Members before their tags are read, which takes most of the time. Most of those without a tag of this value are left out; empty:
-    /// none are.
+    /// Returns members with their tags still encoded, so that the costly decoding can happen outside the lock. Unless
+    /// `tag_value` is empty, it skips most members that have no tag with this value.
     #[cfg(feature = "tokio")]
     pub(crate) fn unread_members(&self, tag_value: &str) -> Vec<super::Unread> {
         let rows = self.list.delegate.members.iter();
@@ -32,7 +32,7 @@ impl Serf {
         self.list.delegate.members.get(name).map(|row| row.member())
     }
 
-    /// Announcements of the members by name, as they are kept.
+    /// Returns the compact record of each member, sorted by name.
     pub fn nodes(&self) -> impl Iterator<Item = &SharedNode> {
         self.list.delegate.members.iter().map(|row| row.node)
     }
@@ -56,8 +56,9 @@ impl Serf {
         self.list.delegate.members.len()
     }
 
-    /// Takes the measurements since the last call. The core has no clock, so the driver passes the time that its turn has taken, which is
-    /// the time of a round of gossip if one ran in that turn.
+    /// Takes the measurements since the last call. This type has no clock, so the driver passes in `turn`, the time
+    /// that its last loop iteration took. If a round of gossip ran in that iteration, this is reported as the round's
+    /// duration.
     #[cfg_attr(not(feature = "tokio"), allow(dead_code, reason = "only the driver takes samples"))]
     pub(crate) fn take_samples(&mut self, turn: Duration) -> impl Iterator<Item = (Measurement, Duration)> + use<> {
         let samples = [
@@ -68,7 +69,7 @@ impl Serf {
         samples.into_iter().filter_map(|(measurement, value)| Some((measurement, value?)))
     }
 
-    /// Numbers for logs and metrics.
+    /// Returns statistics for logs and metrics.
     pub fn stats(&self) -> Stats {
         let state = &self.list.delegate;
         Stats {
@@ -101,7 +102,7 @@ pub enum Measurement {
     Adjustment,
 }
 
-/// Numbers of a pool.
+/// Statistics of a pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stats {
     /// Members, whatever their state.
@@ -110,7 +111,7 @@ pub struct Stats {
     pub failed: usize,
     /// Members that left.
     pub left: usize,
-    /// Health of this member: 0 is good.
+    /// This member's health score, which is 0 when it is healthy.
     pub health_score: u32,
     /// Lamport time of joins and leaves.
     pub member_time: u64,
@@ -118,18 +119,18 @@ pub struct Stats {
     pub event_time: u64,
     /// Lamport time of queries.
     pub query_time: u64,
-    /// Messages that wait: joins and leaves, user events, queries, states of members.
+    /// Lengths of the broadcast queues: join and leave intents, user events, queries, and memberlist's messages.
     pub queued: [usize; 4],
     /// True if the pool has keys.
     pub encrypted: bool,
-    /// Times that the coordinate began anew.
+    /// Number of times that this member's coordinate became invalid and was reset.
     pub coordinate_resets: u64,
-    /// Messages about members that changed something, since the start.
+    /// Counts of memberlist's messages that have changed the member list since the start.
     pub messages: Counts,
     /// Changes of members since the start, in the order of [`MemberChange`](crate::MemberChange).
     pub changes: [u64; 5],
-    /// User events taken since the start.
+    /// User events accepted since the start.
     pub events: u64,
-    /// Queries taken since the start.
+    /// Queries accepted since the start.
     pub queries: u64,
 }

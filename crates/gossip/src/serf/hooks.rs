@@ -1,4 +1,4 @@
-//! The delegate of memberlist: changes of members, messages, and serf's part of the exchanged state.
+//! Serf's implementation of [`Delegate`]: membership changes, Serf's messages, and Serf's part of a push/pull exchange.
 use std::{
     collections::BTreeSet,
     time::{Duration, Instant},
@@ -23,7 +23,7 @@ use crate::{
     shared_node::SharedNode,
 };
 
-/// Version byte before the coordinate in the answer to a probe.
+/// Version byte that precedes the network coordinate in the payload of an ack.
 const PING_VERSION: u8 = 1;
 
 impl Delegate for SerfState {
@@ -83,8 +83,9 @@ impl Delegate for SerfState {
 
     fn local_state(&mut self, _join: bool) -> Vec<u8> {
         let left = self.with_status(Status::Left);
-        // The receiver takes each time for a join. A join with the time of a leave would make it ignore that leave as old, if the exchange
-        // overtakes the announcement, and it would then take the member's end for a failure.
+        // The receiver treats each of these Lamport times as a join intent. For a leaving member, send a time just
+        // before its leave. Otherwise, if this exchange overtook the leave intent, the receiver would ignore that
+        // intent as old, and would later take the member's exit for a failure.
         let join_time =
             |known: &RosterEntry| known.status_time.saturating_sub((known.status == Status::Leaving).into());
         let times = self.members.iter().map(|row| (row.node.name().to_owned(), join_time(row.known)));
@@ -105,7 +106,7 @@ impl Delegate for SerfState {
         if kind != SerfKind::PushPull as u8 {
             return;
         }
-        // The other's clocks are ahead of all that it saw.
+        // A Lamport clock is one ahead of the latest time that it has witnessed, hence the subtraction.
         self.clock.witness(state.l_time.saturating_sub(1));
         self.event_clock.witness(state.event_l_time.saturating_sub(1));
         self.query_clock.witness(state.query_l_time.saturating_sub(1));
@@ -172,7 +173,8 @@ impl Delegate for SerfState {
             Change::Failed | Change::Left => {
                 let since = self.members.epoch.moment(now);
                 let Some(known) = self.members.get_mut(name) else { return };
-                // Either of the member's own announcements, serf's or memberlist's, tells a leave from a failure.
+                // The member has left, not failed, if either Serf's leave intent or its own dead message in memberlist
+                // has arrived.
                 let (status, change) = match known.status {
                     Status::Leaving => (Status::Left, MemberChange::Left),
                     Status::Alive if change == Change::Left => (Status::Left, MemberChange::Left),
@@ -206,7 +208,7 @@ impl SerfState {
         self.tell(MemberChange::Joined, name);
     }
 
-    /// Passes a message on to another member.
+    /// Forwards a relayed query response to its destination.
     fn relay(&mut self, body: &[u8]) {
         let mut decoder = Decoder::new(body);
         let Ok(RelayHeader { dest_addr, dest_name }) = decoder.decode() else { return };

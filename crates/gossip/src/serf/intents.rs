@@ -1,4 +1,4 @@
-//! Joins and leaves that members announce, ordered by Lamport times.
+//! Serf's join and leave intents. They distinguish a graceful leave from a failure, and their Lamport times order them.
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -16,7 +16,7 @@ use crate::node::NAME_BYTES_MAX;
 const INTENT_TIME: Duration = Duration::from_secs(300);
 
 impl SerfState {
-    /// Takes a join. Returns true if it was not known before.
+    /// Handles a join intent. Returns true if it is new, and should be gossiped further.
     pub(super) fn join_intent(&mut self, name: &str, time: u64, now: Instant) -> bool {
         self.clock.witness(time);
         let Some(known) = self.members.get_mut(name) else { return self.early_intent(name, false, time, now) };
@@ -30,7 +30,7 @@ impl SerfState {
         true
     }
 
-    /// Takes a leave. Returns true if it was not known before.
+    /// Handles a leave intent. Returns true if it is new, and should be gossiped further.
     pub(super) fn leave_intent(&mut self, leave: &Leave<'_>, now: Instant) -> bool {
         self.clock.witness(leave.l_time);
         let own = *self.own == *leave.node;
@@ -55,7 +55,7 @@ impl SerfState {
         }
         if leave.prune {
             if self.members.get(&leave.node).is_some_and(|row| row.known.status == Status::Leaving) {
-                self.pruned.push((&*leave.node).into()); // it still has to say goodbye to memberlist
+                self.pruned.push((&*leave.node).into()); // removed later, once memberlist has seen it leave
             } else {
                 self.erase(&leave.node);
             }
@@ -63,6 +63,7 @@ impl SerfState {
         true
     }
 
+    /// Buffers an intent that has arrived before memberlist knows its member. Returns true if the intent is new.
     fn early_intent(&mut self, name: &str, leaves: bool, time: u64, at: Instant) -> bool {
         if name.len() > NAME_BYTES_MAX {
             return false;
@@ -79,7 +80,7 @@ impl SerfState {
         self.early_intents.retain(|_, intent| now.saturating_duration_since(intent.at) <= INTENT_TIME);
     }
 
-    /// Announces that this member is there, with the present time.
+    /// Gossips a join intent for this member with the current Lamport time.
     pub(super) fn announce_join(&mut self, now: Instant) {
         let (time, own) = (self.clock.time(), Arc::clone(&self.own));
         self.join_intent(&own, time, now);
@@ -88,7 +89,7 @@ impl SerfState {
 }
 
 impl Serf {
-    /// Declares that a failed member has left. `prune`: it is forgotten at once.
+    /// Marks a failed member as having left. With `prune`, it is also removed from the member list at once.
     pub fn force_leave(&mut self, name: &str, prune: bool, now: Instant) {
         let state = &mut self.list.delegate;
         let leave = Leave { l_time: state.clock.tick(), node: name.into(), prune };

@@ -1,4 +1,4 @@
-//! Queries that serf itself answers: who has a name, and which keys are installed.
+//! Serf's internal queries: name conflict resolution and key operations.
 use std::time::Instant;
 
 use super::{
@@ -16,7 +16,7 @@ impl Serf {
         let name = query.name.strip_prefix(INTERNAL).unwrap_or_default();
         let answer = if name == "conflict" {
             let asked = String::from_utf8_lossy(&query.payload);
-            // The member itself is no witness.
+            // A member does not vote in a conflict about its own name.
             (*asked != *self.list.identity().name).then(|| self.who_has(&asked))
         } else {
             KeyOperation::of(name).map(|operation| self.operate_keys(operation, query))
@@ -38,7 +38,7 @@ impl Serf {
             response.keys = self.installed_keys();
             response.primary_key = response.keys.first().cloned().unwrap_or_default();
         }
-        // A list that is too long for one packet is cut.
+        // Drop keys from the end of the list until the response fits its size limit.
         let (all, config) = (response.keys.len(), &self.list.delegate.config);
         let bytes_max = config.query_bytes_max.saturating_sub(ANSWER_OVERHEAD_BYTES + config.name.len());
         loop {
@@ -77,7 +77,7 @@ impl Serf {
             KeyOperation::Remove => keyring.remove(&key),
         }
         .map_err(|error| error.to_string())?;
-        // Kept first: a key that others rely on must survive a restart.
+        // Save before using the new keyring, because a key that other members rely on must survive a restart.
         let store = self.list.delegate.config.key_store.as_ref();
         let saved = store.map_or(Ok(()), |store| store.save(&keyring));
         if saved.is_ok() || store.is_some_and(|store| store.retries()) {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{keyring::Key, message::decode};
 
-/// Keys whose latest installation or removal is remembered. A rotation changes two.
+/// Number of keys whose latest installation or removal is remembered. A rotation changes two.
 const CHANGED_KEYS_MAX: usize = 256;
 
 /// Operation on the keys of all members.
@@ -49,13 +49,13 @@ impl KeyOperation {
 /// Answers of all members to an operation on keys.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct KeySummary {
-    /// Members at the start.
+    /// Number of live members when the operation began.
     pub nodes: usize,
     /// Members that answered.
     pub answers: usize,
     /// Members that failed.
     pub errors: usize,
-    /// Complaints, by the member's name.
+    /// Error and warning messages, by the member's name.
     pub messages: BTreeMap<String, String>,
     /// Number of members that have each key, by the key in base64.
     pub keys: BTreeMap<String, usize>,
@@ -64,7 +64,7 @@ pub struct KeySummary {
 }
 
 impl KeySummary {
-    /// Failure of the whole operation, in serf's words; `None`: all members did it.
+    /// Returns Serf's error text if any member failed or did not respond, and `None` if all succeeded.
     pub fn error(&self) -> Option<String> {
         let Self { nodes, answers, errors, .. } = self;
         if *errors > 0 {
@@ -112,7 +112,7 @@ impl KeyChanges {
 pub(super) struct KeyAnswers(KeySummary);
 
 impl KeyAnswers {
-    /// Takes the answer of a member. Returns whether all have answered.
+    /// Counts the response of a member. Returns whether all have answered.
     pub(super) fn take(&mut self, from: &str, payload: &[u8]) -> bool {
         let summary = &mut self.0;
         summary.answers += 1;

@@ -1,4 +1,5 @@
-//! Steps of this member's leave: it announces the leave, says goodbye to memberlist, and answers a little longer until all know it.
+//! A graceful leave has three steps. The member gossips Serf's leave intent, then memberlist's dead message about
+//! itself, and then keeps responding to probes until those have spread.
 use std::{sync::Arc, time::Instant};
 
 use super::{
@@ -14,17 +15,17 @@ const LEAVE: Ticket = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Leaving {
     No,
-    /// Serf's announcement is gossiped.
+    /// Serf's leave intent is being gossiped.
     Announced(TimerId),
-    /// Memberlist's is.
+    /// Memberlist's dead message is being gossiped.
     Dead(TimerId),
-    /// The others tell each other.
+    /// The member waits while the others spread the messages.
     Propagates,
     Done,
 }
 
 impl Serf {
-    /// Leaves the pool. [`Event::Left`] says when others know it.
+    /// Leaves the pool. [`Event::Left`] follows when the leave is complete.
     pub fn leave(&mut self, now: Instant) {
         if self.leaving != Leaving::No {
             return;
@@ -44,7 +45,7 @@ impl Serf {
         self.settle(now);
     }
 
-    /// Goes on if the message of the present step was gossiped.
+    /// Advances the leave if the current step's message has been gossiped.
     pub(super) fn check_leave(&mut self, now: Instant) {
         let announced = self.list.delegate.intents.finished().any(|ticket| ticket == LEAVE);
         let dead = self.list.finished().any(|ticket| ticket == LEAVE);

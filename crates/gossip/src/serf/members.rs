@@ -33,7 +33,7 @@ pub fn encode_tags(tags: &Tags) -> Vec<u8> {
     meta
 }
 
-/// Reads the tags of a member. Metadata of old members is their role.
+/// Reads the tags of a member. Members from before Serf had tags send only their role as metadata.
 pub(super) fn decode_tags(meta: &[u8]) -> Tags {
     match meta.split_first() {
         Some((&TAGS, tags)) => decoding_leniently(|| from_slice(tags)).unwrap_or_default(),

@@ -42,7 +42,7 @@ impl SerfKind {
     }
 }
 
-/// A member joined at this time.
+/// A join intent: a member has joined at this Lamport time.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Join<'a> {
     pub(crate) l_time: u64,
@@ -58,7 +58,7 @@ pub(crate) struct Leave<'a> {
     pub(crate) prune: bool,
 }
 
-/// Serf's part of an exchange of states.
+/// Serf's part of a push/pull exchange.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct PushPull {
     pub(crate) l_time: u64,
@@ -71,7 +71,7 @@ pub(crate) struct PushPull {
     pub(crate) query_l_time: u64,
 }
 
-/// User events of one time.
+/// The user events that have the same Lamport time.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct EventsAtTime {
     pub(crate) l_time: u64,
@@ -98,7 +98,7 @@ pub(crate) struct UserEvent<'a> {
     pub(crate) coalesce: bool,
 }
 
-/// A question to all members, or to those that its filters select.
+/// A request to all members, or to those that its filters select.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct QueryMessage<'a> {
     pub(crate) l_time: u64,
@@ -107,11 +107,11 @@ pub(crate) struct QueryMessage<'a> {
     pub(crate) addr: Cow<'a, [u8]>,
     pub(crate) port: u16,
     pub(crate) source_node: Cow<'a, str>,
-    /// Each a type byte and a structure.
+    /// Encoded filters, each a type byte followed by a MessagePack value.
     #[wire(nil_when_empty)]
     pub(crate) filters: Vec<Bytes>,
     pub(crate) flags: u32,
-    /// Number of other members that pass an answer on, too.
+    /// Number of other members through which each response is also relayed.
     pub(crate) relay_factor: u8,
     /// Nanoseconds.
     pub(crate) timeout: i64,
@@ -120,9 +120,9 @@ pub(crate) struct QueryMessage<'a> {
     pub(crate) payload: Cow<'a, [u8]>,
 }
 
-/// Flag of a query that wants an acknowledgement, and of that.
+/// In a query, this flag asks for an acknowledgement. In a response, it marks that acknowledgement.
 pub(crate) const FLAG_ACK: u32 = 1;
-/// Flag of a query that is not gossiped on.
+/// Flag of a query that receivers do not gossip further.
 pub(crate) const FLAG_NO_BROADCAST: u32 = 2;
 
 /// Filter by names.
@@ -171,7 +171,7 @@ impl From<SocketAddr> for UdpAddress {
     }
 }
 
-/// A member, in the answer to the question who has a name.
+/// A member, as it appears in the response to a name conflict query.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct WireMember {
     pub(crate) name: String,

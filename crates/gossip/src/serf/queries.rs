@@ -1,4 +1,4 @@
-//! Queries: a question to all members, or to those that filters select, and their answers.
+//! Queries: a request that is gossiped to all members, and the responses of those that its filters select.
 use std::{
     collections::HashSet,
     net::SocketAddr,
@@ -24,7 +24,7 @@ use crate::message::{address_bytes, append, decode, source};
 /// Most queries of this member that run at a time.
 pub const QUERIES_OPEN_MAX: usize = 64;
 
-/// Compiled size of the regular expressions in all filters of one query, in bytes, at most.
+/// Most bytes that the compiled regular expressions of one query's filters may take together.
 const EXPRESSION_BYTES_MAX: usize = 256 * 1024;
 
 /// Longest answer that any configuration allows, in bytes. An answer travels in one UDP packet of at most 65,507 bytes, which also holds the
@@ -34,7 +34,7 @@ const ANSWER_BYTES_MAX: usize = 64_000;
 /// Prefix of the names of queries that serf itself answers.
 pub(super) const INTERNAL: &str = "_serf_";
 
-/// Identifies a query by its time and number.
+/// Identifies a query by its Lamport time and a random number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QueryId {
     pub(super) time: u64,
@@ -57,27 +57,27 @@ pub struct Query {
     relay_factor: u8,
 }
 
-/// Choices for a query.
+/// Options for a query.
 #[derive(Clone, Debug, Default)]
 pub struct QueryOptions {
     /// Names of the members to ask; empty: all.
     pub nodes: Vec<String>,
     /// Expressions that tags of a member must match.
     pub tags: Tags,
-    /// Wants each member to acknowledge the query.
+    /// Ask each member to acknowledge that it has received the query.
     pub ack: bool,
-    /// Number of other members that pass each answer on, too.
+    /// Number of other members through which each response is also relayed, in case the direct packet is lost.
     pub relay_factor: u8,
-    /// Time for the answers; `None`: what gossip needs in a pool of this size.
+    /// Time to wait for responses. With `None`, it is derived from the gossip interval and the size of the pool.
     pub timeout: Option<Duration>,
 }
 
-/// A query of this member that runs.
+/// One of this member's queries that is still collecting responses.
 #[derive(Debug, Default)]
 pub(super) struct OpenQuery {
     acks: HashSet<String>,
     answers: HashSet<String>,
-    /// Most answers that are taken: the members at its start.
+    /// Most responses that are accepted: the number of live members when the query was sent.
     answers_max: usize,
     /// Collects the answers of a key operation.
     pub(super) keys: Option<KeyAnswers>,
@@ -93,10 +93,10 @@ pub enum QueryError {
     /// The answer is too long.
     #[error("response exceeds limit of {0} bytes")]
     AnswerTooLong(usize),
-    /// The query is over.
+    /// The query's deadline has passed.
     #[error("response is past the deadline")]
     Late,
-    /// [`QUERIES_OPEN_MAX`] queries run.
+    /// This member already has [`QUERIES_OPEN_MAX`] open queries.
     #[error("{QUERIES_OPEN_MAX} queries run already")]
     TooMany,
     /// This member is shut down.
@@ -105,7 +105,7 @@ pub enum QueryError {
 }
 
 impl SerfState {
-    /// Takes a query. Returns whether it is to be gossiped on.
+    /// Delivers a query if it is new and its filters select this member. Returns true if it should be gossiped further.
     pub(super) fn query(&mut self, query: &messages::QueryMessage<'_>, now: Instant) -> bool {
         self.query_clock.witness(query.l_time);
         if query.l_time < self.query_time_min || is_too_old(query.l_time, self.query_clock.time()) {
@@ -132,7 +132,7 @@ impl SerfState {
             id: QueryId { time: query.l_time, number: query.id },
             name: query.name.clone().into_owned(),
             payload: Bytes::copy_from_slice(&query.payload),
-            // A time that no clock can tell is one that does not matter.
+            // A timeout that overflows the clock is treated as expired.
             deadline: now.checked_add(timeout).unwrap_or(now),
             from: source(&query.addr, query.port),
             from_name: (&*query.source_node).into(),
@@ -148,7 +148,7 @@ impl SerfState {
         }
     }
 
-    /// Returns whether all filters select this member. One that cannot be read selects nobody.
+    /// Returns whether all filters select this member. A filter that cannot be decoded selects nobody.
     fn is_selected(&self, filters: &[Bytes]) -> bool {
         let mut room = EXPRESSION_BYTES_MAX;
         filters.iter().all(|filter| match filter.split_first() {
@@ -165,7 +165,7 @@ impl SerfState {
         })
     }
 
-    /// Sends an answer to the member that asks, and through others if it wants that.
+    /// Sends a response to the query's sender, directly and through as many random relays as the query asks for.
     pub(super) fn send_answer(&mut self, query: &Query, flags: u32, payload: &[u8]) {
         let answer = QueryResponse {
             l_time: query.id.time,
@@ -194,14 +194,14 @@ impl SerfState {
         }
     }
 
-    /// Takes an answer to a query of this member.
+    /// Handles a response to one of this member's queries.
     pub(super) fn query_response(&mut self, answer: &QueryResponse<'_>) {
         let id = QueryId { time: answer.l_time, number: answer.id };
         let Some(open) = self.open_queries.get_mut(&id) else { return };
         let is_ack = answer.flags & FLAG_ACK != 0;
         let from = if is_ack { &mut open.acks } else { &mut open.answers };
         if from.len() >= open.answers_max || !from.insert(answer.from.clone().into_owned()) {
-            return; // relayed answers come twice
+            return; // a relayed response arrives more than once
         }
         if let Some(keys) = &mut open.keys {
             if !is_ack && keys.take(&answer.from, &answer.payload) {
@@ -223,7 +223,7 @@ impl SerfState {
 }
 
 impl Serf {
-    /// Asks members. Their answers are [`Event::Answer`]s; [`Event::QueryOver`] ends them.
+    /// Sends a query. Each response arrives as an [`Event::Answer`], and [`Event::QueryOver`] follows the last one.
     ///
     /// # Errors
     /// See [`QueryError`].

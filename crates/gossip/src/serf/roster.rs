@@ -1,4 +1,4 @@
-//! Members that serf keeps, by name.
+//! Serf's member list, sorted by name.
 use std::{borrow::Borrow, cmp::Ordering, collections::BTreeMap, sync::Arc, time::Instant};
 
 use super::members::{Member, Status, decode_tags};
@@ -8,7 +8,8 @@ use crate::{
     shared_node::SharedNode,
 };
 
-/// State of a member. There is one for each member of the pool, so what the announcement says is shared with memberlist.
+/// Serf's state for one member. It is kept small, because there is one for each member: name, address and tags are in
+/// the [`SharedNode`] that Serf shares with memberlist.
 #[derive(Debug)]
 pub(super) struct RosterEntry {
     pub(super) status: Status,
@@ -16,11 +17,11 @@ pub(super) struct RosterEntry {
     pub(super) status_time: u64,
     /// Time of the last change of its state.
     pub(super) since: Moment,
-    /// Its distance; `None`: it was not probed yet.
+    /// Its network coordinate and recent round-trip times, or `None` if it has not been probed yet.
     pub(super) measured: Option<Box<Measured>>,
 }
 
-/// An announcement, ordered by the name in it.
+/// A member's record as a map key that compares by name.
 #[derive(Debug)]
 struct ByName(SharedNode);
 
@@ -50,7 +51,7 @@ impl PartialEq for ByName {
 
 impl Eq for ByName {}
 
-/// Announcements and states of all members.
+/// The records and states of all members.
 #[derive(Debug)]
 pub(super) struct Roster {
     members: BTreeMap<ByName, RosterEntry>,
@@ -67,7 +68,7 @@ pub(super) struct Row<'a> {
     epoch: Epoch,
 }
 
-/// A member outside of the roster, before its tags are read.
+/// A copy of a member whose tags are not decoded yet.
 pub(crate) struct Unread {
     node: SharedNode,
     status: Status,
@@ -89,7 +90,7 @@ impl Row<'_> {
 }
 
 impl Unread {
-    /// Reads the tags.
+    /// Decodes the tags.
     pub(crate) fn read(self) -> Member {
         let Self { node, status, since } = self;
         Member {
@@ -127,15 +128,16 @@ impl Roster {
         self.members.get_mut(name.as_bytes())
     }
 
-    /// Distance of a member. Every probe changes it, and it is no part of a [`Member`].
+    /// Returns a member's coordinate and round-trip times. They change with every probe and are not part of a
+    /// [`Member`], so this does not raise the revision.
     pub(super) fn measured_mut(&mut self, name: &str) -> Option<&mut Option<Box<Measured>>> {
         self.members.get_mut(name.as_bytes()).map(|known| &mut known.measured)
     }
 
-    /// Stores an announcement with a state, in place of an earlier announcement with this name.
+    /// Inserts a member, replacing any member with the same name.
     pub(super) fn put(&mut self, node: SharedNode, known: RosterEntry) {
         self.revision += 1;
-        self.members.remove(node.name_bytes()); // an insertion alone would keep the earlier announcement
+        self.members.remove(node.name_bytes()); // `insert` alone would keep the old key, with its old address and tags
         self.members.insert(ByName(node), known);
     }
 

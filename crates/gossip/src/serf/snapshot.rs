@@ -1,27 +1,29 @@
-//! Members that were there and Lamport times, kept in a file so that a member can rejoin after a restart.
+//! The live members and the Lamport times, stored in a file so that a member can rejoin after a restart.
 //!
-//! The file is serf's: a line for each change. A member that left forgets the others, unless it is to rejoin.
+//! The file has Serf's format, with one line for each change. After a leave, the recorded members are ignored unless
+//! the member is set to rejoin.
 use std::{collections::BTreeMap, fmt::Write, net::SocketAddr};
 
 use super::{Event, MemberChange, Serf, members::Status, roster::Row};
 
-/// File size below which it is not written anew, in bytes.
+/// File size in bytes below which the file is never compacted.
 pub(crate) const SNAPSHOT_BYTES_MIN: usize = 128 * 1024;
 
-/// Bytes of a member in a new file, as an estimate.
+/// Estimated bytes for each member in a compacted file.
 const MEMBER_BYTES: usize = 128;
 
 /// Content of a snapshot file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// Addresses of the members that were there, by name.
+    /// Addresses of the live members, by name.
     pub alive: BTreeMap<String, SocketAddr>,
-    /// Last times of joins and leaves, of user events, and of queries.
+    /// Latest Lamport times of joins and leaves, of user events, and of queries.
     pub times: [u64; 3],
 }
 
 impl Snapshot {
-    /// Reads a file. Lines that say nothing are passed over: the file may end in the middle of one. `rejoins`: a leave does not matter.
+    /// Parses a file. Invalid lines are skipped, as is an incomplete last line. With `rejoins`, a recorded leave is
+    /// ignored.
     pub fn read(text: &str, rejoins: bool) -> Self {
         let mut snapshot = Self::default();
         for line in text.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')) {
@@ -47,7 +49,7 @@ impl Snapshot {
         snapshot
     }
 
-    /// The whole content, for a new file.
+    /// Returns the text of a compacted file.
     pub fn write(&self) -> String {
         let mut text = String::new();
         for (name, address) in &self.alive {
@@ -59,7 +61,7 @@ impl Snapshot {
         text
     }
 
-    /// Takes an event and the present times, and returns the lines to append.
+    /// Applies an event and the current Lamport times, and returns the lines to append to the file.
     pub fn follow(&mut self, event: Option<&Event>, now: [u64; 3]) -> String {
         let mut lines = String::new();
         if let Some(Event::Member(change, member)) = event
@@ -89,18 +91,18 @@ impl Snapshot {
         lines
     }
 
-    /// Returns whether a file of `bytes` bytes is to be written anew.
+    /// Returns whether a file of `bytes` bytes should be compacted.
     pub fn is_too_long(&self, bytes: usize) -> bool {
         bytes > SNAPSHOT_BYTES_MIN.max(2 * MEMBER_BYTES * self.alive.len())
     }
 }
 
-/// Returns whether the file tells of a member with this name. A name with a line feed would inject lines.
+/// Returns true if a member with this name can be recorded. A name with a line feed would inject lines into the file.
 fn has_line(name: &str) -> bool {
     !name.contains('\n')
 }
 
-/// Line of a member that leaves.
+/// The line that records this member's leave.
 pub const LEAVE_LINE: &str = "leave\n";
 
 const TIME_KEYS: [&str; 3] = ["clock", "event-clock", "query-clock"];
@@ -114,7 +116,8 @@ fn time_line(text: &mut String, key: &str, time: u64) {
 }
 
 impl Serf {
-    /// Continues the clocks of a snapshot: user events and queries from before it are not taken again.
+    /// Restores the Lamport clocks from a snapshot, so that user events and queries from before it are not delivered
+    /// again.
     pub fn resume(&mut self, snapshot: &Snapshot) {
         let state = &mut self.list.delegate;
         let [clock, event, query] = snapshot.times;
@@ -125,14 +128,14 @@ impl Serf {
         state.query_time_min = state.query_clock.time();
     }
 
-    /// Addresses of the members that are there by name, as a [`Snapshot`] has them.
+    /// Returns the addresses of the live members by name, as a [`Snapshot`] has them.
     pub fn alive_members(&self) -> BTreeMap<String, SocketAddr> {
         let is_there = |row: &Row<'_>| matches!(row.known.status, Status::Alive | Status::Leaving);
         let members = self.list.delegate.members.iter().filter(is_there).map(|row| row.node);
         members.filter(|node| has_line(node.name())).map(|node| (node.name().to_owned(), node.socket())).collect()
     }
 
-    /// Present times for [`Snapshot::follow`].
+    /// Returns the current Lamport times, for [`Snapshot::follow`].
     pub fn times(&self) -> [u64; 3] {
         let state = &self.list.delegate;
         [state.clock.time(), state.event_clock.time(), state.query_clock.time()]

@@ -28,13 +28,13 @@ use crate::{
     message::append,
 };
 
-/// Times for which user events and queries are remembered, so that each is taken once.
+/// Number of recent Lamport times whose user events and queries are remembered, to drop duplicates.
 pub(super) const TIMES_KEPT: usize = 512;
 
-/// Distinct user events, and distinct queries, that are taken with one time. Further ones are dropped.
+/// Most user events, and most queries, that are accepted with the same Lamport time. Further ones are dropped.
 pub const EVENTS_PER_TIME_MAX: usize = 256;
 
-/// Joins and leaves of unknown members that are kept until the members are known.
+/// Most join and leave intents that are buffered for members that are not known yet.
 pub(crate) const INTENTS_MAX: usize = 65_536;
 
 /// A join or leave of a member that is not known yet.
@@ -53,7 +53,8 @@ pub(super) struct Direct {
     pub(super) message: Vec<u8>,
 }
 
-/// State behind the delegate of memberlist. What it cannot do itself it notes for [`Serf`](super::Serf).
+/// Serf's state, which is memberlist's delegate. It cannot call the memberlist that owns it, so it queues such actions
+/// for [`Serf`](super::Serf).
 #[derive(Debug)]
 pub(crate) struct SerfState {
     pub(super) config: SerfConfig,
@@ -75,15 +76,15 @@ pub(crate) struct SerfState {
     pub(super) broadcast_bytes_max: usize,
     /// Recent user events by their time modulo [`TIMES_KEPT`].
     pub(super) recent_events: BTreeMap<u16, EventsAtTime>,
-    /// Times of recent queries and their numbers, likewise.
+    /// The Lamport time and the ids of recent queries, by that time modulo [`TIMES_KEPT`].
     pub(super) recent_queries: BTreeMap<u16, (u64, Vec<u32>)>,
     pub(super) key_changes: KeyChanges,
-    /// Older user events do not matter.
+    /// User events with a lower Lamport time are dropped.
     pub(super) event_time_min: u64,
     pub(super) query_time_min: u64,
     /// The next exchange that joins a pool sets `event_time_min`.
     pub(super) ignore_old_events: bool,
-    /// Queries of this member that are not over.
+    /// This member's queries that are still collecting responses.
     pub(super) open_queries: HashMap<QueryId, OpenQuery>,
     pub(super) vivaldi: Vivaldi,
     /// Changes of members since the start, in the order of [`MemberChange`].
@@ -98,9 +99,9 @@ pub(crate) struct SerfState {
     pub(super) internal_queries: Vec<Query>,
     /// This member leaves, or has left.
     pub(super) leaves: bool,
-    /// Somebody says that this member leaves.
+    /// Another member has announced a leave for this member, which must refute it with a join intent.
     pub(super) refutes_leave: bool,
-    /// Leaving members to forget when they have left.
+    /// Leaving members that are to be removed from the list once they have had time to leave.
     pub(super) pruned: Vec<Arc<str>>,
 }
 
@@ -148,7 +149,7 @@ impl SerfState {
         self.members.get(name)?.known.measured.as_ref().map(|measured| measured.coordinate())
     }
 
-    /// Tells a change of a member that is known.
+    /// Emits an event for a change of a known member.
     pub(super) fn tell(&mut self, change: MemberChange, name: &str) {
         let Some(member) = self.members.get(name).map(|row| row.member()) else { return };
         self.changes[change as usize] += 1;
@@ -180,7 +181,7 @@ impl SerfState {
         self.forget_intents(now);
     }
 
-    /// Forgets the half of the failed and left members that is gone for longer, so that others have room.
+    /// Removes the older half of the failed and left members, to make room for new ones.
     pub(super) fn make_room(&mut self) {
         let is_gone = |row: &Row<'_>| matches!(row.known.status, Status::Failed | Status::Left);
         let gone = self.members.iter().filter(is_gone).map(|row| (row.known.since, row.node.name().to_owned()));
@@ -192,7 +193,8 @@ impl SerfState {
         }
     }
 
-    /// Picks a failed member to try again, or none, so that the whole pool tries each about once.
+    /// Picks a failed member to reconnect to. It does so with a probability of failed members per live member, so that
+    /// the whole pool tries each failed member about once.
     pub(super) fn pick_failed(&mut self) -> Option<(SocketAddr, Arc<str>)> {
         let failed = self.with_status(Status::Failed).count();
         let alive = self.with_status(Status::Alive).count().max(1);
@@ -211,7 +213,7 @@ impl SerfState {
         retransmit_limit(self.config.memberlist.retransmit_mult, self.members.len())
     }
 
-    /// Drops messages from queues that are longer than the pool explains.
+    /// Trims the broadcast queues to their capacity.
     pub(super) fn bound_queues(&mut self) {
         let keep = self.queue_max();
         for queue in [&mut self.intents, &mut self.event_queue, &mut self.query_queue] {
@@ -223,7 +225,8 @@ impl SerfState {
         (2 * self.members.len()).max(self.config.queue_depth_min)
     }
 
-    /// Queues a message of another member. One that fits in no packet would wait forever.
+    /// Queues another member's message to be gossiped further. A message that fits no packet is dropped, because it
+    /// would never leave the queue.
     pub(super) fn gossip_on(&mut self, queue: fn(&mut Self) -> &mut Broadcasts, message: &[u8]) {
         if message.len() <= self.broadcast_bytes_max {
             queue(self).push(None, Bytes::copy_from_slice(message), None);
@@ -232,7 +235,7 @@ impl SerfState {
         }
     }
 
-    /// Notes a message to send. It is dropped if as many wait as memberlist takes.
+    /// Queues a message for one member. It is dropped if [`TRANSMITS_MAX`] messages are queued already.
     pub(super) fn send(&mut self, message: Direct) {
         if self.direct.len() < TRANSMITS_MAX {
             self.direct.push(message);

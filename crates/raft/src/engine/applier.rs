@@ -13,7 +13,8 @@ use tokio::task::yield_now;
 use super::{Adapter, Types, log_id, membership};
 use crate::{Configuration, Image, Output, Position, storage::SnapshotMeta};
 
-/// Most entries that are applied at once; a read of the log limits their bytes too. Heartbeats go out between two batches.
+/// Most entries that are applied in one batch. The read of the log also limits a batch's bytes. The task yields between
+/// two batches, so that heartbeats go out.
 const APPLY_ENTRIES_MAX: u64 = 256;
 
 /// A snapshot that is on disk.
@@ -40,7 +41,8 @@ fn stored(at: Position, configuration: &Configuration) -> StoredMembershipOf<Typ
 impl RaftSnapshotBuilder<Types> for Adapter {
     type SnapshotData = Saved;
 
-    /// Names the snapshot that was written last. It is not written here, where a full disk would stop the engine.
+    /// Returns the snapshot that was written last. The node writes snapshots itself, because an error here, such as a
+    /// full disk, would stop the engine.
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<Types, Saved>> {
         Ok(snapshot_of(self.0.state().snapshot.clone(), None))
     }
@@ -55,7 +57,8 @@ impl RaftStateMachine<Types> for Adapter {
         Ok((Some(log_id(state.applied)), stored(state.applied, &state.applied_servers.configuration)))
     }
 
-    /// Applies the log up to the last announced entry. The announcements have no content: see `entries_stream`.
+    /// Applies the log up to the last entry in `announced`. Those entries are placeholders without content (see
+    /// `entries_stream`), so the real ones are read here in batches.
     async fn apply<S>(&mut self, mut announced: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,

@@ -1,10 +1,11 @@
 //! Predicts whether a write is followed at once by another, so that its commit index can travel with that one.
 //!
-//! A commit index that travels alone costs a request to each follower. One that waits in vain delays the followers'
-//! watchers. Callers write in bursts that have a shape: an agent that replaces an instance writes twice, and a batch
-//! job writes without end. So each place in a burst has a score of how often another write came after it.
+//! A commit index that is sent alone costs a request to each follower. But holding it back for a write that never comes
+//! delays the followers' watchers. Clients write in bursts of typical lengths: an agent that replaces an instance
+//! writes twice, and a batch job writes continuously. So, like a branch predictor, this module keeps a saturating
+//! counter for each position in a burst, of how often another write has followed.
 
-/// Places that have a score of their own. Later ones share the last.
+/// Number of positions in a burst that have their own score. Later positions share the last score.
 const PLACES: usize = 4;
 
 /// Score from which another write is expected.
@@ -12,14 +13,15 @@ const SCORE_EXPECTING: u8 = 4;
 
 const SCORE_MAX: u8 = 8;
 
-/// Points that the end of a burst costs, where a write that follows earns one. So three of four writes must be followed.
+/// Points that a position loses when the burst ends there. It gains one point when another write follows. So its score
+/// rises only if more than three of four writes are followed by another.
 const END_PENALTY: u8 = 3;
 
 /// The bursts of requests with entries to one follower.
 #[derive(Debug)]
 pub(super) struct Bursts {
     scores: [u8; PLACES],
-    /// Place of the last request in its burst; `None`: that burst has ended.
+    /// Position of the last request in its burst, or `None` if that burst has ended.
     place: Option<usize>,
 }
 

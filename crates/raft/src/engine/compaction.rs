@@ -2,9 +2,9 @@
 //!
 //! The log keeps the entries after the newest snapshot, and `trailing_logs` entries before them. By that rule alone, a
 //! follower whose transfer outlasts the time between two snapshots finds its next entries compacted, and gets one
-//! snapshot after another. So a leader also keeps the entries that a reachable follower needs, while they take less room
-//! than the newest snapshot or one segment, whichever is larger. Beyond that bound a snapshot is the shorter way to the
-//! follower, and a follower that is slower than the writes cannot fill the leader's disk.
+//! snapshot after another. So a leader also keeps the entries that a reachable follower needs, while they take less
+//! room than the newest snapshot or one segment, whichever is larger. Beyond that limit, sending a snapshot is cheaper
+//! than sending the entries, and a follower that is slower than the writes cannot fill the leader's disk.
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use openraft::{alias::WatchSenderOf, async_runtime::watch::WatchSender};
@@ -13,21 +13,23 @@ use tokio::time::timeout;
 use super::{Engine, Types};
 use crate::{node::Node, tenure::Follower};
 
-/// Has the engine compact its log, until the engine stops. `compacted` gets each index up to which it has decided to.
+/// Has the engine compact its log, until the engine stops. Each index up to which the engine has decided to compact is
+/// sent to `compacted`.
 pub(super) async fn run(node: Arc<Node>, engine: Engine, compacted: WatchSenderOf<Types, u64>) {
     let mut snapshots = engine.watch_snapshot_progress();
     let (mut newest, mut keeps_more) = (snapshots.get(), false);
     loop {
         let next = snapshots.wait_until(move |snapshot| *snapshot > newest);
-        // Entries that are kept for a follower go when it has them, is lost, or exceeds the bound.
+        // While extra entries are kept for a follower, check periodically whether it has caught up, become unreachable,
+        // or exceeded the limit.
         let next = if keeps_more { timeout(node.timing.timeout, next).await.unwrap_or(Ok(newest)) } else { next.await };
         let Ok(next) = next else { return };
         newest = next;
         let usual = newest.map_or(0, |last| last.index).saturating_sub(node.trailing_logs.load(Relaxed));
         let upto = spare_followers(&node, usual);
         keeps_more = upto < usual;
-        // The engine handles its calls in order, so it has decided when the second call returns. A stream of entries
-        // that ended earlier would only be begun again at the same entry.
+        // The engine handles calls in order, so it has processed the purge when the second call returns. Only then are
+        // the replication streams told: a stream that ended earlier would just be restarted at the same entry.
         if engine.trigger().purge_log(upto).await.is_err() || engine.with_raft_state(|_| ()).await.is_err() {
             return;
         }
@@ -35,7 +37,8 @@ pub(super) async fn run(node: Arc<Node>, engine: Engine, compacted: WatchSenderO
     }
 }
 
-/// Lowers the index up to which the log is compacted, for the followers that are within the bound.
+/// Lowers the index up to which the log is compacted, to keep the entries that reachable followers need, within the
+/// size limit.
 fn spare_followers(node: &Node, usual: u64) -> u64 {
     let state = node.state();
     let bytes_max = state.snapshot.as_ref().map_or(0, |meta| meta.size).max(node.options.segment_bytes);

@@ -16,7 +16,7 @@ use openraft::{
 use super::{Adapter, EngineVote, Payload, Types, log_id, position};
 use crate::{Entry, PROPOSALS_MAX, Position, node::Operation, storage};
 
-/// Most entries that wait to be applied while their outcome is awaited: a leader's proposals, and one change of its servers.
+/// Most unapplied entries that can have a waiting proposer: a leader's proposals, and one change of its servers.
 const AWAITED_MAX: u64 = PROPOSALS_MAX as u64 + 1;
 
 impl RaftLogReader<Types> for Adapter {

@@ -32,7 +32,7 @@ use crate::{
 /// once.
 const COMMIT_DELAY: Duration = Duration::from_millis(1);
 
-/// Pause of a follower that the quorum does not need, during a flood of writes.
+/// During a flood of writes, the pause between two requests to a follower that the quorum does not need.
 ///
 /// A request costs both servers about the same CPU whether it has one entry or ten. So a follower whose acknowledgement
 /// comes when its entries are committed already gets the next ones later, and more at once. The followers that made the
@@ -43,7 +43,8 @@ const SURPLUS_PAUSE: Duration = Duration::from_millis(2);
 /// Longest average time between two entries of a flood.
 const FLOOD_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Requests in a row at that rate that make a flood. A shorter burst reaches every follower without a pause.
+/// Number of consecutive requests at that rate that count as a flood. A shorter burst reaches every follower without a
+/// pause.
 const FLOOD_REQUESTS_MIN: u32 = 8;
 
 /// Bytes of entries from which a request is large enough, so that a pause would only slow down a follower that is
@@ -100,7 +101,8 @@ enum RequestPurpose {
     Entries(Position),
     /// openraft's request without entries, which follows this position.
     CommitIndex(Position),
-    /// openraft hears of no success: it would take that for the response to a request that it is still building.
+    /// A probe that this module sends by itself. Its success is not reported to openraft, which would mistake that for
+    /// the response to a request that it is still building.
     Probe(IdleProbe),
 }
 
@@ -173,7 +175,8 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
     async fn handle_next_event(&mut self) -> Option<RequestResult> {
         let now = Instant::now();
         let wants_request = !self.requests.is_done() && (self.held.is_none() || self.commit_due.is_some());
-        // A request that is taken before the first success would sleep for a whole backoff, even after that success.
+        // After an error, openraft delays each request by its backoff until it has seen a success. A request that is
+        // polled before that success would sleep for the whole backoff, so wait for the pending response first.
         let awaits_success = self.link.is_backing_off && !self.pipeline.is_empty() && !self.has_lone_probe();
         let ready_at = self.pipeline.ready_at(now).filter(|_| wants_request && !awaits_success);
         let ready_at = ready_at.map(|at| at.max(self.paused_until.unwrap_or(at)));
@@ -199,7 +202,7 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
         Some(Err(replica.abandon(peer, &mut self.pipeline, *term, error)))
     }
 
-    /// Takes the stream's next request; `None`: none has come.
+    /// Stores the stream's next request, to be sent soon. `None` means that no further request has come in time.
     fn hold(&mut self, request: Option<EngineRequest>) {
         let (has_waited, has_paused) = (self.commit_due.take().is_some(), self.paused_until.take().is_some());
         let Some(request) = request else { return self.bursts.record_end() };
@@ -211,10 +214,12 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
 
     async fn send(&mut self, request: EngineRequest) -> Option<RequestResult> {
         let AppendEntriesRequest { vote, prev_log_id, entries, leader_commit } = request;
-        // openraft sends this while a peer waits for a snapshot. Nothing can conflict, and it panics if told otherwise.
+        // openraft sends this while a peer waits for a snapshot. A request without a previous entry cannot conflict,
+        // and openraft panics if it is told that it does.
         let Some(previous) = prev_log_id else { return Some(Ok(Ok(None))) };
-        // During a transfer, it also sends each commit index after the follower's last acknowledged entry, which is compacted.
-        // It would take a conflict for a loss of the follower's log, and begin the transfer anew.
+        // During a snapshot transfer, openraft also sends each new commit index, with the follower's last acknowledged
+        // entry as the previous one. That entry is compacted. openraft would interpret a conflict as the loss of the
+        // follower's log, and restart the transfer.
         if entries.is_empty() && previous.index < self.link.peer.node.state().tail.start().index {
             return Some(Ok(Ok(Some(previous))));
         }

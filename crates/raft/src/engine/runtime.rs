@@ -1,5 +1,5 @@
-//! tokio as openraft's runtime, with watch channels that wake their receivers in order. tokio's own wake them in a random one,
-//! so that a simulation's seed would not repeat its run.
+//! tokio as openraft's runtime, with watch channels that wake their receivers in order. tokio's watch channels wake
+//! them in a random order, which would make simulations irreproducible.
 use std::{sync::Arc, time::Duration};
 
 use openraft::{

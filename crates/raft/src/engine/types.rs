@@ -40,7 +40,8 @@ impl openraft::RaftTypeConfig for Types {
     type ErrorSource = impls::BoxedErrorSource;
 }
 
-/// An entry whose position openraft keeps beside it. A configuration stays in its original bytes, which Consul's log verifier sums.
+/// An entry as openraft's payload. Its own term and index are ignored, because openraft stores the log id separately. A
+/// configuration stays in its original bytes, because Consul's log verifier computes a checksum over them.
 #[derive(Clone, Debug)]
 pub(crate) struct Payload(pub(crate) Entry);
 
@@ -77,7 +78,7 @@ impl RaftPayload for Payload {
         data
     }
 
-    /// Keeps the payload, which was made of the same configuration.
+    /// Leaves the payload unchanged, because it was encoded from the same configuration.
     fn with_membership(self, _: Membership<Id, EmptyNode>) -> Self {
         self
     }
@@ -87,7 +88,7 @@ impl RaftPayload for Payload {
     }
 }
 
-/// Way back to a proposer.
+/// The channel on which a proposer gets its result.
 pub(crate) struct Responder<T> {
     pub(crate) to: oneshot::Sender<T>,
     /// The proposal's share of the leader's budget. It is held until the entry is applied, also if the proposer has gone.

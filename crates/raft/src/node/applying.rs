@@ -1,8 +1,8 @@
-//! Entries and snapshots on their way into the state machine, which only ever shows committed states, in their order.
+//! Applies entries and snapshots to the state machine, which must only ever see committed states, in order.
 //!
-//! A restore's snapshot travels like any other, but it is not committed until an entry after it is. So the content of a received
-//! snapshot is held back until the leader has shown that it is committed, and the server counts as behind its leader
-//! meanwhile.
+//! The snapshot of a restore is sent like any other snapshot, but it is committed only when an entry after it is. So
+//! the content of a received snapshot is held back until the leader has shown that it is committed, and the server
+//! counts as behind its leader meanwhile.
 use std::{
     any::Any,
     io,
@@ -103,7 +103,8 @@ impl Node {
         Ok(outputs)
     }
 
-    /// Lets the log go on from a snapshot that is on disk, and holds its content back.
+    /// Makes the log continue after a snapshot that is on disk. The snapshot's content is held back until it is known
+    /// to be committed.
     pub(crate) async fn install(&self, meta: SnapshotMeta, image: Arc<dyn Image>) {
         let mut held = self.applying.lock().await;
         let is_new = meta.last.index > self.state().visible.index;
@@ -114,7 +115,7 @@ impl Node {
 
     /// Gives the state machine the snapshot that is held back, if it ends at or before the committed `index`.
     pub(super) async fn release_up_to(&self, index: u64) {
-        // Looked at first, so that a follower's appends do not wait for entries that are being applied.
+        // Checked before taking the lock, so that a follower's appends do not wait for entries that are being applied.
         let is_due =
             || matches!(&*self.state(), state if (state.visible.index + 1..=index).contains(&state.applied.index));
         if is_due() {
@@ -132,8 +133,9 @@ impl Node {
         }
     }
 
-    /// Forgets log and snapshot. A start gives the state machine a snapshot that may not be committed, so it is emptied unless
-    /// the server has caught up since; until then nobody reads it.
+    /// Forgets the log and the snapshot, for a rollback. At startup the state machine was loaded from a snapshot that
+    /// may be the uncommitted one. So it is emptied too, unless the server has caught up since. Before that, nobody
+    /// reads it.
     pub(super) async fn forget(&self) {
         let mut held = self.applying.lock().await;
         self.update(State::roll_back);
@@ -150,7 +152,7 @@ impl Node {
         self.free(Some(old));
     }
 
-    /// Frees a state on another thread: a large one takes longer than heartbeats may wait.
+    /// Frees a state on another thread: dropping a large state would delay the heartbeats.
     fn free(&self, image: Option<Arc<dyn Image>>) {
         if image.is_some() {
             self.disk.offload(Box::new(move || drop(image)));

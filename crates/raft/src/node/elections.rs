@@ -70,6 +70,7 @@ impl Node {
             self.start_heartbeats();
             match self.update(|state| self.due(state)) {
                 TimerAction::Nothing { until } => {
+                    // Wait until the deadline, or until the view changes.
                     let _ = timeout_at(until, self.timer.notified()).await;
                     if until.elapsed() > self.timing.heartbeat {
                         // The timer fired late, so this process was suspended or starved. Read the messages that

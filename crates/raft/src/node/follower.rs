@@ -1,4 +1,4 @@
-//! Requests of other servers.
+//! Handles the requests of other servers: AppendEntries, votes and `TimeoutNow`.
 use std::{io, sync::Arc};
 
 use openraft::raft::{self as engine, AppendError};
@@ -74,7 +74,7 @@ impl Node {
         }
     }
 
-    /// Accepts the sender as the leader of `term`. False: there is a later term.
+    /// Accepts the sender as the leader of `term`. Returns false if this server is in a later term.
     ///
     /// The response grants a lease. So it waits for the `ballot` lock, whose holder may be casting a vote for another server.
     async fn follow(&self, term: u64, leader: &Header) -> io::Result<bool> {
@@ -132,8 +132,9 @@ impl Node {
         self.check_history(&request)?;
         let (began, previous, is_empty) = (Instant::now(), request.previous(), request.entries.is_empty());
         let commit = self.state().commit_of(&request);
-        // A commit index at the end of the entries may have been cut to them. A new leader's is complete once it refers to an entry of
-        // that leader's term.
+        // Decide whether the request carries the cluster's real commit index, which tells this server that it has
+        // caught up. A commit index that equals the last entry may have been capped to it. And a new leader's commit
+        // index is only current once it refers to an entry of that leader's term.
         let is_whole = request.leader_commit_index < request.covered().index + u64::from(is_empty);
         let whole = commit.filter(|commit| is_whole && commit.term == request.term);
         let (is_repetition, covered) = (self.state().is_repetition(&request, commit), request.covered());
@@ -143,7 +144,8 @@ impl Node {
             self.append(request.term, &request.header.id, Some(previous), request.entries, commit).await?
         };
         self.state().acknowledged = (outcome == StoreOutcome::Success).then_some((request.term, covered));
-        // Raft's rule for entries holds for snapshots too: only a commit of the leader's own term counts for what is before it.
+        // Raft's commit rule (section 5.4.2 of the paper) holds for snapshots too: a held-back snapshot is committed
+        // only through an entry of the leader's own term.
         if let Some(commit) = commit.filter(|commit| outcome == StoreOutcome::Success && commit.term == request.term) {
             self.release_up_to(commit.index).await;
         }
@@ -158,7 +160,7 @@ impl Node {
         Ok(outcome)
     }
 
-    /// Returns the position that this server holds as committed, if the request shows that its sender cannot have it.
+    /// Returns this server's last committed position if the request shows that the sender's log cannot contain it.
     fn contradicted(&self, request: &AppendEntriesRequest) -> Option<Position> {
         let state = self.state();
         let mut positions = request.entries.iter().map(Entry::position).chain([request.previous()]);
@@ -166,7 +168,8 @@ impl Node {
         is_contradicted.then_some(state.committed)
     }
 
-    /// Refuses a leader that lacks what this server holds as committed. openraft would take the logs for equal.
+    /// Refuses a leader whose log lacks entries that this server considers committed. openraft would assume that the
+    /// two logs match up to there.
     fn check_history(&self, request: &AppendEntriesRequest) -> io::Result<()> {
         let Some(committed) = self.contradicted(request) else { return Ok(()) };
         let mut state = self.state();
@@ -223,7 +226,8 @@ impl Node {
         Ok(())
     }
 
-    /// True once this server has an entry, or has met a candidate or leader. A bootstrap that was cut short does not count.
+    /// True once this server has an entry, or has voted for a candidate or followed a leader. A bootstrap that was cut
+    /// short does not count.
     pub(crate) fn has_state(&self) -> bool {
         let state = self.state();
         state.tail.last().index > 0 || state.vote.term > 1 || state.vote.candidate != NOBODY

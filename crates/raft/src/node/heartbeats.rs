@@ -1,4 +1,5 @@
-//! A leader's heartbeats. Each follower gets them on a connection of their own, where they wait for no entries and no disk.
+//! A leader's heartbeats. Each follower gets them on a connection of their own, so that they are not delayed by entries
+//! or by the follower's disk.
 //!
 //! Heartbeats go out at every step, also while earlier ones are in flight. If the leader waited for each response, a
 //! distant follower would hear from it once in a round trip, and autopilot would take that follower for unhealthy. The
@@ -43,7 +44,8 @@ impl Node {
         }
     }
 
-    /// Continues or ends a follower's [`HeartbeatRun`]. `last_log`: index of its last entry, if it has accepted the heartbeat.
+    /// Continues or ends a follower's [`HeartbeatRun`]. `last_log` is the index of the follower's last entry, or `None`
+    /// if it has rejected the heartbeat.
     fn record_heartbeat(&self, term: u64, id: &str, stamp: Stamp, last_log: Option<u64>) {
         let mut state = self.state();
         let now = state.now;
@@ -77,7 +79,8 @@ async fn beat_on_one_connection(peer: &mut Peer, term: u64, wanted: &Notify) -> 
             let response: LeasedResponse = timeout_at(oldest.at + peer.patience(0), connection.response()).await??;
             in_flight.pop_front();
             let last_log = response.response.success.then_some(response.response.last_log);
-            // A follower that rejects a heartbeat keeps its connection. Another server at the follower's address does not.
+            // Keep the connection after a rejected heartbeat. Close it only if another server than the follower has
+            // responded.
             match peer.record_response(term, oldest, Position::default(), 0, response).await {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => return Err(error),
                 Ok(_) | Err(_) => peer.node.record_heartbeat(term, &peer.id, oldest, last_log),

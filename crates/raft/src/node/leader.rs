@@ -6,7 +6,7 @@ use tokio::time::timeout;
 use super::{Node, Peer, proposals::not_leading};
 use crate::{Error, PROPOSED_BYTES_MAX, state::State};
 
-/// Guard of a leader that serves nothing. Dropping it lets the leader go on, if it still is one.
+/// Guard that keeps a leader paused. When it is dropped, the server resumes serving if it still leads the same term.
 pub(super) struct Pause<'n> {
     node: &'n Node,
     pub(super) term: u64,
@@ -44,7 +44,7 @@ impl Node {
         state.tenure_of(term).map(drop).ok_or_else(|| not_leading(&state))
     }
 
-    /// Stops serving, and waits until every proposal so far is applied. The caller holds the administration.
+    /// Stops serving, and waits until every proposal so far is applied. The caller holds the `administration` lock.
     pub(super) async fn pause(&self) -> Result<Pause<'_>, Error> {
         let pause = Pause { node: self, term: self.serving_term().await? };
         let paused = self.update(|state| {
@@ -53,6 +53,8 @@ impl Node {
             Some((Arc::clone(&tenure.budget), tenure.lost.clone()))
         });
         let (budget, lost) = paused.ok_or(Error::NotLeader)?;
+        // Each pending proposal holds a share of the budget, so all have completed when the whole budget can be
+        // acquired.
         let drained =
             timeout(self.timing.timeout * 2, lost.until(budget.acquire_many(PROPOSED_BYTES_MAX as u32))).await;
         drained.map_err(|_| Error::Overloaded)?.map(|_| pause).ok_or(Error::NotLeader)
@@ -64,7 +66,8 @@ impl Node {
         self.serving_term().await?;
         self.successor(to.as_deref())?;
         let pause = self.pause().await?;
-        // Chosen again: now the logs stand still.
+        // The first choice only checked that a transfer is possible. Choose again, now that the log has stopped
+        // growing.
         let (term, to) = (pause.term, self.successor(to.as_deref())?);
         tracing::info!(to, "handing leadership over");
         let handed = async {
@@ -85,7 +88,7 @@ impl Node {
         Ok(())
     }
 
-    /// The voter `wanted`, or the responsive voter with the longest log.
+    /// Returns the voter `wanted` or, if none is given, the responsive voter with the longest log.
     fn successor(&self, wanted: Option<&str>) -> Result<String, Error> {
         if wanted == Some(&self.header.id) {
             return Err(Error::Refused("cannot transfer leadership to itself".to_owned()));

@@ -1,4 +1,4 @@
-//! The log's writer, which joins all appends that wait into one sync, and its reads.
+//! Reads of the log, and its writer task. The writer does group commit: all queued appends share one sync.
 use std::{collections::VecDeque, io, ops::Range};
 
 use parking_lot::Mutex;
@@ -21,9 +21,10 @@ pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// they spare the new leader a read from disk.
 const SETTLED_CACHE_BYTES: usize = 64 << 10;
 
-/// A change of the files.
+/// A change to the log or the vote on disk.
 pub(crate) enum Operation {
-    /// `committed`: index up to which the next start may apply entries without a leader.
+    /// Appends entries. After a restart, the entries up to the index `committed` may be applied before a leader is
+    /// known.
     Append {
         entries: Vec<Entry>,
         committed: u64,
@@ -32,13 +33,13 @@ pub(crate) enum Operation {
     TruncateAfter(u64),
     Purge(Position),
     Reset(Position),
-    /// Changes nothing, and is done when all before it are.
+    /// Changes nothing. It completes when all earlier operations are durable.
     Flush,
 }
 
 type Done = Box<dyn FnOnce() + Send>;
 
-/// Queue of the writer, and the reader beside it.
+/// The writer's queue, and a reader of the same log.
 pub(super) struct LogIo {
     /// Bounded by the senders: the engine awaits votes and truncations, and entries are refused while too many wait.
     queue: Mutex<VecDeque<(Operation, Vec<Done>)>>,
@@ -94,8 +95,8 @@ impl Node {
         Ok(self.stopped.until(durable).await.and_then(Result::ok).ok_or(Error::Shutdown)?)
     }
 
-    /// Carries out operations in their order until the server stops. A full disk is tried again; any other error ends it, since
-    /// the kernel may have dropped the pages that it could not write.
+    /// Carries out operations in their order until the server stops. After a full disk, the operation is retried. Any
+    /// other error stops the server, because the kernel may have dropped the pages that it could not write.
     pub(super) async fn run_writer(&self, mut log: Log) -> io::Result<()> {
         while !self.stopped.is_set() {
             let Some((operation, waiting)) = self.log.queue.lock().pop_front() else {
@@ -158,7 +159,8 @@ impl Node {
             if state.is_read_only() {
                 state.catch_up_to.get_or_insert(state.applied.index);
             }
-            // Other voters commit without this disk. Without them, proposers would wait for as long as it is full.
+            // With three or more voters, the others can commit without this disk. With fewer, fail the pending
+            // proposals, which would otherwise wait for as long as the disk is full.
             if state.configuration().voters().count() < 3
                 && let Some(tenure) = &mut state.tenure
             {
@@ -173,7 +175,8 @@ impl Node {
         self.log.reader.bytes_after(index)
     }
 
-    /// Reads the first entries of `range`; none if the log lacks the first. Damage stops the server.
+    /// Reads one batch from the start of `range`. The result is empty if the log lacks the first entry. A corrupt entry
+    /// stops the server.
     pub(crate) async fn read_batch(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         let cached = self.state().tail.read(range, BATCH_BYTES);
         match cached {
@@ -185,7 +188,8 @@ impl Node {
         }
     }
 
-    /// Reads the first entries of a range that the log must have, and takes them off it; `None`: it is empty.
+    /// Reads one batch from the start of `range`, and advances the range past it. Returns `None` if the range is empty,
+    /// and fails if the log lacks the entries.
     pub(crate) async fn next_batch(&self, range: &mut Range<u64>) -> io::Result<Option<Vec<Entry>>> {
         if range.is_empty() {
             return Ok(None);

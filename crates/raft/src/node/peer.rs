@@ -21,10 +21,11 @@ use crate::{
     },
 };
 
-/// Slowest transfer that is waited for, in bytes a second: as Go's transport, 256 KiB in 10 s.
+/// Lowest transfer rate that timeouts allow for, in bytes a second. It matches hashicorp/raft's transport, which allows
+/// 10 s for 256 KiB.
 const BYTES_A_SECOND_MIN: u64 = 25 << 10;
 
-/// Returns the time that `bytes` take on the slowest link that is waited for.
+/// Returns the time that `bytes` take at [`BYTES_A_SECOND_MIN`].
 pub(super) fn slowest_transfer(bytes: u64) -> Duration {
     Duration::from_secs(bytes / BYTES_A_SECOND_MIN)
 }
@@ -33,7 +34,7 @@ pub(super) fn slowest_transfer(bytes: u64) -> Duration {
 pub(crate) struct Peer {
     pub(crate) node: Arc<Node>,
     pub(crate) id: String,
-    /// Last address that a configuration gave it.
+    /// Its address in the last configuration that listed it.
     pub(super) address: String,
     /// In a mutex, because openraft wants its links to be `Sync`.
     connection: Mutex<Option<Connection>>,
@@ -65,7 +66,8 @@ impl Peer {
         }
     }
 
-    /// Takes the connection, or opens one. It comes back only with a whole reply read, so a dropped call leaves nothing behind.
+    /// Takes the idle connection, or opens one. Callers return it only after they have read a whole response, so a
+    /// cancelled call never leaves half a message on a connection that is reused.
     pub(super) async fn take_connection(&mut self) -> io::Result<Connection> {
         if self.node.stopped.is_set() {
             return Err(Error::Shutdown.into());
@@ -83,7 +85,7 @@ impl Peer {
         *self.connection.get_mut() = Some(connection);
     }
 
-    /// Time limit of an answer to `bytes` that the peer must store.
+    /// Returns the timeout for a request with `bytes` that the peer must store.
     pub(super) fn patience(&self, bytes: u64) -> Duration {
         self.node.timing.timeout * 2 + slowest_transfer(bytes)
     }
@@ -99,7 +101,7 @@ impl Peer {
         Ok(response)
     }
 
-    /// Checks the sender of an answer to a request of `term`, and adopts a later term that it tells of.
+    /// Checks the sender of an answer to a request of `term`, and enters the term in the response if that is higher.
     pub(super) async fn check(&mut self, term: u64, from: &Header, its_term: u64) -> io::Result<()> {
         // Another server at the same address must not be counted in this one's place. Go leaves some headers empty.
         if !from.id.is_empty() && from.id != self.id || its_term > COUNTER_MAX {
@@ -128,8 +130,8 @@ impl Peer {
         self.record_response(term, stamp, previous, count, response).await
     }
 
-    /// Tells a follower the whole commit index, which may be beyond its `last` entry. The caller must know that the follower
-    /// has no entry after that one, because a Go follower would commit it.
+    /// Sends a follower the uncapped commit index, which may be beyond its `last` entry. The caller must know that the
+    /// follower has no entry after that one, because a Go follower would commit it.
     pub(super) async fn send_commit_index(&mut self, term: u64, last: Position) -> io::Result<Appended> {
         let (stamp, mut request) = self.append_request(term, last, Vec::new(), 0)?;
         if let Request::AppendEntries(request) = &mut request {
@@ -147,7 +149,8 @@ impl Peer {
         entries: Vec<Entry>,
         commit: u64,
     ) -> io::Result<(Stamp, Request)> {
-        // After the entries were read: if this server still leads the term, they are of that leader's log.
+        // The term is checked after the entries were read. If this server still leads it, no other leader can have
+        // replaced those entries meanwhile.
         let stamp = {
             let mut state = self.node.state();
             let now = state.now;
@@ -160,15 +163,16 @@ impl Peer {
             leader: self.node.header.addr.clone(),
             prev_log_entry: previous.index,
             prev_log_term: previous.term,
-            // A Go follower commits its own tail up to this index, whether or not that is the leader's. An empty request tells the
-            // whole commit index or none, so that a follower knows from it that it has caught up.
+            // A Go follower commits its own log up to this index, even entries that differ from the leader's. So the
+            // index is capped at the end of this request. An empty request carries either the uncapped index or none,
+            // so that a follower can tell from it that it has caught up.
             leader_commit_index: if entries.is_empty() && commit > covered { 0 } else { commit.min(covered) },
             entries,
         };
         Ok((stamp, Request::AppendEntries(request)))
     }
 
-    /// Counts the response to the request of `stamp`, which had `count` entries after `previous`.
+    /// Records the response to the request that was sent at `stamp` with `count` entries after `previous`.
     pub(super) async fn record_response(
         &mut self,
         term: u64,
@@ -203,8 +207,9 @@ impl Peer {
         let leadership_transfer = self.node.state().invited == term;
         let request = Request::Vote(VoteRequest { leadership_transfer, ..self.candidacy(term, last) });
         let granted = self.ask(term, request).await;
-        // Without pre-votes, a server that cannot win still raises its term. If its timeout is the shorter one, a candidate that
-        // waited for a whole timeout after each refusal would never catch up with that term.
+        // Without pre-votes, a voter whose log cannot win still raises its term at each timeout. If its timeout is
+        // shorter than this server's, this server would always campaign in an outdated term. So after learning that
+        // voter's term, campaign again soon.
         if granted.is_err() && !self.node.options.pre_vote {
             let step = self.node.timing.step;
             self.node.update(|state| {
@@ -217,7 +222,8 @@ impl Peer {
         granted
     }
 
-    /// Asks whether a vote in `term` would be granted. Go repeats that term in its answer, so only a later one is adopted.
+    /// Asks whether a vote in `term` would be granted. A Go server echoes that term in its response, so only a higher
+    /// term makes this server change its own.
     pub(super) async fn pre_vote(&mut self, term: u64, last: Position) -> io::Result<bool> {
         self.ask(term, Request::PreVote(self.candidacy(term, last))).await
     }

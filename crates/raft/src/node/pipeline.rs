@@ -54,7 +54,7 @@ pub(super) struct InFlight<T> {
 
 /// Requests in flight on one connection. After an error, it must be replaced.
 pub(crate) struct Pipeline<T> {
-    /// `None`: no request is in flight, and the peer has the connection.
+    /// It is `None` while no request is in flight. The [`Peer`] holds the idle connection then.
     connection: Option<Connection>,
     in_flight: VecDeque<InFlight<T>>,
     /// Requests in flight that have entries.
@@ -99,10 +99,11 @@ impl<T> Pipeline<T> {
         self.in_flight.back().map(|request| request.last)
     }
 
-    /// Returns the time from which the next request may be sent; `None`: not before the connection's next
-    /// [`activity`](Self::activity).
+    /// Returns the earliest time at which the next request may be sent, or `None` if it must wait for the connection's
+    /// next [`activity`](Self::activity).
     ///
-    /// The pace lets entries gather. It does not apply after a batch that was full, nor after requests without entries.
+    /// The pace delays a batch so that more entries can join it. It does not apply after a batch that was full, nor
+    /// after requests without entries.
     pub(crate) fn ready_at(&self, now: Instant) -> Option<Instant> {
         if self.is_writing() || self.in_flight.len() >= REQUESTS_IN_FLIGHT_MAX || self.bytes >= BYTES_IN_FLIGHT_MAX {
             return None;
@@ -151,7 +152,7 @@ impl<T> Pipeline<T> {
         std::future::pending().await
     }
 
-    /// Reads the response that has begun, and returns it with its request.
+    /// Reads the response whose first bytes have arrived, and returns it with its request.
     pub(super) async fn pop(&mut self, peer: &mut Peer) -> io::Result<(InFlight<T>, Appended)> {
         let (Some(deadline), Some(connection), Some(request)) =
             (self.deadline(peer), &mut self.connection, self.in_flight.pop_front())

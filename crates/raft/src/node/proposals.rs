@@ -1,4 +1,4 @@
-//! Entries on their way into the log.
+//! The queue of proposed entries, between their proposers and the engine.
 use std::sync::{Arc, OnceLock};
 
 use openraft::{errors::ClientWriteError, raft::ClientWriteResult};
@@ -16,7 +16,8 @@ use crate::{
     tenure::Tenure,
 };
 
-/// Bytes of the largest entry. With a whole batch before it, it fits a message.
+/// Size limit of one entry in bytes. An entry of this size still fits a message together with a full batch of other
+/// entries.
 pub const ENTRY_BYTES_MAX: usize = 32 << 20;
 
 /// An entry that waits for the engine.
@@ -58,7 +59,7 @@ struct Receipt {
 }
 
 impl Node {
-    /// Queues an entry at once. The future tells its outcome.
+    /// Queues an entry at once. The future resolves to its outcome.
     pub(crate) fn propose(&self, entry: Entry) -> impl Future<Output = Result<(Position, Output), Error>> + use<> {
         let (to, outcome) = oneshot::channel();
         let (queued, commit_time) = (self.queue(entry, to), self.metrics.commit_time.clone());
@@ -92,6 +93,7 @@ impl Node {
         let is_early = state.applied.term < state.vote.term;
         let tenure = state.tenure.as_ref().filter(|_| is_early || self.serves()).ok_or_else(|| not_leading(&state))?;
         self.check_backlog(&state)?;
+        // Each proposal costs a minimum share of the byte budget, so that the budget also limits their number.
         let cost = entry.size().max(PROPOSED_BYTES_MAX / PROPOSALS_MAX) as u32;
         let share = Arc::clone(&tenure.budget).try_acquire_many_owned(cost).map_err(|_| Error::Overloaded)?;
         self.metrics.proposals.increment(u64::from(entry.kind == Entry::COMMAND));
@@ -142,8 +144,8 @@ pub(super) async fn run(node: Arc<Node>, mut proposals: mpsc::Receiver<Proposal>
 
 /// Returns true while proposals wait for the commit of earlier entries, to be appended as one group.
 ///
-/// If each voter gets one batch at a time, none would get the proposals sooner. But the leader would sync them in
-/// several pieces, and wake for each.
+/// This is group commit. If each voter is sent one batch at a time, appending the proposals earlier would not get them
+/// to any voter sooner. The leader would only sync them in several pieces, and wake up for each.
 fn gathers_proposals(state: &State, term: u64) -> bool {
     let Some(tenure) = state.tenure.as_ref().filter(|_| state.vote.term == term) else { return false };
     let mut distant = tenure.followers.iter().filter(|(_, follower)| follower.pacer.pace().overlaps_batches());

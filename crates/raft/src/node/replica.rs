@@ -1,8 +1,9 @@
 //! A follower's log, as its leader knows it.
 //!
-//! openraft looks for the last common entry by halving, and takes a refusal for a conflict. A Go follower also refuses entries that
-//! it has compacted, and would be sent a snapshot older than its state. So the search goes from the top down, as Go's does, and
-//! openraft's probes are answered from its result.
+//! openraft finds the last common entry by binary search, and treats every rejection as a conflict. But a Go follower
+//! also rejects a previous entry that it has compacted, and would then be sent a snapshot that is older than its state.
+//! So this module searches backwards from the newest entry, as hashicorp/raft does, and answers openraft's probes from
+//! the result.
 use std::io;
 
 use super::{
@@ -16,14 +17,15 @@ use crate::Position;
 pub(crate) struct Replica {
     /// Last entry that both logs are known to have.
     matched: Option<Position>,
-    /// Error of the last request, so that each is logged once.
+    /// Kind of the last request's error. A warning is logged only when it changes.
     error: Option<io::ErrorKind>,
 }
 
 /// Result of a search for the last common entry.
 pub(super) enum CommonEntry {
     At(Position),
-    /// It lies before the start of the leader's log. `last_index` is the follower's.
+    /// The common entry lies before the start of the leader's log, so the follower needs a snapshot. `last_index` is
+    /// the follower's last index.
     Compacted {
         last_index: u64,
     },
@@ -54,7 +56,8 @@ impl Replica {
         self.try_send(peer, pipeline, append, tag).await.map_err(|error| self.abandon(peer, pipeline, term, error))
     }
 
-    /// Reads the response that has begun, and returns the tag of the request that it accepts. A rejection is an error.
+    /// Reads the response whose first bytes have arrived, and returns the tag of the request that it accepts. A
+    /// rejection is an error.
     pub(crate) async fn receive<T>(&mut self, peer: &mut Peer, pipeline: &mut Pipeline<T>, term: u64) -> io::Result<T> {
         let error = match pipeline.pop(peer).await {
             Ok((request, Appended::Matched)) => {
@@ -105,7 +108,8 @@ impl Replica {
                 },
             };
             if matched.index < append.previous.index {
-                // A snapshot may have brought it further.
+                // The follower may have installed a snapshot since the search, so ask whether it has the previous
+                // entry.
                 match peer.append(append.term, append.previous, Vec::new(), 0).await? {
                     Appended::Matched => {}
                     Appended::Lacking { .. } => return Ok(Sent::LacksPrevious),
@@ -136,7 +140,8 @@ pub(super) async fn search(peer: &mut Peer, term: u64) -> io::Result<CommonEntry
                 show_evidence(peer, term, last_index.saturating_add(1)).await?;
                 has_shown_evidence = true;
             }
-            // The configuration in a snapshot is the last evidence.
+            // No entry has convinced the follower that this leader is of its cluster. The configuration in a snapshot
+            // still may.
             Appended::Unrecognized { .. } if peer.node.state().tail.start().index > 0 => {
                 return Ok(CommonEntry::Compacted { last_index: 0 });
             }
@@ -145,7 +150,8 @@ pub(super) async fn search(peer: &mut Peer, term: u64) -> io::Result<CommonEntry
     }
 }
 
-/// Sends a follower that does not know this leader the entry that it `wanted`, and if need be the newest configuration.
+/// Proves to a follower that this leader is of its cluster (see [`strangers`](super::strangers)). It sends the entry at
+/// the index `wanted` and, if that is not enough, the newest configuration.
 async fn show_evidence(peer: &mut Peer, term: u64, wanted: u64) -> io::Result<()> {
     let configuration = peer.node.state().servers().at.index;
     for index in [wanted, configuration] {

@@ -1,4 +1,4 @@
-//! Abandoning the snapshot of a restore or recovery that the cluster did not take.
+//! Abandons the snapshot of a restore or a `peers.json` recovery that the cluster did not commit.
 //!
 //! Such a snapshot is like an uncommitted entry: a server that has it may win the next election and commit it, or a majority without
 //! it may go on. In the second case it must be truncated, but it has replaced the log. So the server starts over with an empty log,
@@ -36,8 +36,8 @@ impl Node {
         self.start_over().await.map_err(|error| Error::Disk(self.fail(error).to_string()))
     }
 
-    /// Replaces the engine, which cannot take back what it holds as committed. After a crash at any step, the next start finds
-    /// the snapshot again or none, and both are safe.
+    /// Starts a new engine on an empty log, because openraft cannot undo the installation of a snapshot. After a crash
+    /// at any step, the next start finds the snapshot again or none, and both are safe.
     async fn start_over(self: &Arc<Self>) -> io::Result<()> {
         self.end_engine().await;
         self.forget().await;

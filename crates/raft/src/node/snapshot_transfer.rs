@@ -1,4 +1,4 @@
-//! Snapshots between servers. They pass from disk to disk in pieces.
+//! Sends and receives snapshots. They are streamed from disk to disk in chunks.
 use std::{
     io::{self, Read, Write},
     pin::pin,
@@ -31,13 +31,15 @@ const PIECE_BYTES: u64 = 1 << 20;
 /// Most bytes of a snapshot that are assumed to wait in buffers on their way: twice Linux's largest send buffer.
 const BUFFERED_BYTES_MAX: u64 = 8 << 20;
 
-/// Factor by which a follower reads a snapshot from its disk faster than the slowest network brings it.
+/// A follower is assumed to load a snapshot from its disk this many times faster than the slowest supported network
+/// delivers it. That sets the timeout for its response.
 const INSTALL_SPEED_UP: u64 = 100;
 
 /// Number of snapshots in a row from which the leader warns that a follower does not catch up.
 const SNAPSHOTS_IN_A_ROW_WARNED: u32 = 3;
 
-/// Guard of a transfer, during which the leader counts the entries after the snapshot as needed.
+/// Guard of a snapshot transfer. While it lives, compaction keeps the entries that the follower needs after the
+/// snapshot.
 struct Transfer {
     node: Arc<Node>,
     term: u64,
@@ -67,9 +69,10 @@ impl Drop for Transfer {
 impl Peer {
     /// Brings the follower's state up to a snapshot's, as the leader of `term`.
     pub(crate) async fn send_snapshot(&mut self, term: u64, meta: SnapshotMeta) -> io::Result<()> {
-        // Before the search, which a returning follower may answer only after the next compaction.
+        // Begun before the search, because the log may be compacted again before a returning follower responds.
         let _transfer = Transfer::begin(self, term, meta.last.index);
-        // A Go follower installs a snapshot that is older than its state, and loses what came after it.
+        // A Go follower would install even a snapshot that is older than its state, and lose its later entries. So
+        // first find out what the follower has.
         let (its_last, is_whole_log) = match search(self, term).await? {
             CommonEntry::At(common) if common.index >= meta.last.index => return Ok(()),
             CommonEntry::At(common) => (common.index, false),
@@ -151,9 +154,10 @@ impl Peer {
 
     /// Waits for a step of a transfer of which `sent` bytes are written.
     ///
-    /// The step has `limit`. But the sender cannot see how the bytes in its kernel's buffer move: Linux takes further
-    /// bytes only when a third of the buffer is free, and the response comes only when all have arrived. On a thin link
-    /// that takes minutes. So those bytes get their time too, for as long as the follower answers every heartbeat.
+    /// Normally the step times out after `limit`. But the sender cannot see how the bytes in its kernel's buffer move:
+    /// Linux takes further bytes only when a third of the buffer is free, and the response comes only when all have
+    /// arrived. On a thin link that takes minutes. So those bytes get their time too, for as long as the follower
+    /// answers every heartbeat.
     async fn unless_stalled<T>(
         &self,
         term: u64,
@@ -216,7 +220,7 @@ impl Node {
             let received = superseded.until(self.receive(&request, connection)).await;
             let mut file = received.ok_or_else(|| io::Error::other("another snapshot is being received"))??;
             let machine = Arc::clone(&self.machine);
-            // Read before it is kept, so that no start meets a snapshot that it cannot read.
+            // Parse the snapshot before making it durable, so that a restart never finds one that it cannot read.
             let read = move || io::Result::Ok((read_image(&*machine, file.read_back()?)?, file));
             let (image, file) = offload(&*self.disk, read).await??;
             let (node, probe_again) = (Arc::clone(self), probe.clone());
@@ -239,18 +243,20 @@ impl Node {
     /// Replaces the log by a received snapshot, if its sender still leads and the log still lacks the snapshot's last entry.
     async fn adopt(&self, probe: AppendEntriesRequest, file: SnapshotWriter, image: Arc<dyn Image>) -> io::Result<()> {
         let (vote, last) = (EngineVote::new_committed(probe.term, probe.header.id.as_str().into()), probe.previous());
-        // Entries may have overtaken the snapshot on another connection. openraft panics at one that its log has.
+        // Entries may have overtaken the snapshot on another connection. openraft panics if it is given a snapshot
+        // whose last entry is in its log.
         let _storing = self.storing.lock().await;
         if self.store(probe.clone()).await? != StoreOutcome::Conflict {
             return offload(&*self.disk, move || drop(file)).await;
         }
-        // Entries of a later term than the snapshot's are not the leader's, and would make a start take the snapshot for an orphan.
-        // A request that conflicts with the first such entry truncates them.
+        // Entries of a later term than the snapshot's cannot be the leader's. If they stayed, a restart would mistake
+        // the snapshot for the remains of a failed restore. A request that conflicts with the first such entry
+        // truncates them.
         let stale = self.state().tail.first_after_term(last.term);
         if let Some(stale) = stale {
             self.store(AppendEntriesRequest { prev_log_entry: stale.index, ..probe }).await?;
         }
-        // Kept before the log is dropped.
+        // The snapshot must be durable before the log is dropped.
         let meta = offload(&*self.disk, move || file.finish()).await??;
         let snapshot = snapshot_of(Some(meta), Some(image));
         self.engine()?.install_full_snapshot(vote, snapshot).await.map_err(io::Error::other)?;

@@ -1,4 +1,4 @@
-//! Snapshots of the own state, and restores.
+//! Takes snapshots of this server's state, and restores the cluster's state from an image.
 use std::{
     io::{self, Write},
     sync::Arc,
@@ -16,7 +16,8 @@ use crate::{
 };
 
 impl Node {
-    /// Takes a snapshot whenever enough entries have come since the last one. Servers do so at different times.
+    /// Takes a snapshot whenever enough entries have come since the last one. The wait has a random part, so that
+    /// servers do not all take their snapshots at once.
     pub(super) async fn run_snapshots(self: Arc<Self>) {
         loop {
             let (_, interval) = *self.snapshot_policy.lock();
@@ -57,7 +58,8 @@ impl Node {
             if last >= state.snapshot_position() {
                 state.snapshot = Some(meta);
             }
-            // Under steady writes, a distant follower keeps up without ever having the last committed entry.
+            // A follower that has reached this snapshot is keeping up. Reset its count here too, because under steady
+            // writes a distant follower never has the very last committed entry.
             let followers = state.tenure.iter_mut().flat_map(|tenure| tenure.followers.values_mut());
             followers.filter(|it| it.matched >= last.index).for_each(|follower| follower.snapshots_in_a_row = 0);
         });
@@ -65,7 +67,7 @@ impl Node {
         Ok(last)
     }
 
-    /// Writes an image to a file that no start reads yet.
+    /// Writes an image to a temporary snapshot, which a restart ignores until [`keep`](Self::keep) has finished it.
     pub(super) async fn write_image(
         &self,
         image: Arc<dyn Image>,
@@ -85,7 +87,8 @@ impl Node {
         offload(&*self.disk, move || file.finish()).await.flatten().map_err(not_written)
     }
 
-    /// Replaces the cluster's state. As in Go, the leader puts a snapshot beyond the end of its log, so that every follower needs it.
+    /// Replaces the cluster's state. As in hashicorp/raft, the leader puts a snapshot beyond the end of its log, so
+    /// that every follower needs it.
     ///
     /// openraft installs snapshots on followers only. So this server steps down, and wins the next term with the longest log. The
     /// first entry of that term commits the snapshot; if a server without it is elected instead, it is rolled back.
@@ -106,7 +109,7 @@ impl Node {
             let state = self.state();
             (Position { term, index: index.max(state.tail.last().index) + 1 }, state.servers().clone())
         };
-        // A leader that has lost its vote could not win the next term.
+        // A leader that is no longer a voter could not win the next term.
         if !servers.configuration.is_voter(&self.header.id) {
             return Err(Error::NotLeader);
         }
@@ -118,8 +121,8 @@ impl Node {
             let meta = match self.keep(file).await {
                 Ok(meta) => meta,
                 Err(error) => {
-                    // The next start may find the snapshot all the same. It abandons one that the log has passed by a later term,
-                    // so no entry may follow in this term.
+                    // The snapshot may have reached the disk despite the error. A restart discards it only if the log
+                    // continues in a later term, so step down instead of appending anything else in this term.
                     tracing::error!(%error, "the snapshot of a restore was not kept; stepping down");
                     let _ = self.cast_vote(term + 1, NOBODY, Position { term, index: COUNTER_MAX }).await;
                     return Err(Error::LeadershipLost);

@@ -57,7 +57,7 @@ pub enum StartError {
     Peers {
         /// The file.
         path: PathBuf,
-        /// Its fault.
+        /// What is wrong with it.
         reason: String,
     },
 }
@@ -206,7 +206,8 @@ impl Node {
         self.apply(entries, awaited, drop).await
     }
 
-    /// Replaces the log by a snapshot with the operator's configuration. `peers.json` goes last, so that a crash repeats this.
+    /// Replaces the log by a snapshot with the operator's configuration. `peers.json` is removed last, so that the
+    /// recovery is repeated after a crash.
     async fn recover(&self, mut log: Log, peers: Configuration) -> io::Result<Log> {
         let last = self.state().applied;
         tracing::warn!(servers = ?peers.servers, "peers.json replaces the cluster's servers");
@@ -229,8 +230,9 @@ impl Node {
         offload(&*self.disk, finish).await?
     }
 
-    /// Stores the lease that follows from a changed heartbeat timeout. A longer one is granted only once it is on disk, and a
-    /// shorter one is stored only once the `former` has run out.
+    /// Stores the new lease duration after the heartbeat timeout has changed. The stored value must cover every lease
+    /// that this server has granted. So a longer lease is granted only once it is on disk, and a shorter one is stored
+    /// only once the `former` lease has expired.
     async fn change_lease(self: Arc<Self>, former: Duration) {
         let lease = self.timing.lease;
         if lease < former {
@@ -248,7 +250,7 @@ impl Node {
         self.state().granted_lease = lease;
     }
 
-    /// Starts an engine on the state as it is.
+    /// Starts an engine on the current log and state.
     pub(super) async fn start_engine(self: &Arc<Self>) -> io::Result<()> {
         let ((engine, compacting), dismissed) = (engine::start(self).await?, Latch::default());
         let tasks = join(Arc::clone(self).watch_engine(engine.clone()), compacting);
@@ -262,7 +264,7 @@ impl Node {
         let running = self.engine.lock().take();
         if let Some((engine, dismissed)) = running {
             dismissed.set();
-            // A panic of its task is in the log already.
+            // The only error is a panic of its task, which has been reported already.
             let _ = engine.shutdown().await;
         }
     }

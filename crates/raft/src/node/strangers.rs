@@ -1,9 +1,10 @@
 //! Leaders that this server does not know as voters.
 //!
-//! Such a leader was added while this server was away, or it leads another cluster on the same addresses. Terms and indexes cannot
-//! tell the two apart, so the stranger is not followed until a request has evidence: an entry that is identical to one in this
-//! server's log, to the nanosecond of its proposal, or a configuration that shares a voter with this server's. Until then its
-//! requests change nothing. Each refusal asks it to go back in its log, which makes Consul's leaders send the evidence too.
+//! Such a leader was added while this server was away, or it leads another cluster on the same addresses. Terms and
+//! indexes cannot tell the two apart, so the stranger is not followed until a request has evidence: an entry that is
+//! identical to one in this server's log, including its timestamp in nanoseconds, or a configuration that shares a
+//! voter with this server's. Until then its requests change nothing. Each refusal asks it to go back in its log, which
+//! makes Consul's leaders send the evidence too.
 use std::{io, time::Duration};
 
 use super::Node;
@@ -13,7 +14,8 @@ use crate::{
     wire::{AppendEntriesRequest, AppendEntriesResponse, Header},
 };
 
-/// Term in the response to a stranger. No leader is in it, so the stranger neither steps down nor counts the response for its lease.
+/// Term in the response to a stranger. No leader has this term, so the stranger neither steps down nor counts the
+/// response for its lease.
 pub(super) const UNRECOGNIZED: u64 = 0;
 
 /// Shortest time between two warnings about strangers.

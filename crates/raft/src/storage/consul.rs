@@ -1,4 +1,4 @@
-//! Consul's `raft` directory: its import, and the way back.
+//! Imports Consul's `raft` directory, and exports to it.
 //!
 //! [`import`] turns the log store of a stopped Consul server, raft-wal or BoltDB, into proconsul's log, with the same term, vote and
 //! entries. [`inspect`] reads the same files and changes nothing. `export` writes a BoltDB store, which Consul opens under every
@@ -67,7 +67,8 @@ impl fmt::Display for LogStore {
 pub struct Summary {
     /// Consul's log store.
     pub store: LogStore,
-    /// The term and the vote in it. A vote for an address that no server of the configuration has names that address.
+    /// The term and the vote in it. Consul stores the candidate's address. If no server in the configuration has that
+    /// address, the vote keeps the address instead of an id.
     pub vote: Vote,
     /// The entry before the first one of the log.
     pub start: Position,

@@ -9,10 +9,11 @@ use std::{
 
 use super::error::At;
 
-/// Ending of files and directories that are unfinished, or about to be removed.
+/// Suffix of files and directories that are unfinished, or about to be removed.
 pub(super) const TEMPORARY: &str = ".tmp";
 
-/// A file system. A name is durable once its directory is synced, content once its file is. Errors are the operating system's.
+/// A file system. A file's name is durable once its directory is synced, and its content is durable once the file is
+/// synced. Errors are the operating system's.
 pub trait Disk: Send + Sync + 'static {
     /// Runs a job that blocks on this disk, away from the caller's thread.
     fn offload(&self, job: Box<dyn FnOnce() + Send>);
@@ -38,7 +39,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Removes a file, or a directory with its content. Open files stay readable.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Gives a file a second name. [`ErrorKind::Unsupported`], or any other error, makes the caller copy the file.
+    /// Creates a hard link. [`ErrorKind::Unsupported`], or any other error, makes the caller copy the file.
     fn link(&self, _existing: &Path, _new: &Path) -> io::Result<()> {
         Err(ErrorKind::Unsupported.into())
     }
@@ -178,7 +179,8 @@ pub(super) fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> 
     Ok(Some(bytes))
 }
 
-/// Replaces a file in a durable directory. An error that [`is_shortage`] has left the old content in place.
+/// Replaces a file in a durable directory. If it fails with an error for which [`is_shortage`] is true, the old content
+/// is still in place.
 pub(super) fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut temporary = path.to_owned();
     temporary.as_mut_os_string().push(TEMPORARY);
@@ -212,7 +214,8 @@ pub(super) fn create_directories(disk: &dyn Disk, path: &Path) -> io::Result<()>
             _ => {}
         }
     }
-    // The process that made it may have ended before this sync. A parent that is closed to us was not changed by us.
+    // Sync the parent even if the directory exists, because the process that created it may have crashed before this
+    // sync. If the parent cannot be opened or synced, this server cannot have changed it either.
     let closed = [ErrorKind::PermissionDenied, ErrorKind::ReadOnlyFilesystem, ErrorKind::InvalidInput];
     match disk.open_directory(parent(path)).and_then(|parent| parent.sync()) {
         Err(error) if exists && closed.contains(&error.kind()) => Ok(()),
@@ -220,7 +223,7 @@ pub(super) fn create_directories(disk: &dyn Disk, path: &Path) -> io::Result<()>
     }
 }
 
-/// Removes a file or directory that nothing refers to. The next start tries again.
+/// Removes a file or directory that nothing refers to. If that fails, the next startup tries again.
 pub(super) fn discard(disk: &dyn Disk, path: &Path) {
     if let Err(error) = found(disk.remove(path)) {
         tracing::warn!(path = %path.display(), %error, "cannot remove an unused file");
@@ -239,7 +242,8 @@ pub(super) fn is_shortage(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
-/// Makes the error of a sync final, whatever its kind: a second sync would succeed without writing anything.
+/// Marks a failed sync as not retryable, whatever its cause. The kernel may have dropped the dirty pages, so a second
+/// sync would succeed without writing them.
 pub(super) fn failed_sync(error: io::Error) -> io::Error {
     io::Error::other(format!("fsync failed: {error}; check the disk, then start the server again"))
 }

@@ -4,7 +4,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A server that has lost entries or its vote must not vote under its old id.
+/// The remedy for lost data. A server that has lost entries or its vote must not vote under its old id.
 pub(crate) const REPLACE: &str = "If the other servers have a leader: remove this one with `proconsul operator raft remove-peer`, move its whole \
     data directory away, and start it again; it joins as a new server. If not: start a new cluster and restore a saved snapshot. \
     See docs/run/data-directory.md";
@@ -58,7 +58,7 @@ pub enum StorageError {
         /// Place and kind of the damage.
         damage: String,
     },
-    /// A switch between the programs could lose data, or could not be finished.
+    /// Converting the directory between Consul's and proconsul's format could lose data, or could not be finished.
     #[error("{path} cannot be switched: {cause}. Nothing was changed. {remedy}")]
     CannotSwitch {
         /// The file or directory.

@@ -1,7 +1,8 @@
 //! Bytes of one append: a header, then a record for each entry. Numbers are little-endian.
 //!
-//! A frame begins with its segment's salt, a random number that no client knows. The salt is written only behind bytes that
-//! are synced. So a bad frame with a salt anywhere after it was durable and is damaged, and one without is a torn append.
+//! A frame begins with its segment's salt, a random number that no client knows. A salt is written only after
+//! everything before it has been synced. So if a salt occurs anywhere after an invalid frame, that frame was durable
+//! and has been corrupted. Otherwise the frame is an append that a crash has torn, which was never acknowledged.
 //!
 //! The frame's checksum makes the append atomic. A record's checksum lets a reader verify a part of a large frame.
 use std::io;
@@ -103,7 +104,8 @@ impl<'a> Record<'a> {
     }
 }
 
-/// True if the salt stands anywhere in `bytes`. Blocks of zeros, the unused part of a segment, are skipped: no salt has a zero.
+/// True if the salt occurs anywhere in `bytes`. Blocks of zeros, the unused part of a segment, are skipped: no salt has
+/// a zero.
 pub(super) fn contains_salt(bytes: &[u8], salt: Salt) -> bool {
     const BLOCK: usize = 512;
     (0..bytes.len())

@@ -1,6 +1,7 @@
 //! Changes of log and vote.
 //!
-//! An append writes a frame behind the last one. Every other change of the log replaces the manifest, and is atomic by that.
+//! An append writes a frame after the last one. Every other change to the log replaces the manifest, which makes it
+//! atomic.
 use std::{
     any::Any,
     io::{self, ErrorKind},
@@ -21,7 +22,8 @@ use crate::{Entry, Position};
 
 pub(super) const LOG: &str = "log";
 pub(super) const VOTE: &str = "vote";
-/// Zeros that are written ahead of small frames. A sync of blocks that were written before commits no file system journal.
+/// Bytes of zeros that are written ahead of small frames. Overwriting blocks that are already allocated changes no
+/// metadata, so the sync does not have to commit the file system's journal.
 const PREALLOCATION_BYTES: u64 = 256 << 10;
 /// Largest frame for which zeros are written ahead. Above it, writing every byte twice costs more than the journal.
 const PREALLOCATING_FRAME_BYTES_MAX: u64 = 32 << 10;
@@ -48,7 +50,7 @@ pub struct Log {
     /// Offset in the newest segment up to which zeros were written.
     allocated: u64,
     committed: u64,
-    /// A failed append may have left its whole frame behind the last entry.
+    /// True after a failed append, which may have left a complete frame after the last entry.
     stray_frame: bool,
     failure: Option<String>,
     _lock: Box<dyn Any + Send + Sync>,
@@ -142,7 +144,8 @@ impl Log {
         })
     }
 
-    /// Drops the segments that have no entry after `upto`, but for the newest. Beyond the last entry it is a [`reset`](Self::reset).
+    /// Drops the segments that have no entry after `upto`, except for the newest segment. If `upto` is beyond the last
+    /// entry, this is a [`reset`](Self::reset).
     ///
     /// # Errors
     /// The disk failed.
@@ -195,7 +198,7 @@ impl Log {
         Ok(offset)
     }
 
-    /// Keeps the entries up to `last`, and begins a segment behind them.
+    /// Keeps the entries up to `last`, and begins a new segment after them.
     fn continue_after(&mut self, last: Position, bytes_min: u64) -> io::Result<()> {
         let mut kept = self.reader.segments().to_vec();
         kept.retain(|segment| segment.descriptor.start().index < last.index);

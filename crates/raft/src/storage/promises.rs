@@ -1,4 +1,5 @@
-//! Promises that a server keeps across restarts, beside its vote.
+//! Two promises that a server must keep across restarts, besides its vote: the vote floor after a rollback, and the
+//! lease that it grants.
 use std::{path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,8 @@ use crate::Position;
 const FLOOR: &str = "floor";
 const LEASE: &str = "lease";
 
-/// What a server must remember of the log that it has rolled back.
+/// The vote floor: what a server remembers about the log that it has rolled back, so that it does not help to elect a
+/// leader that lacks entries which it once acknowledged.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Floor {
     term: u64,

@@ -1,4 +1,4 @@
-//! The log at a start: created, or verified and made durable.
+//! Opens the log at startup. A new log is created, and an existing one is verified and made durable.
 use std::{any::Any, io::ErrorKind, path::Path, sync::Arc};
 
 use super::{
@@ -27,7 +27,7 @@ pub struct Recovered {
     pub last: Position,
     /// The first entry of each term, among those after `start`.
     pub terms: Vec<Position>,
-    /// Highest commit hint, each capped at the last entry of its append.
+    /// Highest commit index that was stored with an append. The entries up to it are known to be committed.
     pub committed: u64,
 }
 
@@ -48,7 +48,8 @@ pub(crate) fn reconcile(
     snapshots: &super::Snapshots,
 ) -> std::io::Result<Position> {
     let tail = crate::tail::Tail::new(recovered.start, recovered.last, recovered.terms.clone());
-    // A leader of a later term has continued the log without such a snapshot, so the snapshot's restore failed.
+    // A snapshot is an orphan if a leader of a later term has continued the log without it, which means that its
+    // restore failed.
     let is_orphan =
         |saved: Position| saved.index >= tail.start().index && saved.term < tail.last().term && !tail.has(saved);
     if snapshots.newest().is_some_and(|meta| is_orphan(meta.last)) {
@@ -109,7 +110,8 @@ pub(super) fn recover(
     Ok((segments, recovered))
 }
 
-/// Creates vote and log. The log's directory appears last and whole, so that a file that is missing later was lost.
+/// Creates vote and log. The log's directory is renamed into place as the last step. So if that directory exists, a
+/// missing file was lost, and is not the result of an interrupted creation.
 fn create(disk: &dyn Disk, raft: &Path, segment_bytes: u64) -> Result<(), StorageError> {
     let vote: Vote = document::load(disk, &raft.join(VOTE))?.unwrap_or_default();
     let has_snapshots = names(disk, &raft.join(SNAPSHOTS))?.iter().any(|name| name != "lost+found");
@@ -125,7 +127,8 @@ fn create(disk: &dyn Disk, raft: &Path, segment_bytes: u64) -> Result<(), Storag
     disk.rename(&directory, &raft.join(LOG)).at(&directory)
 }
 
-/// Indexes a segment up to `last`, where its successor begins. The newest has none, and ends at its first bad frame.
+/// Verifies and indexes a segment up to `last`, where the next segment begins. The newest segment has no such limit,
+/// and ends at its first invalid frame.
 fn scan(
     segment: &Segment,
     bytes: &[u8],

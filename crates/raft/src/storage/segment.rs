@@ -29,7 +29,7 @@ pub(super) struct Manifest {
     pub(super) segments: Vec<Descriptor>,
 }
 
-/// Facts of a segment that never change.
+/// The immutable metadata of a segment.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(super) struct Descriptor {
     pub(super) number: u64,
@@ -42,6 +42,7 @@ pub(super) struct Descriptor {
 
 impl Descriptor {
     pub(super) fn new(number: u64, start: Position, size: u64) -> Self {
+        // No byte of a salt is zero, so that a search for it can skip the zeros in the unused part of a segment.
         let salt = RandomState::new().hash_one(number) | 0x0101_0101_0101_0101;
         Self { number, after_term: start.term, after_index: start.index, size, salt }
     }
@@ -78,7 +79,8 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// Adds the records of the next frame, up to `index_max`, and notes new terms. `None`: they do not continue the log.
+    /// Adds the records of the next frame, up to `index_max`, and appends the first position of each new term to
+    /// `terms`. Returns `None` if the records do not continue the log.
     pub(super) fn extend(&mut self, mut records: &[u8], index_max: u64, terms: &mut Vec<Position>) -> Option<()> {
         self.end += HEADER_BYTES as u64;
         while !records.is_empty() && self.last.index < index_max {
@@ -96,7 +98,7 @@ impl Contents {
         Some(())
     }
 
-    /// Indexes and offsets between the two marks around an entry.
+    /// Returns the range of indexes and the range of offsets between the two marks that surround the entry at `index`.
     fn span(&self, index: u64) -> Option<(Range<u64>, Range<u64>)> {
         let next = self.marks.partition_point(|mark| mark.0 <= index);
         let from = self.marks[..next].last().filter(|_| index <= self.last.index)?;
@@ -134,11 +136,12 @@ impl Segment {
         }
     }
 
-    /// Writes a frame durably, then the salt of the next one as proof of that.
+    /// Writes and syncs a frame, and then writes the salt after it. That salt proves to a later recovery that the frame
+    /// was durable.
     pub(super) fn write(&self, offset: u64, frame: &[u8]) -> Result<(), StorageError> {
         self.file.write_at(offset, frame).at(&self.path)?;
         self.file.sync().map_err(disk::failed_sync).at(&self.path)?;
-        // The frame is valid without the proof, and the next append meets the same error.
+        // An error is ignored: the frame is valid without that proof, and the next append will run into the same error.
         let _ = self.file.write_at(offset + frame.len() as u64, &self.descriptor.salt());
         Ok(())
     }

@@ -42,7 +42,7 @@ struct Json {
     size: u64,
     #[serde(rename = "CRC")]
     crc: String,
-    /// CRC-32 of the compact JSON of these fields, with 0 in this one.
+    /// CRC-32 of the compact JSON of these fields, computed with this field set to 0.
     #[serde(rename = "MetaCRC", default)]
     meta_crc: u32,
 }
@@ -68,7 +68,8 @@ impl SnapshotMeta {
         Ok(serde_json::to_vec(&Json { meta_crc, ..self.json() })?)
     }
 
-    /// Encodes a description without a checksum of its own, which is the mark of a snapshot that belongs to Consul.
+    /// Encodes `meta.json` for Consul. It has no `MetaCRC`, which is how Consul's snapshots are told apart from this
+    /// crate's.
     pub(super) fn encode_consuls(&self) -> io::Result<Vec<u8>> {
         Ok(serde_json::to_vec(&self.json())?)
     }

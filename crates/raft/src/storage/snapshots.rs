@@ -1,4 +1,5 @@
-//! Snapshots, laid out as hashicorp/raft's file store has them. A directory has its final name only while it is whole.
+//! Snapshots, laid out as hashicorp/raft's file store has them. A snapshot's directory has its final name only while
+//! the snapshot is complete.
 use std::{
     fmt,
     io::{self, BufReader, Read, Write},
@@ -23,7 +24,7 @@ use crate::{Configuration, Position};
 pub(super) const SNAPSHOTS: &str = "snapshots";
 pub(super) const META: &str = "meta.json";
 pub(super) const STATE: &str = "state.bin";
-/// Ending of the snapshot that was set aside last. No start reads it.
+/// Suffix of the most recently abandoned snapshot. The server never reads it.
 #[cfg(feature = "engine")]
 const ABANDONED: &str = ".abandoned";
 /// Number of snapshots that are kept.
@@ -112,7 +113,7 @@ impl Snapshots {
         Ok(SnapshotWriter { meta, file, path, buffer: Vec::new(), digest: Digest::new(), synced: Some(0), unfinished })
     }
 
-    /// Opens a snapshot's state. The reader works on when the snapshot is removed.
+    /// Opens a snapshot's state. The reader keeps working if the snapshot is removed meanwhile.
     ///
     /// # Errors
     /// [`NotFound`](io::ErrorKind::NotFound): newer snapshots have replaced it. [`InvalidData`](io::ErrorKind::InvalidData): its
@@ -134,8 +135,9 @@ impl Snapshots {
 
 #[cfg(feature = "engine")]
 impl Snapshots {
-    /// Sets aside the snapshots whose position is `abandoned`, because the cluster did not take them. The newest such snapshot stays on
-    /// disk for an operator, in place of any earlier one. A snapshot that cannot be renamed is judged again by the next start.
+    /// Sets aside the snapshots for whose position `abandoned` returns true, because the cluster did not commit them.
+    /// The newest such snapshot stays on disk for an operator, replacing any earlier one. A snapshot that cannot be
+    /// renamed is checked again at the next startup.
     pub(crate) fn abandon(&self, abandoned: impl Fn(Position) -> bool) -> Result<(), StorageError> {
         let Store { disk, directory, finished, newest, .. } = &*self.0;
         let mut finished = finished.lock();
@@ -176,7 +178,8 @@ impl Store {
         self.directory.join(format!("{name}{TEMPORARY}"))
     }
 
-    /// Describes the synced state in `unfinished`, gives the directory its name, and removes the oldest snapshots.
+    /// Writes `meta.json` for the synced state in `unfinished`, gives the directory its final name, and removes the
+    /// oldest snapshots.
     fn publish(&self, unfinished: &Path, mut meta: SnapshotMeta) -> io::Result<SnapshotMeta> {
         let (disk, mut finished) = (&*self.disk, self.finished.lock());
         let name = self.name(meta.last);
@@ -193,7 +196,7 @@ impl Store {
         for name in finished.drain(..surplus) {
             match disk.rename(&self.directory.join(name.to_string()), &self.temporary(name)) {
                 Ok(()) => disk::discard(disk, &self.temporary(name)),
-                // A full disk can refuse the rename, and needs the room all the more.
+                // The rename can fail on a full disk. Remove the snapshot directly then, because the space is needed.
                 Err(_) => disk::discard(disk, &self.directory.join(name.to_string())),
             }
         }
@@ -247,7 +250,7 @@ impl SnapshotWriter {
         Ok(store.publish(path, self.meta).at(path)?)
     }
 
-    /// Syncs if at least `unsynced_bytes` wait for it.
+    /// Syncs the file if at least `unsynced_bytes` bytes are not durable yet.
     fn sync_from(&mut self, unsynced_bytes: u64) -> Result<(), StorageError> {
         let synced = self.synced.ok_or_else(|| io::Error::other("an earlier fsync failed")).at(&self.path)?;
         if self.meta.size - synced >= unsynced_bytes {
@@ -279,7 +282,8 @@ impl Write for SnapshotWriter {
     }
 }
 
-/// Buffered reader of a snapshot's state. Damage fails it with [`InvalidData`](io::ErrorKind::InvalidData) in place of the last bytes.
+/// Buffered reader of a snapshot's state. If the checksum does not match, the last read fails with
+/// [`InvalidData`](io::ErrorKind::InvalidData) instead of returning its bytes.
 pub struct SnapshotReader(BufReader<Verified>);
 
 impl SnapshotReader {
@@ -292,7 +296,8 @@ impl SnapshotReader {
     /// Runs a parser on the state, and verifies the whole state.
     ///
     /// # Errors
-    /// The file's damage if it has any, as a parser that stumbles over it cannot name it. Otherwise the parser's error.
+    /// If the file is corrupt, the error says so, even if the parser failed first with a less helpful error. Otherwise
+    /// it is the parser's error.
     pub fn parse<T>(mut self, parser: impl FnOnce(&mut dyn Read) -> io::Result<T>) -> io::Result<T> {
         let parsed = parser(&mut self);
         io::copy(&mut self.0, &mut io::sink())?;

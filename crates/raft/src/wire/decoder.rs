@@ -1,4 +1,4 @@
-//! Messages out of a byte stream.
+//! Splits a byte stream into messages.
 use bytes::{Buf, Bytes, BytesMut};
 use proconsul_msgpack::{DecodeError, Scan, Scanner, from_slice, internal::decoding_leniently};
 use serde::de::DeserializeOwned;
@@ -12,7 +12,7 @@ pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WireError {
-    /// The first byte is no request's.
+    /// The first byte is not a known request type.
     #[error("unknown rpc type {0}")]
     UnknownType(u8),
     /// The message is longer than [`MESSAGE_BYTES_MAX`].
@@ -23,7 +23,8 @@ pub enum WireError {
     Malformed(#[from] DecodeError),
 }
 
-/// Splits bytes that come in pieces of any size into messages. It allocates nothing by a declared length.
+/// Splits bytes that come in pieces of any size into messages. It allocates only for bytes that have arrived, never for
+/// a length that a peer merely declares.
 #[derive(Debug, Default)]
 pub struct Decoder {
     pub(crate) buffer: BytesMut,

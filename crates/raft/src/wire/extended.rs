@@ -9,9 +9,11 @@ use super::{
 /// A request, with the voter or the term that it is meant for.
 pub(crate) struct Addressed {
     pub(crate) request: Request,
-    /// Only votes and pre-votes carry it; empty: there is none.
+    /// Id of the voter that the candidate means to ask. It is empty in other requests than votes and pre-votes, and in
+    /// requests from Go servers.
     pub(crate) voter_id: String,
-    /// Only `TimeoutNow` carries it, as every other request has a term of its own; 0: there is none.
+    /// Term of the leader that sends a `TimeoutNow`. It is 0 in other requests, which have their own term, and in
+    /// requests from Go servers.
     pub(crate) term: u64,
 }
 
@@ -35,7 +37,8 @@ struct AddressedVote {
 pub(crate) struct LeasedResponse {
     #[wire(embed)]
     pub(crate) response: AppendEntriesResponse,
-    /// Milliseconds from the sending of the request for which the leader may count on this follower; 0: not stated.
+    /// The lease in milliseconds: this follower votes for no other server for this long after the request was sent. Go
+    /// servers omit it, which reads as 0.
     #[wire(omit_empty)]
     pub(crate) lease_ms: u64,
 }

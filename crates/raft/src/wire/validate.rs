@@ -1,8 +1,9 @@
-//! Checks of a request in itself. The engine trusts its input, and panics on some that no server would send.
+//! Checks that a request is consistent in itself. openraft trusts its input, and panics on some requests that no
+//! correct server would send.
 use super::{AppendEntriesRequest, InstallSnapshotRequest, PROTOCOL_VERSION, Request};
 use crate::{Configuration, Entry, Position};
 
-/// Highest term and index. It leaves room to count on.
+/// Highest term and index. It is far below `u64::MAX`, so adding to a peer's value cannot overflow.
 pub const COUNTER_MAX: u64 = 1 << 62;
 
 /// Longest id or address of a server, in bytes.

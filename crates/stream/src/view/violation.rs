@@ -1,11 +1,11 @@
 //! Messages that break the rules of a subscription.
 use std::{error::Error, fmt};
 
-/// Message that does not fit the earlier messages. The view has to be built anew.
+/// A message that contradicts the earlier messages of its subscription. The view must be rebuilt from a new snapshot.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Violation {
-    /// A batch with the index of the state itself.
+    /// A batch has the same index as the view's state.
     Duplicate {
         /// The index.
         index: u64,
@@ -17,7 +17,7 @@ pub enum Violation {
         /// Index of the state.
         after: u64,
     },
-    /// An event with another index than its batch.
+    /// An event's index differs from its batch's index.
     MixedIndexes {
         /// Index of the batch.
         batch: u64,
@@ -45,7 +45,7 @@ pub enum Violation {
         /// Index of the batch.
         batch: u64,
     },
-    /// A snapshot beyond the limit.
+    /// A snapshot is larger than the view's limit.
     EndlessSnapshot {
         /// The limit.
         bytes_max: usize,

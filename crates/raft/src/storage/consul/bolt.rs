@@ -1,7 +1,7 @@
 //! Reader of Bolt files: a B+ tree of buckets, each of which is a B+ tree of keys. Numbers are little-endian.
 //!
-//! A file begins with two meta pages, and the valid one with the higher transaction counts. Only meta pages have a checksum. A page
-//! begins with a header and a table of elements, and may continue in the pages after it.
+//! A file begins with two meta pages, and the valid one with the higher transaction id is used. Only meta pages have a
+//! checksum. A page begins with a header and a table of elements, and may continue in the pages after it.
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, Bytes};
@@ -98,7 +98,8 @@ impl Bolt {
         visit: &mut dyn FnMut(Bytes, Bytes) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let mut found = None;
-        // No page is in a tree twice. So this budget ends the walk of a tree that damage has turned into a graph.
+        // A valid tree contains each page once, so a walk reads at most the file's size. This budget ends the walk if
+        // corruption has created a cycle.
         let mut unread_bytes = self.size;
         let root = self.page(self.meta.root, &mut unread_bytes)?;
         self.walk(&root, &[], 0, &mut unread_bytes, &mut |name, value, is_bucket| {
@@ -142,7 +143,7 @@ impl Bolt {
         if depth > DEPTH_MAX || ![BRANCH, LEAF].contains(&kind) {
             return Err(damaged());
         }
-        // Keys and values do not overlap either.
+        // Likewise, the keys and values of a valid page add up to at most the page's size.
         let mut unvisited_bytes = page.len();
         let elements_end = PAGE_HEADER_BYTES + usize::from(header.get_u16_le()) * ELEMENT_BYTES;
         for start in (PAGE_HEADER_BYTES..elements_end).step_by(ELEMENT_BYTES) {
@@ -171,7 +172,7 @@ impl Bolt {
         Ok(())
     }
 
-    /// Reads a page with its further pages.
+    /// Reads a page with its overflow pages.
     fn page(&self, number: u64, unread_bytes: &mut u64) -> Result<Bytes, StorageError> {
         let page_bytes = self.meta.page_bytes;
         let offset = number.saturating_mul(page_bytes);

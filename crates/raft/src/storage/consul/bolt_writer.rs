@@ -16,7 +16,7 @@ const CHILDREN: usize = 120;
 /// Bytes of one write to the file.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// A Bolt file in the making. Buckets are written one after the other.
+/// A Bolt file that is being written. Buckets are written one after the other.
 pub(super) struct BoltWriter {
     file: Box<dyn File>,
     /// Pages that are not written yet. They end before `next_page`.
@@ -55,7 +55,7 @@ impl BoltWriter {
         Ok(())
     }
 
-    /// Names the bucket of the keys since the previous call.
+    /// Ends the current bucket, which holds the keys that were added since the previous call, and gives it its name.
     pub(super) fn finish_bucket(&mut self, name: &str) -> io::Result<()> {
         self.finish_leaf()?;
         let mut level = std::mem::take(&mut self.leaves);
@@ -146,7 +146,7 @@ impl BoltWriter {
     }
 }
 
-/// Appends a page, padded to whole pages, and returns their number.
+/// Appends a page, padded to whole pages, and returns the number of pages that it takes.
 fn put_page(to: &mut Vec<u8>, number: u64, kind: u16, elements: u16, content: &[u8]) -> u64 {
     let pages = (PAGE_HEADER_BYTES + content.len()).div_ceil(PAGE_BYTES);
     let end = to.len() + pages * PAGE_BYTES;

@@ -17,7 +17,8 @@ use crate::{
 pub(super) const FILE: &str = "raft.db";
 pub(super) const STABLE_BUCKET: &str = "conf";
 pub(super) const LOG_BUCKET: &str = "logs";
-/// Walks in a row that fail at their first entry, before a file that Consul is writing counts as damaged.
+/// Number of consecutive walks that may fail at their first entry before a file that Consul is writing counts as
+/// corrupt.
 const FRUITLESS_WALKS_MAX: usize = 5;
 
 /// An open BoltDB log store.
@@ -41,9 +42,9 @@ impl BoltDb {
 
     /// Does the same as [`for_each`](Self::for_each) while Consul writes to the file.
     ///
-    /// Each transaction frees pages for the next, so a walk that takes longer than two transactions may meet pages with other content.
-    /// Therefore a fault or a gap ends a walk, and the next one continues from the newest meta page. It counts only if that walk begins
-    /// with it too.
+    /// Each transaction frees pages for the next, so a walk that takes longer than two transactions may meet pages with
+    /// other content. So an error or a gap only ends the current walk, and the next walk continues from the newest meta
+    /// page. The error or gap is taken as real only if later walks begin with it too.
     pub(super) fn for_each_live(
         &self,
         disk: &dyn Disk,
@@ -73,7 +74,8 @@ impl BoltDb {
     }
 }
 
-/// Decodes a stored entry. `None`: it is damaged, and the snapshot at `snapshot_index` has it.
+/// Decodes a stored entry. Returns `None` if it is corrupt but not needed, because the snapshot at `snapshot_index`
+/// includes it.
 fn entry(bolt: &Bolt, key: &[u8], value: &Bytes, snapshot_index: u64) -> Result<Option<Entry>, StorageError> {
     let index = key.try_into().map(u64::from_be_bytes).map_err(|_| bolt.damaged("a key of its log is no index"))?;
     match decode(value).filter(|entry| entry.index == index) {

@@ -1,4 +1,4 @@
-//! From proconsul's files to Consul's.
+//! Converts proconsul's log and snapshot to Consul's format.
 //!
 //! The result is always a BoltDB store. Consul opens an existing `raft.db` under every `raft_logstore.backend`, whereas with `boltdb` it
 //! would ignore a raft-wal store, and start with an empty log.
@@ -25,12 +25,12 @@ const SEGMENT_BYTES: u64 = 4096;
 
 const PEERS_INFO_TEXT: &str = "With this file in place, Consul recovers a lost quorum from a peers.json beside it.\n";
 
-/// Replaces the log and the snapshots of a stopped proconsul server by a log store and a snapshot that Consul opens, and sets
-/// proconsul's aside as `NAME.proconsul`. It finishes a switch that a crash has interrupted. `None`: the directory has no log of
-/// proconsul, or no longer. It blocks.
+/// Replaces the log and the snapshots of a stopped proconsul server by a log store and a snapshot that Consul opens,
+/// and sets proconsul's aside as `NAME.proconsul`. It finishes a switch that a crash has interrupted. Returns `None` if
+/// the directory has no log of proconsul, as after an earlier export. This function blocks.
 ///
-/// `wait` is called with the lease that the server may have granted to a leader. It must not return earlier, as Consul would not honour
-/// that lease.
+/// `wait` is called with the lease that the server may have granted to a leader. It must sleep for that long, because
+/// Consul would not honour that lease.
 ///
 /// # Errors
 /// The server runs, its files are damaged, it is below its vote floor, or the disk failed. Nothing is lost, and the call may be repeated.
@@ -75,7 +75,8 @@ pub fn export(
 /// Fills `machine` with what Consul would read after [`export`]: the newest snapshot, and all later entries. It blocks.
 ///
 /// # Errors
-/// The outer error is one that [`export`] has too. The inner error says why the snapshot or an entry was not applied.
+/// The outer error is one with which [`export`] would fail too. The inner error says why the snapshot or an entry was
+/// not applied.
 pub fn replay(disk: &Arc<dyn Disk>, raft: &Path, machine: &dyn StateMachine) -> Result<io::Result<()>, StorageError> {
     let Some((log, _, meta)) = open(disk, raft)? else { return Ok(Ok(())) };
     let fill = || {
@@ -90,7 +91,7 @@ pub fn replay(disk: &Arc<dyn Disk>, raft: &Path, machine: &dyn StateMachine) -> 
     Ok(fill())
 }
 
-/// Opens the log and the newest snapshot as a start would, and checks that they can be handed to Consul.
+/// Opens the log and the newest snapshot as a starting server would, and checks that they can be handed to Consul.
 fn open(disk: &Arc<dyn Disk>, raft: &Path) -> Result<Option<(Log, Recovered, Option<SnapshotMeta>)>, StorageError> {
     if switch::is_unfinished(&**disk, raft)? {
         let _lock = recovery::lock(&**disk, raft)?;

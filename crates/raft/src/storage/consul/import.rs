@@ -1,4 +1,4 @@
-//! From Consul's files to proconsul's.
+//! Converts Consul's log and snapshot to proconsul's format.
 use std::{
     io,
     path::{Path, PathBuf},
@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// Size of Consul's files from which on the progress is logged.
+/// Progress is logged if Consul's files have at least this many bytes.
 const PROGRESS_BYTES_MIN: u64 = 128 << 20;
 
 /// Returns true if the directory has a log or only snapshots of Consul, or will have them when an interrupted switch is finished.
@@ -34,8 +34,9 @@ pub fn is_consuls(disk: &dyn Disk, raft: &Path) -> Result<bool, StorageError> {
     Ok(switch::owner(disk, raft)? == Some(Program::Consul))
 }
 
-/// Verifies all that [`import`] would read, and changes no file. It fills `machine` from the snapshot and all later entries, committed or
-/// not. `None`: the directory has no log of Consul, or a switch is unfinished. It blocks.
+/// Verifies all that [`import`] would read, and changes no file. It fills `machine` from the snapshot and all later
+/// entries, committed or not. Returns `None` if the directory has no log of Consul, or if a switch is unfinished. This
+/// function blocks.
 ///
 /// Consul may be running. It may then replace what is being read, so an error is certain only if it comes again.
 ///
@@ -86,8 +87,9 @@ pub(super) fn apply(machine: &dyn StateMachine, entry: Entry) -> io::Result<()> 
     machine.apply(&[entry]).map(drop).map_err(io::Error::other)
 }
 
-/// Replaces the log store and the snapshots of a stopped Consul server by proconsul's, and sets Consul's aside as `NAME.consul`. It
-/// finishes a switch that a crash has interrupted. `None`: there was nothing to import. It blocks.
+/// Replaces the log store and the snapshots of a stopped Consul server by proconsul's, and sets Consul's aside as
+/// `NAME.consul`. It finishes a switch that a crash has interrupted. Returns `None` if there was nothing to import.
+/// This function blocks.
 ///
 /// `before_switch` runs when the new files are durable and Consul's are still in place. It must durably keep Consul from starting, as
 /// Consul would afterwards find no log here, and would vote as if it never had one.
@@ -110,7 +112,8 @@ pub fn import(
     }
     let consuls_locks = source::lock(disk, raft)?;
     switch::check(disk, raft, Program::Proconsul)?;
-    // Consul's locks keep a second import out too. The own lock comes as late as it can, as it leaves a file behind.
+    // Consul's locks keep a second import out too. proconsul's lock is taken as late as possible, because it leaves a
+    // file behind even if the import fails.
     let early_lock = consuls_locks.is_empty().then(|| recovery::lock(disk, raft)).transpose()?;
     let source = Source::open(disk, raft)?;
     let mut progress = ImportProgress { total_bytes: source.size(disk), done_bytes: 0, logged_tenths: 0 };
@@ -220,7 +223,8 @@ impl<'a> LogBuilder<'a> {
         descriptor
     }
 
-    /// Ends the log with an empty segment. So no later start takes damage of an imported entry for a torn append.
+    /// Ends the log with an empty segment. Only the newest segment can have a torn append, so corruption of an imported
+    /// entry is then reported instead of being truncated.
     fn finish(mut self, committed: u64) -> Result<(), StorageError> {
         self.write_pending()?;
         let newest = self.next_segment(self.segment_bytes);

@@ -8,7 +8,7 @@
 //! lowering the snapshot's term, which is safe only if no other server compares its log with this one. The caller decides that.
 use crate::Position;
 
-/// Fate of a stored entry.
+/// What to do with one stored entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EntryAction {
     /// All earlier entries are dropped, and the log begins after this position.
@@ -59,7 +59,8 @@ impl Sequence {
         } else if follows(self.last) && entry.term >= self.last.term {
             EntryAction { restart_after: None, is_kept: true }
         } else if is_in_snapshot {
-            // A log knows the term of the entry before its first. Here that term is lost, so this entry takes that place.
+            // A log must know the term of the entry before its first one. That term is unknown here, so this entry is
+            // dropped and becomes the position after which the log starts.
             EntryAction { restart_after: Some(entry), is_kept: false }
         } else if follows(self.snapshot) {
             self.snapshot.term = self.snapshot.term.min(entry.term);

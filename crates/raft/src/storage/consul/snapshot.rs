@@ -1,4 +1,5 @@
-//! The newest snapshot in a switch between the programs. Both store the same `state.bin`, and neither ever changes one.
+//! Carries the newest snapshot over when a directory is converted between Consul and proconsul. Both store the same
+//! `state.bin`, and neither ever changes one.
 use std::{
     io::{self, ErrorKind, Read},
     path::{Path, PathBuf},
@@ -57,7 +58,7 @@ pub(super) fn describe(disk: &dyn Disk, raft: &Path, last: Position, id: &str) -
     Ok(meta)
 }
 
-/// Gives damage the remedy for a file of Consul.
+/// Converts an error about a corrupt file into the variant whose remedy applies to Consul's files.
 pub(super) fn as_consuls(error: StorageError) -> StorageError {
     match error {
         StorageError::Damaged { path, damage } => StorageError::ConsulDamaged { path, damage },

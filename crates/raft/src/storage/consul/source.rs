@@ -219,7 +219,9 @@ impl Source {
         Ok(summary)
     }
 
-    /// With the snapshot's term this server could overwrite the others, and with a lower term its log would not match theirs.
+    /// Returns the error for a log whose terms conflict with the snapshot's, in a cluster with other servers. Neither
+    /// repair is safe: with the snapshot's term this server could overwrite the others, and with a lower term its log
+    /// would not match theirs.
     fn conflict_error(&self, Position { term, index }: Position, conflict: &str) -> StorageError {
         let cause = format!(
             "its snapshot at index {index} has term {term}, but {conflict}, as after a deleted log store or a change of \
@@ -242,11 +244,11 @@ impl Source {
         Some(cannot_switch(&self.raft.join(SNAPSHOTS), cause, remedy))
     }
 
-    /// Returns the vote with the candidate's ID. An address that the configuration lacks stays: it matches no candidate, so the server
-    /// gives no second vote in that term.
+    /// Returns the vote with the candidate's ID. If the configuration lacks the candidate's address, the address is
+    /// kept as the ID: it matches no candidate, so the server gives no second vote in that term.
     fn vote(&self, log: &Summary) -> Vote {
         let StableStore { current_term, vote_term, vote_candidate } = &self.stable;
-        // `Sequence` has seen to it that the last term is one of this log store, and not only the snapshot's.
+        // `Sequence` has ensured that the last term comes from this log store, and not merely from the snapshot.
         let term = log.last.term.max(*current_term).max(*vote_term);
         let candidate = log.configuration.servers.iter().find(|server| server.address == *vote_candidate);
         let candidate = candidate.map_or(vote_candidate, |server| &server.id);

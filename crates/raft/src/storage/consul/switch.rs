@@ -1,4 +1,5 @@
-//! The swap of one program's files in a `raft` directory for the other's, as one step.
+//! A *switch* replaces Consul's files in a `raft` directory with proconsul's, or the reverse. A journal makes it atomic
+//! across crashes:
 //!
 //! 1. The new files are written and synced as `NAME.new`. Until step 2 they mean nothing, and the next attempt removes them.
 //! 2. The journal is written. From then on the switch has happened, and whoever finds the journal finishes it.
@@ -44,7 +45,7 @@ impl Program {
         if self == Self::Consul { Self::Proconsul } else { Self::Consul }
     }
 
-    /// Ending of this program's files once they are set aside.
+    /// Suffix of this program's files once they are set aside.
     fn ending(self) -> &'static str {
         if self == Self::Consul { ".consul" } else { ".proconsul" }
     }
@@ -135,7 +136,8 @@ pub(super) fn commit(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), St
     begun.and_then(|()| finish(disk, raft))
 }
 
-/// Writes the journal, and sets the old files aside. Taking that back passes only through states from which [`finish`] can go on.
+/// Writes the journal, and sets the old files aside. After a failure it undoes that, in an order such that [`finish`]
+/// can complete the switch after a crash at any point.
 fn begin(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> {
     // Files that an earlier switch in this direction has set aside are two switches old, and their names are needed.
     remove_all(disk, raft, to.other().ending())?;
@@ -222,7 +224,7 @@ fn remove_journal(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
     disk.remove(&journal).and_then(|()| disk::sync_directory(disk, raft)).at(&journal)
 }
 
-/// Removes the files of either program that have this ending.
+/// Removes the files of either program that have this suffix.
 fn remove_all(disk: &dyn Disk, raft: &Path, ending: &str) -> Result<(), StorageError> {
     let all = [Program::Consul.names(), Program::Proconsul.names(), &[SNAPSHOTS]].concat();
     for (directory, known) in [(raft, &all[..]), (&raft.join(SNAPSHOTS), &[SNAPSHOTS])] {

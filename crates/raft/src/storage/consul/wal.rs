@@ -199,8 +199,9 @@ fn batch(file: &Bytes, start: usize) -> Option<(Vec<Bytes>, usize)> {
     }
 }
 
-/// Finds the batch that follows an invalid batch at `start`, which should begin with `index`, and returns its offset and its first index.
-/// Consul begins a batch only when the previous one is synced, so with a later batch the invalid one is damaged, and not torn.
+/// Finds the batch that follows an invalid batch at `start`, which should begin with `index`, and returns its offset
+/// and its first index. Consul begins a batch only when the previous one is synced. So if a later batch exists, the
+/// invalid one was durable and is corrupt, and is not a torn append.
 fn later_batch(file: &Bytes, start: usize, index: u64) -> Option<(usize, u64)> {
     (start..file.len()).step_by(FRAME_HEADER_BYTES).filter(|offset| file[*offset] == COMMIT as u8).find_map(|offset| {
         let next = offset + FRAME_HEADER_BYTES;
