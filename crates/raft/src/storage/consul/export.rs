@@ -9,7 +9,7 @@ use super::{
     bolt_writer::BoltWriter,
     boltdb, import,
     snapshot::{self, storage_error},
-    source::Change,
+    source::LogChange,
     switch::{self, Program, staged},
 };
 use crate::StateMachine;
@@ -122,7 +122,7 @@ fn write_store(mut writer: BoltWriter, log: &LogReader, summary: &mut Summary) -
         }
         for entry in batch {
             writer.put(&entry.index.to_be_bytes(), proconsul_msgpack::to_vec(&entry).map_err(io::Error::other)?)?;
-            summary.note(&Change::Append(entry));
+            summary.note(&LogChange::Append(entry));
         }
     }
     writer.finish_bucket(boltdb::LOG_BUCKET)?;
