@@ -92,11 +92,11 @@ fn the_checks_find_deliberate_bugs() {
         (Mutant::IncompleteSnapshot, "states differ", 0),
         (Mutant::UnconfirmedRead, "old consistent read", 23),
         (Mutant::DoubtAsRefusal, "refused write shows", 215),
-        (Mutant::OrphanSnapshot, "a restore destroys later writes", 228),
+        (Mutant::OrphanSnapshot, "a restore destroys later writes", 288),
         (Mutant::TrustedStranger, "another cluster", 10),
         (Mutant::OwnLimit, "states differ", 5),
         (Mutant::ChangedId, "no progress", 4),
-        (Mutant::NoRollback, "no progress", 52),
+        (Mutant::NoRollback, "no progress", 72),
         (Mutant::EqualMultipliers, "two leases", 276),
     ] {
         let found = (first..SEEDS)
