@@ -144,7 +144,7 @@ func (r *rotation) replaced(tell bool) error {
 	return errors.Join(r.calls.served(promptly), r.dials.served(promptly))
 }
 
-// oldTickets offers tickets from before: taken or not, the connection serves, and the next one is resumed.
+// oldTickets returns with the session caches from before: each connection serves, after a full handshake.
 func (r *rotation) oldTickets() error {
 	for way, d := range ways(tls.VersionTLS13, "client") {
 		d.tune = func(c *tls.Config) { c.ClientSessionCache = r.tickets[way] }
@@ -158,7 +158,7 @@ func (r *rotation) oldTickets() error {
 		resumed := conn.ConnectionState().DidResume
 		err = c.Call("Status.Ping", peer.Empty{}, nil)
 		conn.Close()
-		if err != nil || !resumed {
+		if err != nil || resumed {
 			return fmt.Errorf("%s, again: resumed %v, %v", way, resumed, err)
 		}
 	}

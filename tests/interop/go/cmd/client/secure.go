@@ -105,7 +105,7 @@ func tlsChecks() []check {
 		for way, d := range ways(version.number, "client") {
 			all = append(all,
 				check{name: name(way + "-serves-calls-in-turn"), run: func(t target) error { return t.turns(d) }},
-				check{name: name(way + "-resumes"), run: func(t target) error { return t.resumes(d) }},
+				check{name: name(way + "-resumes-only-without-certificates"), run: func(t target) error { return t.resumes(d) }},
 				check{name: name(way + "-answers-after-half-close"), run: func(t target) error { return t.halfClose(d) }},
 				check{name: name(way + "-hello-in-pieces-of-one-byte"), run: func(t target) error { return t.inPieces(d) }},
 			)
@@ -185,10 +185,17 @@ func (t target) session(d dialing) error {
 	})
 }
 
-// resumes dials a few times with the tickets of the connection before.
+// resumes dials a few times with the tickets of the connection before. Only a server that asks for no certificate resumes.
 func (t target) resumes(d dialing) error {
-	cache := tls.NewLRUClientSessionCache(4)
-	d.tune = func(c *tls.Config) { c.ClientSessionCache = cache }
+	cache, asked := tls.NewLRUClientSessionCache(4), false
+	d.tune = func(c *tls.Config) {
+		c.ClientSessionCache = cache
+		present := c.GetClientCertificate
+		c.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			asked = true
+			return present(request)
+		}
+	}
 	for i := range 4 {
 		c, conn, err := t.single(d)
 		if err != nil {
@@ -201,7 +208,7 @@ func (t target) resumes(d dialing) error {
 		if err != nil {
 			return fmt.Errorf("connection %d (resumed: %v): %w", i, resumed, err)
 		}
-		if resumed != (i > 0) {
+		if resumed != (i > 0 && !asked) {
 			return fmt.Errorf("connection %d resumed: %v", i, resumed)
 		}
 	}
