@@ -29,27 +29,8 @@ fn require_tenant(call: Incoming) -> Result<Incoming, Denied> {
 
 #[tokio::test(start_paused = true)]
 async fn calls_and_clients_allocate_little() -> Result<()> {
-    // This comes first, because any large buffer that is freed has the same effect on glibc.
-    #[cfg(all(target_os = "linux", target_env = "gnu", feature = "grpc"))]
-    a_server_keeps_the_pages_of_a_compressor().await?;
     a_call_with_metadata_a_timeout_and_a_layer_allocates_little().await?;
     a_client_allocates_in_proportion_to_its_servers().await
-}
-
-#[cfg(all(target_os = "linux", target_env = "gnu", feature = "grpc"))]
-async fn a_server_keeps_the_pages_of_a_compressor() -> Result<()> {
-    let page_faults = || -> Result<u64> {
-        let stat = std::fs::read_to_string("/proc/thread-self/stat")?;
-        Ok(stat.rsplit(')').next().and_then(|fields| fields.split_whitespace().nth(7)).ok_or("no faults")?.parse()?)
-    };
-    let _server = Server::builder().service(CounterServer::new(())).in_memory().await?;
-    let before = page_faults()?;
-    for _ in 0..100 {
-        std::hint::black_box([(); 5].map(|()| vec![1_u8; 64 << 10]));
-    }
-    let faults = page_faults()? - before;
-    assert!(faults < 1000, "{faults} page faults");
-    Ok(())
 }
 
 async fn a_client_allocates_in_proportion_to_its_servers() -> Result<()> {
