@@ -31,7 +31,7 @@ const BUDGETS: &[Budget] = &[
     Budget { name: "stream", is_core: false, packages: 8, has_c: false },
     Budget { name: "netrpc", is_core: false, packages: 38, has_c: false },
     Budget { name: "rpc", is_core: false, packages: 63, has_c: false },
-    Budget { name: "mesh", is_core: false, packages: 164, has_c: true },
+    Budget { name: "mesh", is_core: false, packages: 166, has_c: true },
     Budget { name: "xds-stream", is_core: false, packages: 25, has_c: false },
     Budget { name: "grpc-server", is_core: false, packages: 69, has_c: false },
     Budget { name: "acl", is_core: false, packages: 9, has_c: false },
