@@ -103,8 +103,8 @@ class _Datacenter:
     def _await_health(self) -> set[str]:
         """Waits until three voters are healthy, and returns their IDs.
 
-        Consul's autopilot keeps the last statistics of a server that does not answer, so a server that has just restarted can seem
-        healthy. Only statistics with an index that the cluster had reached when this wait began are new.
+        Consul's autopilot keeps the last statistics of a server that does not answer, so a server that has just
+        restarted can seem healthy. Statistics are new only if they have an index that the cluster had when this began.
         """
 
         def servers() -> list[Json]:

@@ -118,7 +118,8 @@ fn head(ours: &Path, consul: Option<&Path>, quick: bool) -> Result<String> {
         line.with_context(|| format!("{} does not print its version", binary.display()))
     };
     let versions = [ours].into_iter().chain(consul).map(version).collect::<Result<Vec<_>>>()?.join(" and ");
-    let system = machine::first_line(Command::new("uname").arg("-sr")).unwrap_or_else(|| std::env::consts::OS.to_owned());
+    let system =
+        machine::first_line(Command::new("uname").arg("-sr")).unwrap_or_else(|| std::env::consts::OS.to_owned());
     let memory = memory_gib().map(|gib| format!(", {gib:.0} GiB of memory")).unwrap_or_default();
     let warning = if quick { "\n**A quick run:** the loads are smaller than their names say.\n" } else { "" };
     Ok(format!(

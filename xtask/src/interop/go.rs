@@ -48,14 +48,8 @@ impl Go {
     /// Builds every program of the module into its `bin`, which git ignores.
     pub(crate) fn build(&self, module: &Path) -> Result<Peers> {
         let bin = module.join("bin");
-        let programs = [
-            "./cmd/client",
-            "./cmd/greeter",
-            "./cmd/server",
-            "./cmd/rolling",
-            "./cmd/serfpeer",
-            "./cmd/structs",
-        ];
+        let programs =
+            ["./cmd/client", "./cmd/greeter", "./cmd/server", "./cmd/rolling", "./cmd/serfpeer", "./cmd/structs"];
         self.build_packages(module, &programs, &bin)?;
         self.build_packages(&module.join("current"), &["."], &bin)?;
         self.build_packages(&module.join("conformance"), &[".", "github.com/summerwind/h2spec/cmd/h2spec"], &bin)?;
