@@ -2,7 +2,7 @@
 //!
 //! A mark is set only when the metrics are read, so marks cost nothing while nobody reads. The first reading, or a reading after a long
 //! pause, therefore returns all samples since the last mark.
-#![allow(clippy::mutable_key_type, reason = "a `Key` only caches its hash, and never changes")]
+#![allow(clippy::mutable_key_type, reason = "a `Key` only caches the list of its labels, and never changes")]
 use std::{
     collections::HashMap,
     time::{Duration, Instant},
