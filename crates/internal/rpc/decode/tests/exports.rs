@@ -103,6 +103,13 @@ fn an_export_may_be_indented_packed_and_in_whatever_encoding_a_shell_writes() {
         if !name.contains("yaml") {
             let indented: String = text.lines().map(|line| format!("    {line}\n")).collect();
             check(&name, indented.as_bytes());
+        } else {
+            // A copy from a terminal begins with the command, and without -q tshark first lists the packets.
+            for above in
+                ["$ tshark -r a.pcap -z follow,tcp,yaml,0", "    1   0.000000 127.0.0.1 \u{2192} 127.0.0.7 TCP 74"]
+            {
+                check(&name, format!("{above}\n{text}").as_bytes());
+            }
         }
     }
 }

@@ -20,11 +20,14 @@ pub(super) fn read(text: &str) -> Result<Vec<Section>, String> {
     let (mut party, mut host, mut at) = (0, String::new(), None);
     // The key whose value comes next.
     let mut pending: Option<String> = None;
-    let mut parser = Parser::new_from_str(text);
+    // A terminal may show a command or a list of packets above the YAML. Only its line breaks are kept, so that errors name the right line.
+    let above = text.split_inclusive('\n').take_while(|line| !line.starts_with("peer")).map(str::len).sum();
+    let (above, yaml) = text.split_at(if above < text.len() { above } else { 0 });
+    let mut parser = Parser::new(above.chars().filter(|letter| *letter == '\n').chain(yaml.chars()));
     loop {
-        let (event, place) = parser.next_token().map_err(|error| {
-            format!("it is not valid YAML: {error}; export it again, or print it with tshark's option -q")
-        })?;
+        let (event, place) = parser
+            .next_token()
+            .map_err(|error| format!("it is not valid YAML: {error}; remove any text below it, or export it again"))?;
         let (key, value) = match (pending.take(), event) {
             (_, Event::StreamEnd) => break,
             (Some(key), Event::Scalar(value, ..)) => (key, value),
