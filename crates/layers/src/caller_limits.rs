@@ -107,7 +107,7 @@ impl CallerLimits {
         }
     }
 
-    /// Changes the rates. The buckets of an unchanged rate keep their state, and those of a changed rate start full.
+    /// Changes the rates. A bucket starts full if its rate has changed, and otherwise keeps its state.
     pub fn set(&self, rates: CallerRates) {
         self.is_enabled.store(rates.limits_anyone(), Relaxed);
         self.rates.store(rates.into());

@@ -57,7 +57,7 @@ pub struct Policy {
     /// `tls_cipher_suites`: the TLS 1.2 cipher suites, by their names in rustls, which are the same as in Go.
     ///
     /// An empty list allows all suites of the provider, and the TLS 1.3 suites are always on. With
-    /// [`MinVersion::Tls13`] the list must be empty, so do not pass on a value that is only inherited from
+    /// [`MinVersion::Tls13`] the list must be empty, so do not copy a value that is only inherited from
     /// `tls.defaults`. Consul drops such a value too.
     pub cipher_suites: Vec<String>,
     /// `verify_incoming`: a client needs a certificate of a known CA.

@@ -91,8 +91,8 @@ impl Fold for Names {
 
     fn apply(&mut self, update: &Update) -> Result<(), UpdateError> {
         match update {
-            // The topic has the events of local and imported services alike, so those of other clusters are skipped
-            // here.
+            // The topic has the events of local and imported services alike, so this view skips the events of
+            // other clusters.
             Update::Service { peer, .. } if *peer != self.peer => Ok(()),
             Update::Service { name, exists, .. } => {
                 put(&mut self.names, name, exists.then(|| ServiceName { name: name.clone() }))

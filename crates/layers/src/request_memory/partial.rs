@@ -53,7 +53,7 @@ pub enum Pace {
     Free,
     /// The message has a reservation, so the connection grants window for all of it.
     Reserved,
-    /// Memory is tight, so the connection grants no window for now.
+    /// Memory is tight, so the connection grants no window until that changes or the message gets a reservation.
     Held,
     /// The connection fails the message with [`RequestMemory::STALLED`].
     Stalled,

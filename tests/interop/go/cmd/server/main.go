@@ -28,7 +28,7 @@ const handshakeTimeout = 10 * time.Second
 
 func main() {
 	addr := flag.String("addr", "127.0.0.1:0", "address to listen on; port 0 takes a free one")
-	grpcAddr := flag.String("grpc-addr", "", "address of gRPC: the floor of its benches; empty: none")
+	grpcAddr := flag.String("grpc-addr", "", "address of gRPC; empty: none")
 	var files tlsFiles
 	flag.StringVar(&files.cert, "cert", "", "certificate, PEM: turns TLS on")
 	flag.StringVar(&files.key, "key", "", "its key, PEM")

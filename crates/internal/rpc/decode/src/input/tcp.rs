@@ -50,8 +50,8 @@ struct PacketStats {
     /// `no_ip` counts the packets that are not IP, and `no_tcp` the IP packets that are not TCP.
     no_ip: u64,
     no_tcp: u64,
-    /// `ours` counts the segments to or from the server's ports, and `full` those of them that carry data. `cut` counts
-    /// the packets that the capture has truncated.
+    /// `ours` counts the segments to or from the server's ports, and `full` counts how many of them carry data.
+    /// `cut` counts the packets that the capture has truncated.
     ours: u64,
     full: u64,
     cut: u64,
