@@ -19,6 +19,7 @@ pub(crate) mod lingering_close; // lingering close: the peer can read all that w
 mod lookahead; // reads on before requests begin, to find their cancellations
 pub(crate) mod memory; // the bound on the request bytes of a whole server
 pub(crate) mod output; // bytes that the peer has not taken yet
+mod processor; // decodes, dispatches and answers calls, for either kind
 mod request; // a call as handlers and layers see it
 pub(crate) mod reset; // reports of streams reset for the memory that they hold
 mod serving; // a connection of a built server, with its graceful stop
@@ -27,7 +28,6 @@ mod single; // one stream: type byte 0
 mod spans; // tracing spans of a call
 mod stream; // state of one stream
 mod timer; // the only timer of a connection
-mod turn; // decodes, dispatches and answers calls, for either kind
 mod waiting; // the bound on the bytes of a built server's waiting calls
 
 use std::{

@@ -44,10 +44,10 @@ use super::{
     lingering_close::LingeringClose,
     memory::BacklogCheck,
     output::{OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, Unsent},
+    processor::{After, Answered, CallProcessor},
     reset::ResetCause,
     stream::{Stream, spend_on_buffering},
     timer::Timer,
-    turn::{After, Answered, Turn},
 };
 use crate::{Answer, Fault, HEADER_BYTES_MAX};
 
@@ -72,7 +72,7 @@ const GOSSIP: u8 = 6;
 /// A connection that carries many net/rpc streams. The future completes when the connection closes.
 pub struct SessionServer<IO, S, F> {
     io: IO,
-    turn: Turn<S, F, StreamKey>,
+    processor: CallProcessor<S, F, StreamKey>,
     session: Session<StreamEntry>,
     unsent: Unsent,
     timer: Timer,
@@ -146,15 +146,15 @@ impl<S> Server<S> {
         S: RpcService<F>,
         F: Future<Output = Result<Answer, Fault>> + Unpin,
     {
-        let turn = Turn::new(self.clone(), connection);
+        let processor = CallProcessor::new(self.clone(), connection);
         let mut session = Session::new(Side::Server, Arc::clone(&self.limits.yamux), super::now());
         session.defer_large_writes();
-        if turn.has_own_services() {
+        if processor.has_own_services() {
             session.support_extension(proconsul_compact::Version::LATEST.number());
         }
         SessionServer {
             io,
-            turn,
+            processor,
             session,
             unsent: Unsent::default(),
             timer: Timer::default(),
@@ -191,12 +191,12 @@ where
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        this.turn.connection.listen(cx);
+        this.processor.connection.listen(cx);
         let mut buffers = Buffers::borrow();
         this.session.swap_output(&mut buffers.output);
-        let serving = this.turn.account.begin_turn();
+        let serving = this.processor.account.begin_turn();
         let polled = this.take_turn(&mut buffers.input, cx);
-        this.turn.account = serving.end();
+        this.processor.account = serving.end();
         this.session.swap_output(&mut buffers.output);
         buffers.give_back();
         this.gather.offer_turn();
@@ -212,9 +212,9 @@ where
 {
     fn take_turn(&mut self, input: &mut [u8], cx: &mut Context<'_>) -> Poll<Result<(), End>> {
         let now = super::now();
-        let asked = self.turn.connection.asked();
+        let asked = self.processor.connection.asked();
         if asked.describe {
-            self.turn.connection.tell(self.describe(now));
+            self.processor.connection.tell(self.describe(now));
         }
         match asked.stop {
             Stop::Now => return Poll::Ready(Err(End::Stopped)),
@@ -229,12 +229,12 @@ where
             return self.close_lingering(input, now, cx);
         }
         self.session.advance(now);
-        self.turn.large_answers.begin_turn();
-        let pending = self.turn.calls.len();
+        self.processor.large_answers.begin_turn();
+        let pending = self.processor.calls.len();
         self.take_answers(now, cx);
         // The header of a large response leaves together with the first frame of its body.
         self.send_deferred(usize::from(self.session.output_len() > 0), now, cx)?;
-        let left = self.turn.calls.len();
+        let left = self.processor.calls.len();
         for read in 0.. {
             self.flush(now, cx)?;
             self.serve_blocked(now, cx);
@@ -242,7 +242,7 @@ where
                 break;
             }
             if self.is_closing() {
-                self.turn.lookahead.end();
+                self.processor.lookahead.end();
                 break;
             }
             // Every turn reads once, so that pings and window updates arrive while many calls wait.
@@ -253,7 +253,7 @@ where
             let held = self.input_bytes.get(Input::Held);
             let silence = now.saturating_duration_since(self.session.last_input());
             let Read { bytes, wanted, in_input } = match self.poll_read(input, now, cx) {
-                Poll::Pending if self.turn.lookahead.end() && !self.blocked_on_peer.is_empty() => continue,
+                Poll::Pending if self.processor.lookahead.end() && !self.blocked_on_peer.is_empty() => continue,
                 Poll::Pending => break,
                 Poll::Ready(result) => result?,
             };
@@ -262,17 +262,17 @@ where
             }
             let mut chunk = &input[..in_input];
             let may_cancel = bytes == wanted || self.session.has_reset(chunk);
-            self.turn.lookahead.on_read(wanted, may_cancel, silence);
+            self.processor.lookahead.on_read(wanted, may_cancel, silence);
             if let Err(error) = self.receive(&mut chunk, now, cx) {
                 // Responses to earlier requests are still sent, if the peer reads them.
                 self.flush(now, cx)?;
                 return Poll::Ready(Err(error));
             }
-            self.turn.lookahead.end_if_spent();
-            spend_on_buffering(held, self.input_bytes.get(Input::Held), self.turn.has_own_services());
+            self.processor.lookahead.end_if_spent();
+            spend_on_buffering(held, self.input_bytes.get(Input::Held), self.processor.has_own_services());
         }
-        if self.turn.has_own_services() {
-            self.gather.count(pending.saturating_sub(left), self.turn.calls.len().saturating_sub(left));
+        if self.processor.has_own_services() {
+            self.gather.count(pending.saturating_sub(left), self.processor.calls.len().saturating_sub(left));
         }
         self.send_deferred(deferred::WRITES_PER_TURN, now, cx)?;
         self.serve_large_pending(now, cx);
@@ -285,7 +285,7 @@ where
         }
         if self.is_closing() && self.unsent.len() == 0 && !self.session.has_deferred() {
             // Pending calls are dropped: their responses could not be sent any more.
-            self.turn.calls = Calls::default();
+            self.processor.calls = Calls::default();
             return self.close_lingering(input, now, cx);
         }
         self.unsent.check(self.stall_limit(), now)?;
@@ -305,24 +305,24 @@ where
     /// Returns the longest time for which the socket may take nothing.
     #[inline]
     fn stall_limit(&self) -> Duration {
-        let limit = self.turn.server.limits.write_timeout;
+        let limit = self.processor.server.limits.write_timeout;
         if self.unsent.len() == 0 { limit } else { self.session.stall_limit(limit).unwrap_or(limit) }
     }
 
     /// Writes the responses that have become ready since the last turn.
     fn take_answers(&mut self, now: Instant, cx: &mut Context<'_>) {
-        for (number, delivery) in self.turn.connection.take_answers() {
-            let errors = self.turn.errors;
-            if let Some((key, answered)) = self.turn.deliver(&mut self.session, number, delivery)
+        for (number, delivery) in self.processor.connection.take_answers() {
+            let errors = self.processor.errors;
+            if let Some((key, answered)) = self.processor.deliver(&mut self.session, number, delivery)
                 && !self.pump(key, &[])
             {
-                self.note(key, answered, self.turn.errors - errors, now, cx);
+                self.note(key, answered, self.processor.errors - errors, now, cx);
             }
         }
-        while let Poll::Ready((to, received_ms, result)) = self.turn.calls.poll_ready(cx) {
-            let errors = self.turn.errors;
-            let answered = self.turn.settle(&mut self.session, to, received_ms, result);
-            self.note(to.stream, answered, self.turn.errors - errors, now, cx);
+        while let Poll::Ready((to, received_ms, result)) = self.processor.calls.poll_ready(cx) {
+            let errors = self.processor.errors;
+            let answered = self.processor.settle(&mut self.session, to, received_ms, result);
+            self.note(to.stream, answered, self.processor.errors - errors, now, cx);
         }
     }
 
@@ -351,7 +351,7 @@ where
                 Event::Reset(stream) => self.reset(stream),
                 Event::Writable(stream) => self.writable(stream, now, cx),
                 Event::Pong { id, .. } => self.go_away.on_pong(&mut self.session, id),
-                Event::Opened(_) => self.turn.connection.mark_used(),
+                Event::Opened(_) => self.processor.connection.mark_used(),
                 Event::Acked(_) | Event::GoAway(_) => {}
             }
         }
@@ -369,7 +369,8 @@ where
         }
         // The beginning of a large request tells its size, so that its buffer is allocated once. Only Consul's ports must wait as Go does.
         let held = entry.stream.held();
-        let is_parsed_early = (held..held + bytes.len()).contains(&HEADER_BYTES_MAX) && self.turn.has_own_services();
+        let is_parsed_early =
+            (held..held + bytes.len()).contains(&HEADER_BYTES_MAX) && self.processor.has_own_services();
         if self.pump(key, bytes) {
             return;
         }
@@ -389,7 +390,7 @@ where
         if !is_begun {
             // Without a first byte, Consul cannot tell the stream's protocol, and ends the session.
             self.close(key);
-            self.closing |= !self.turn.has_own_services();
+            self.closing |= !self.processor.has_own_services();
         } else if is_idle {
             self.serve(key, &[], now, cx);
         } else {
@@ -412,7 +413,7 @@ where
         let Some(entry) = self.session.release(key) else { return };
         self.end_reservation(key);
         if let Some(number) = entry.stream.pending() {
-            self.turn.calls.cancel(number);
+            self.processor.calls.cancel(number);
         }
     }
 
@@ -438,7 +439,7 @@ where
             After::BlockedOnPeer
         } else {
             let waits = entry.stream.pending().is_some();
-            let after = entry.stream.serve(&mut self.turn, &mut self.session, key, bytes, now, cx);
+            let after = entry.stream.serve(&mut self.processor, &mut self.session, key, bytes, now, cx);
             // Buffered bytes are not credited to the window, so the window limits the memory that a stream can occupy.
             if !waits && !matches!(after, After::BlockedOnPeer | After::LargePending) {
                 self.credit(key, &mut entry);
@@ -515,7 +516,7 @@ where
 
     /// Returns true while the streams of `blocked_on_peer` have to wait.
     fn holds_requests(&self) -> bool {
-        self.is_behind() || connection_turn_is_over() || self.turn.lookahead.is_on()
+        self.is_behind() || connection_turn_is_over() || self.processor.lookahead.is_on()
     }
 
     /// Serves the streams of `blocked_on_peer` until the socket is full again or the turn is over.
@@ -536,7 +537,7 @@ where
     fn close(&mut self, key: StreamKey) {
         if let Some(entry) = self.session.get_mut(key) {
             if let Some(number) = entry.stream.pending() {
-                self.turn.calls.cancel(number);
+                self.processor.calls.cancel(number);
             }
             entry.stream.close();
             let dropped = std::mem::take(&mut entry.uncredited);
@@ -549,7 +550,7 @@ where
 
     /// Handles due deadlines, and arms the timer for the next one.
     fn wait(&mut self, now: Instant, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
-        let slow = self.refuse_slow(self.turn.server.limits.request_read_timeout, now);
+        let slow = self.refuse_slow(self.processor.server.limits.request_read_timeout, now);
         if self.session.poll_timeout().is_some_and(|due| due <= now) {
             self.session.handle_timeout(now)?;
         }

@@ -18,9 +18,9 @@ use super::{
     lingering_close::LingeringClose,
     memory::{AccountStream, Flow, HALF_WINDOW_BYTES},
     output::{OUTPUT_BYTES_STOP_READING, OUTPUT_BYTES_STOP_SERVING, Unsent},
+    processor::{AnswerSink, Answered, CallProcessor},
     stream::{Stream, spend_on_buffering},
     timer::Timer,
-    turn::{AnswerSink, Answered, Turn},
 };
 use crate::{Answer, Fault};
 
@@ -36,7 +36,7 @@ const READS_PER_TURN: usize = 16;
 /// A connection that carries one net/rpc stream: a future that ends when it does.
 pub struct SingleServer<IO, S, F> {
     io: IO,
-    turn: Turn<S, F, ()>,
+    processor: CallProcessor<S, F, ()>,
     stream: Stream,
     unsent: Unsent,
     /// Rest of a long encoded reply. It is copied to the output piece by piece, as the peer reads.
@@ -61,7 +61,7 @@ impl<S> Server<S> {
     {
         SingleServer {
             io,
-            turn: Turn::new(self.clone(), connection),
+            processor: CallProcessor::new(self.clone(), connection),
             stream: Stream::default(),
             unsent: Unsent::default(),
             long_reply: Bytes::new(),
@@ -77,7 +77,7 @@ impl<S> Server<S> {
 impl<IO, S, F> SingleServer<IO, S, F> {
     /// Begins further calls while earlier ones are pending. No call of the service may take over its stream.
     pub(super) fn concurrently(mut self) -> Self {
-        self.turn.is_concurrent = true;
+        self.processor.is_concurrent = true;
         self
     }
 }
@@ -143,11 +143,11 @@ where
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
-        this.turn.connection.listen(cx);
+        this.processor.connection.listen(cx);
         let mut buffers = Buffers::borrow();
-        let serving = this.turn.account.begin_turn();
+        let serving = this.processor.account.begin_turn();
         let polled = this.take_turn(&mut buffers, cx);
-        this.turn.account = serving.end();
+        this.processor.account = serving.end();
         buffers.give_back();
         // This connection has one call at a time, so there are no replies to gather.
         proconsul_budget::standby::offer_turn();
@@ -163,9 +163,9 @@ where
 {
     fn take_turn(&mut self, buffers: &mut Buffers, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
         let now = super::now();
-        let asked = self.turn.connection.asked();
+        let asked = self.processor.connection.asked();
         if asked.describe {
-            self.turn.connection.tell(self.describe(now));
+            self.processor.connection.tell(self.describe(now));
         }
         if asked.stop == Stop::Now {
             return Poll::Ready(Err(End::Stopped));
@@ -173,7 +173,7 @@ where
         if self.lingering_close.has_begun() {
             return self.close_lingering(&mut buffers.input, now, cx);
         }
-        self.turn.large_answers.begin_turn();
+        self.processor.large_answers.begin_turn();
         self.take_answers(&mut buffers.output, now, cx);
         for read in 0.. {
             self.unsent.write(&mut self.io, &mut buffers.output, now, cx)?;
@@ -213,7 +213,7 @@ where
             let mut sink =
                 Output { bytes: &mut buffers.output, unsent: self.unsent.len(), long_reply: &mut self.long_reply };
             if deferred {
-                self.stream.serve(&mut self.turn, &mut sink, (), &[], now, cx);
+                self.stream.serve(&mut self.processor, &mut sink, (), &[], now, cx);
                 continue;
             }
             let mut buffer = ReadBuf::new(&mut buffers.input);
@@ -227,18 +227,18 @@ where
                 self.stream.end();
             }
             let held = self.stream.held();
-            self.stream.serve(&mut self.turn, &mut sink, (), chunk, now, cx);
-            spend_on_buffering(held, self.stream.held(), self.turn.has_own_services());
+            self.stream.serve(&mut self.processor, &mut sink, (), chunk, now, cx);
+            spend_on_buffering(held, self.stream.held(), self.processor.has_own_services());
         }
-        if self.turn.memory.as_mut().is_some_and(|account| !account.poll_due(cx).is_empty()) {
+        if self.processor.memory.as_mut().is_some_and(|account| !account.poll_due(cx).is_empty()) {
             cx.waker().wake_by_ref();
         }
         let idle = self.stream.pending().is_none() && self.stream.since().is_none() && !self.stream.is_deferred();
-        if self.turn.connection.stopping() == Stop::Drain && idle {
+        if self.processor.connection.stopping() == Stop::Drain && idle {
             self.stream.close();
         }
         // Concurrent calls that began before the stream's end still get their responses.
-        let has_calls = self.turn.is_concurrent && self.turn.calls.len() > 0;
+        let has_calls = self.processor.is_concurrent && self.processor.calls.len() > 0;
         if self.stream.is_closed() && !has_calls && self.unsent.len() + self.long_reply.len() == 0 {
             if self.ended {
                 // The peer has closed its side, so no lingering close is needed.
@@ -255,8 +255,8 @@ where
     /// Closes a connection that the peer has not closed: the server stops, or the peer sent no request.
     fn close_lingering(&mut self, input: &mut [u8], now: Instant, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
         ready!(self.lingering_close.poll(&mut self.io, input, &mut self.timer, now, cx))?;
-        let stops = self.turn.connection.stopping() != Stop::No;
-        Poll::Ready(match self.turn.refused {
+        let stops = self.processor.connection.stopping() != Stop::No;
+        Poll::Ready(match self.processor.refused {
             _ if stops || self.is_taken_over => Ok(()),
             true => Err(End::Refused),
             false => Err(End::Malformed),
@@ -267,12 +267,12 @@ where
     fn pump(&mut self, output: &mut Vec<u8>) -> Option<()> {
         let number = self.stream.pending()?;
         let room = if self.unsent.len() == 0 { usize::MAX } else { 0 };
-        let pumped = self.turn.calls.pipe(number)?.lock().pump(&self.stream.take_held(), room);
+        let pumped = self.processor.calls.pipe(number)?.lock().pump(&self.stream.take_held(), room);
         self.is_taken_over = true;
         output.extend_from_slice(&pumped.output);
         match pumped.outcome {
-            Some(ok) => self.turn.end_duplex(number, ok),
-            None if self.ended => self.turn.calls.cancel(number),
+            Some(ok) => self.processor.end_duplex(number, ok),
+            None if self.ended => self.processor.calls.cancel(number),
             None => return Some(()),
         }
         self.stream.close();
@@ -283,25 +283,25 @@ where
     /// has to wait in the socket, which is this connection's only window.
     fn waits_for_memory(&mut self, output: &mut Vec<u8>, now: Instant) -> bool {
         let was_read = self.flow == Some(Flow::Continue);
-        let pipe = self.stream.pending().and_then(|number| self.turn.calls.pipe(number));
+        let pipe = self.stream.pending().and_then(|number| self.processor.calls.pipe(number));
         let (mut charged, mut has_window) = (self.stream.held(), self.stream.held() < HALF_WINDOW_BYTES);
         if let Some(mut pipe) = pipe.map(|pipe| pipe.lock()) {
             has_window = pipe.unread() < PIPELINED_BYTES_MAX;
-            self.flow = pipe.pace(self.turn.memory.as_deref_mut(), None, has_window || was_read);
+            self.flow = pipe.pace(self.processor.memory.as_deref_mut(), None, has_window || was_read);
             charged += pipe.charged();
-        } else if let Some(account) = &mut self.turn.memory {
+        } else if let Some(account) = &mut self.processor.memory {
             let request = self.stream.unfinished(has_window || was_read);
             self.flow = request.map(|request| account.pace(None, request));
             if self.flow.is_none() && !self.stream.is_deferred() {
                 account.end(None, 0);
             }
         }
-        let Some(account) = &mut self.turn.memory else { return false };
+        let Some(account) = &mut self.processor.memory else { return false };
         account.set(charged + self.unsent.len() + self.long_reply.len());
         if self.flow == Some(Flow::GiveUp) && self.stream.since().is_some() {
             let text = account.stalled_text();
             let mut sink = Output { bytes: output, unsent: self.unsent.len(), long_reply: &mut self.long_reply };
-            self.stream.give_up(&mut self.turn, &mut sink, (), text);
+            self.stream.give_up(&mut self.processor, &mut sink, (), text);
         }
         let waits = self.flow == Some(Flow::Hold) && !has_window;
         if waits && was_read {
@@ -316,11 +316,11 @@ where
 
     /// A call that has taken over the stream has no limit: without yamux, a full socket is its back pressure.
     fn write_timeout(&self) -> Option<std::time::Duration> {
-        (!self.turn.calls.has_pipes()).then_some(self.turn.server.limits.write_timeout)
+        (!self.processor.calls.has_pipes()).then_some(self.processor.server.limits.write_timeout)
     }
 
     fn may_read(&self) -> bool {
-        if let Some(pipe) = self.stream.pending().and_then(|number| self.turn.calls.pipe(number)) {
+        if let Some(pipe) = self.stream.pending().and_then(|number| self.processor.calls.pipe(number)) {
             return self.flow == Some(Flow::Continue) || pipe.lock().unread() < PIPELINED_BYTES_MAX;
         }
         let busy = self.stream.pending().is_some();
@@ -331,14 +331,14 @@ where
 
     /// Describes the connection at `now`.
     fn describe(&self, now: Instant) -> Description {
-        let start = self.turn.connection.since();
+        let start = self.processor.connection.since();
         Description {
-            calls: self.turn.served,
-            errors: self.turn.errors,
+            calls: self.processor.served,
+            errors: self.processor.errors,
             held_bytes: self.stream.held(),
             unsent_bytes: self.unsent.len() + self.long_reply.len(),
             streams_total: 1,
-            streams: vec![self.stream.describe(None, &self.turn.calls, start, now)],
+            streams: vec![self.stream.describe(None, &self.processor.calls, start, now)],
         }
     }
 
@@ -346,27 +346,27 @@ where
     fn take_answers(&mut self, output: &mut Vec<u8>, now: Instant, cx: &mut Context<'_>) {
         let mut sink = Output { bytes: output, unsent: self.unsent.len(), long_reply: &mut self.long_reply };
         let mut any = false;
-        for (number, delivery) in self.turn.connection.take_answers() {
-            let errors = self.turn.errors;
-            if let Some(((), answered)) = self.turn.deliver(&mut sink, number, delivery) {
-                self.stream.count_errors(self.turn.errors - errors);
+        for (number, delivery) in self.processor.connection.take_answers() {
+            let errors = self.processor.errors;
+            if let Some(((), answered)) = self.processor.deliver(&mut sink, number, delivery) {
+                self.stream.count_errors(self.processor.errors - errors);
                 any |= note(&mut self.stream, answered);
             }
         }
-        while let Poll::Ready((to, received_ms, result)) = self.turn.calls.poll_ready(cx) {
-            let errors = self.turn.errors;
-            let answered = self.turn.settle(&mut sink, to, received_ms, result);
-            self.stream.count_errors(self.turn.errors - errors);
+        while let Poll::Ready((to, received_ms, result)) = self.processor.calls.poll_ready(cx) {
+            let errors = self.processor.errors;
+            let answered = self.processor.settle(&mut sink, to, received_ms, result);
+            self.stream.count_errors(self.processor.errors - errors);
             any |= note(&mut self.stream, answered);
         }
         if any && !self.stream.is_closed() {
-            self.stream.serve(&mut self.turn, &mut sink, (), &[], now, cx);
+            self.stream.serve(&mut self.processor, &mut sink, (), &[], now, cx);
         }
     }
 
     /// Arms the timer for the next deadline.
     fn wait(&mut self, now: Instant, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
-        let limits = &self.turn.server.limits;
+        let limits = &self.processor.server.limits;
         let limit = limits.request_read_timeout;
         let request = self.stream.since().map(|since| since + limit);
         if request.is_some_and(|deadline| deadline <= now) {

@@ -5,7 +5,7 @@
 use proconsul_types::RequestSeq;
 use tracing::{Level, Span, span::EnteredSpan};
 
-use super::{calls::To, turn::AnswerSink};
+use super::{calls::To, processor::AnswerSink};
 
 /// Guard that exits the spans when it is dropped, the inner one first.
 pub(super) struct Entered {

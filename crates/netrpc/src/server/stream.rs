@@ -15,7 +15,7 @@ use super::{
     calls::Calls,
     describe::StreamDescription,
     memory::{MessageKind, Unfinished},
-    turn::{After, AnswerSink, Turn},
+    processor::{After, AnswerSink, CallProcessor},
 };
 use crate::{
     Answer, BODY_BYTES_MAX, Fault, HEADER_BYTES_MAX, Intake,
@@ -219,7 +219,7 @@ impl Stream {
     /// Refuses an incomplete request and closes the stream.
     pub(super) fn give_up<S, F, L: AnswerSink>(
         &mut self,
-        turn: &mut Turn<S, F, L::Stream>,
+        processor: &mut CallProcessor<S, F, L::Stream>,
         sink: &mut L,
         id: L::Stream,
         text: GoStr,
@@ -227,14 +227,14 @@ impl Stream {
         S: RpcService<F>,
         F: Future<Output = Result<Answer, Fault>> + Unpin,
     {
-        turn.give_up(sink, id, &mut self.intake, text);
+        processor.give_up(sink, id, &mut self.intake, text);
         self.close();
     }
 
     /// Serves the held bytes and `chunk` as far as possible. `After::Close`: close the stream once its output is written.
     pub(super) fn serve<S, F, L: AnswerSink>(
         &mut self,
-        turn: &mut Turn<S, F, L::Stream>,
+        processor: &mut CallProcessor<S, F, L::Stream>,
         sink: &mut L,
         id: L::Stream,
         chunk: &[u8],
@@ -255,24 +255,24 @@ impl Stream {
         let mut held = std::mem::take(&mut self.held);
         let large = (held.len() >= SHARED_BYTES_MIN).then(|| Recycled::new(std::mem::take(&mut held)));
         let data = large.as_ref().map_or(if held.is_empty() { chunk } else { &held }, Recycled::as_ref);
-        let (mut at, calls, errors) = (0, turn.served, turn.errors);
+        let (mut at, calls, errors) = (0, processor.served, processor.errors);
         let received = self.since.unwrap_or(now);
         let buffer = large.clone().map(Bytes::from_owner);
-        let mut after = turn.serve(sink, id, &mut self.intake, data, buffer.as_ref(), &mut at, received, cx);
+        let mut after = processor.serve(sink, id, &mut self.intake, data, buffer.as_ref(), &mut at, received, cx);
         drop(buffer);
         let rest = &data[at.min(data.len())..];
-        if turn.served != calls {
+        if processor.served != calls {
             (self.since, self.probed, self.loan) = (None, 0, Loan::default());
         }
         if after == After::Wait && !rest.is_empty() && rest.len() >= 2 * self.probed as usize {
             self.probed = u32::try_from(rest.len()).unwrap_or(u32::MAX);
-            after = turn.probe(sink, id, &mut self.intake, rest);
+            after = processor.probe(sink, id, &mut self.intake, rest);
         }
         if after == After::Wait && self.ended {
-            after = turn.end_of_input(sink, id, &mut self.intake, rest);
+            after = processor.end_of_input(sink, id, &mut self.intake, rest);
         }
-        self.calls = self.calls.saturating_add((turn.served - calls) as u32);
-        self.count_errors(turn.errors - errors);
+        self.calls = self.calls.saturating_add((processor.served - calls) as u32);
+        self.count_errors(processor.errors - errors);
         match after {
             After::Close => self.close(),
             After::Pending(number) => self.pending = Some(number),

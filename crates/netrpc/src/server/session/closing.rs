@@ -21,7 +21,7 @@ where
 {
     /// Returns true if every request that has arrived has its response.
     pub(super) fn is_drained(&self) -> bool {
-        self.turn.calls.len() == 0
+        self.processor.calls.len() == 0
             && self.blocked_on_peer.is_empty()
             && self.large_pending.is_empty()
             && self.session.backlog_bytes_total() == 0

@@ -29,7 +29,7 @@ where
     /// Gives `input` to the call that has taken over the stream, and sends its output. Returns false if no call has taken it over.
     #[inline]
     pub(super) fn pump(&mut self, key: StreamKey, input: &[u8]) -> bool {
-        self.turn.calls.has_pipes() && {
+        self.processor.calls.has_pipes() && {
             // Output overtakes no stream that waits for its turn.
             let has_turn = !self.session.has_deferred() && self.session.has_room(self.unsent.len());
             self.pump_pipe(key, input, has_turn).is_some()
@@ -43,7 +43,7 @@ where
         let room = if has_turn && !is_behind { window.min(self.session.frame_bytes_max()) } else { 0 };
         let entry = self.session.get_mut(key)?;
         let number = entry.stream.pending()?;
-        let pipe = self.turn.calls.pipe(number)?;
+        let pipe = self.processor.calls.pipe(number)?;
         // A half-close cancels the call, because Go's yamux cannot reset a stream.
         if entry.ended {
             self.close(key);
@@ -62,7 +62,7 @@ where
             pipe.pump(&early, room)
         };
         let has_window = entry.has_window();
-        let flow = pipe.pace(self.turn.memory.as_deref_mut(), Some(key), has_window);
+        let flow = pipe.pace(self.processor.memory.as_deref_mut(), Some(key), has_window);
         let (unread, charged) = (pipe.unread(), pipe.charged());
         drop(pipe);
         entry.charge.set(&self.input_bytes, Input::Piped, charged);
@@ -78,14 +78,14 @@ where
         }
         // The first ping follows the call's response, so its pong does not wait behind the call's items.
         self.session.probe_round_trip(now);
-        let account = self.turn.memory.as_deref();
+        let account = self.processor.memory.as_deref();
         let circumstances = || (now(), account.map_or(0, MemoryAccount::growth_allowance));
         self.session.consumed_adaptively(key, credit, UPLOAD_WINDOW_BYTES, circumstances);
         if !pumped.output.is_empty() {
             self.session.write(key, &pumped.output);
         }
         if let Some(ok) = pumped.outcome {
-            self.turn.end_duplex(number, ok);
+            self.processor.end_duplex(number, ok);
             self.close(key);
         }
         Some(())

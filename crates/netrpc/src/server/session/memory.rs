@@ -32,7 +32,7 @@ where
     /// [paced](Self::pace_request) instead.
     #[inline]
     pub(super) fn credit(&mut self, key: StreamKey, entry: &mut StreamEntry) {
-        if self.turn.memory.is_none() || entry.stream.since().is_none() {
+        if self.processor.memory.is_none() || entry.stream.since().is_none() {
             entry.charge.set(&self.input_bytes, Input::Promised, 0);
             self.session.consumed(key, std::mem::take(&mut entry.uncredited) as usize);
         }
@@ -41,7 +41,7 @@ where
     /// Opens the window of a stream's unfinished request as far as the server's memory allows, or gives the request up.
     pub(super) fn pace_request(&mut self, key: StreamKey, now: Instant) {
         self.use_promised_window(key);
-        let (Some(account), Some(entry)) = (&mut self.turn.memory, self.session.get_mut(key)) else { return };
+        let (Some(account), Some(entry)) = (&mut self.processor.memory, self.session.get_mut(key)) else { return };
         let has_window = entry.has_window();
         let Some(request) = entry.stream.unfinished(has_window).filter(|_| !entry.is_put_off) else { return };
         match account.pace(Some(key), request) {
@@ -66,7 +66,7 @@ where
     /// Refuses a request that has just begun and is unfinished, if the server is full and this connection holds much. A sender needs no
     /// permission for a stream's first window, so it cannot be slowed there.
     pub(super) fn refuse_if_full(&mut self, key: StreamKey) {
-        if let Some(text) = self.turn.memory.as_ref().and_then(|account| account.refusal()) {
+        if let Some(text) = self.processor.memory.as_ref().and_then(|account| account.refusal()) {
             self.refuse(key, text);
         }
     }
@@ -74,7 +74,7 @@ where
     /// Returns true while the server is full and the peer has left many responses unread. Its further requests then wait.
     #[inline]
     pub(super) fn has_excess_backlog(&self) -> bool {
-        self.turn.memory.as_ref().is_some_and(|account| account.is_excess(self.session.backlog_bytes_total()))
+        self.processor.memory.as_ref().is_some_and(|account| account.is_excess(self.session.backlog_bytes_total()))
     }
 
     /// Charges what the session holds.
@@ -86,7 +86,7 @@ where
     /// Charges what the session holds, except for so many bytes of its input.
     #[inline]
     pub(super) fn charge_memory_except(&mut self, bytes: usize) {
-        if let Some(account) = &mut self.turn.memory {
+        if let Some(account) = &mut self.processor.memory {
             account.set(self.input_bytes.sum() - bytes + self.session.backlog_bytes_total() + self.unsent.len());
             let growth = self.session.promised_bytes();
             if std::mem::replace(&mut self.has_growth, growth > 0) || growth > 0 {
@@ -97,7 +97,7 @@ where
 
     /// Lets the messages go on that have got their reservations, and gives up stalled ones.
     pub(super) fn settle_memory(&mut self, now: Instant, cx: &mut Context<'_>) {
-        if self.turn.memory.is_none() {
+        if self.processor.memory.is_none() {
             return;
         }
         if self.backlog_check.is_due(self.session.backlog_bytes_total() > HALF_WINDOW_BYTES, now) {
@@ -105,7 +105,7 @@ where
         }
         self.charge_memory();
         while let Some(due) =
-            self.turn.memory.as_mut().map(|account| account.poll_due(cx)).filter(|due| !due.is_empty())
+            self.processor.memory.as_mut().map(|account| account.poll_due(cx)).filter(|due| !due.is_empty())
         {
             for key in due.into_iter().flatten() {
                 if !self.pump(key, &[]) {
@@ -118,7 +118,7 @@ where
 
     /// Returns the memory that is reserved for the message of a stream that has ended.
     pub(super) fn end_reservation(&mut self, key: StreamKey) {
-        if let Some(account) = &mut self.turn.memory {
+        if let Some(account) = &mut self.processor.memory {
             account.end(Some(key), 0);
         }
     }

@@ -44,8 +44,8 @@ use crate::{
     server::{
         RpcService,
         calls::millis_since,
+        processor::AnswerSink,
         reset::{ResetCause, StreamReset},
-        turn::AnswerSink,
     },
 };
 
@@ -85,7 +85,7 @@ where
     pub(super) fn serve_large_pending(&mut self, now: Instant, cx: &mut Context<'_>) {
         while !self.large_pending.is_empty() && !self.is_behind() && self.large_paused_until <= now {
             self.reset_unread(now);
-            if !self.session.takes_large(self.turn.large_answers.in_turn()) {
+            if !self.session.takes_large(self.processor.large_answers.in_turn()) {
                 return;
             }
             self.served_newest = !self.served_newest;
@@ -157,7 +157,7 @@ where
         if !(self.has_ended_backlog || flows && self.next_stall <= now) {
             return;
         }
-        let limit = self.turn.server.limits.write_timeout;
+        let limit = self.processor.server.limits.write_timeout;
         let is_given_up = |ended: bool, moved: Instant| ended || (flows && moved + limit <= now);
         let mut unread: Vec<(Instant, StreamKey)> = self
             .session
@@ -200,7 +200,7 @@ where
     /// average are spared: rejecting them would free little memory, and would fail small calls that did not cause the
     /// shortage.
     pub(super) fn refuse_unfinished(&mut self, now: Instant) {
-        while self.input_bytes.get(Input::Held) > HELD_BYTES_MAX && self.turn.memory.is_none() {
+        while self.input_bytes.get(Input::Held) > HELD_BYTES_MAX && self.processor.memory.is_none() {
             let here = self.millis(now);
             let idle = |heard: u32| here.wrapping_sub(heard);
             let holding = || self.session.iter().filter(|(_, entry)| entry.stream.held() > 0);
@@ -240,7 +240,7 @@ where
     pub(super) fn refuse(&mut self, key: StreamKey, text: GoStr) {
         let Some(slot) = self.session.get_mut(key) else { return };
         let mut entry = std::mem::take(slot);
-        entry.stream.give_up(&mut self.turn, &mut self.session, key, text);
+        entry.stream.give_up(&mut self.processor, &mut self.session, key, text);
         if let Some(slot) = self.session.get_mut(key) {
             *slot = entry;
         }
@@ -249,11 +249,11 @@ where
 
     pub(super) fn report_reset(&self, key: StreamKey, cause: ResetCause, bytes: usize, idle: Duration) {
         let stream = self.session.stream_id(key).map_or(0, |id| id.0);
-        self.turn.server.resets.tell(&self.turn.connection, StreamReset { stream, cause, bytes, idle });
+        self.processor.server.resets.tell(&self.processor.connection, StreamReset { stream, cause, bytes, idle });
     }
 
     /// Returns the milliseconds since the connection began; wraps after 49 days.
     pub(super) fn millis(&self, now: Instant) -> u32 {
-        millis_since(self.turn.connection.since(), now)
+        millis_since(self.processor.connection.since(), now)
     }
 }

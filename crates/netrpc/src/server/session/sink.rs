@@ -4,7 +4,8 @@ use proconsul_yamux::{Session, StreamKey};
 
 use super::{BACKLOG_BYTES_STOP_SERVING, StreamEntry};
 use crate::server::{
-    large_answers::LARGE_BYTES_PER_TURN, memory::AccountStream, output::OUTPUT_BYTES_STOP_SERVING, turn::AnswerSink,
+    large_answers::LARGE_BYTES_PER_TURN, memory::AccountStream, output::OUTPUT_BYTES_STOP_SERVING,
+    processor::AnswerSink,
 };
 
 /// Size up to which a shared response is copied behind its header. A larger response is sent in a separate frame.

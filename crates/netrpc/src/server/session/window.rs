@@ -13,7 +13,7 @@ const PROMISED_BYTES_MAX: usize = 4 * 1024 * 1024;
 impl<IO, S, F> SessionServer<IO, S, F> {
     /// Grants extra window to a stream whose unfinished request has just been credited. Returns true if it has done so.
     pub(super) fn promise_window(&mut self, key: StreamKey) -> bool {
-        if let (Some(account), Some(entry)) = (&self.turn.memory, self.session.get_mut(key))
+        if let (Some(account), Some(entry)) = (&self.processor.memory, self.session.get_mut(key))
             && let bytes = entry.stream.missing().min(PROMISED_BYTES_MAX)
             // Less is not worth a frame.
             && bytes > HALF_WINDOW_BYTES

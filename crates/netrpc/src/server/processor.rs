@@ -104,7 +104,7 @@ pub(super) enum After {
 }
 
 /// Serving state of a connection, with or without yamux.
-pub(super) struct Turn<S, F, K> {
+pub(super) struct CallProcessor<S, F, K> {
     pub(super) server: Server<S>,
     pub(super) connection: Arc<Connection>,
     pub(super) calls: Calls<K, F>,
@@ -123,20 +123,20 @@ pub(super) struct Turn<S, F, K> {
     pub(super) is_concurrent: bool,
 }
 
-impl<S, F, K> Turn<S, F, K> {
+impl<S, F, K> CallProcessor<S, F, K> {
     /// Returns true for the server of services other than Consul's, whose responses need not equal a Consul server's.
     pub(super) fn has_own_services(&self) -> bool {
         self.server.registry.methods().mode.has_own_services()
     }
 }
 
-impl<S, F, K> Drop for Turn<S, F, K> {
+impl<S, F, K> Drop for CallProcessor<S, F, K> {
     fn drop(&mut self) {
         self.connection.over();
     }
 }
 
-impl<S, F, K> Turn<S, F, K>
+impl<S, F, K> CallProcessor<S, F, K>
 where
     S: RpcService<F>,
     F: Future<Output = Result<Answer, Fault>> + Unpin,
@@ -303,7 +303,7 @@ where
         };
         match Pin::new(&mut future).poll(cx) {
             Poll::Ready(Err(fault)) if fault.then == Then::ReadOn => Answered::ReadOn,
-            Poll::Ready(Ok(Answer::Now(reply))) => self.reply(sink, to, reply, |turn| turn.received_ms(received)),
+            Poll::Ready(Ok(Answer::Now(reply))) => self.reply(sink, to, reply, |this| this.received_ms(received)),
             Poll::Ready(Ok(Answer::Later(park))) => self.park(to, self.received_ms(received), park),
             Poll::Ready(Err(fault)) => self.fault(sink, to, &fault),
             Poll::Pending => {
