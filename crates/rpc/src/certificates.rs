@@ -1,6 +1,6 @@
 //! Certificates for TLS: from files, from memory, from a rustls configuration, or from a CA for tests.
 mod loaded; // the rustls configurations of a running server or client
-mod rechecks; // when files and the peers of open connections are checked again
+mod rechecks; // periodically reloads the files, and verifies the peers of open connections again
 
 use std::{fmt, net::SocketAddr, path::PathBuf, sync::Arc};
 
@@ -31,9 +31,10 @@ use crate::BuildError;
 ///
 /// All files are in PEM format. They are read when the server or client is built, and reloaded about 5 s after they change.
 ///
-/// Servers and clients verify the peers of their open connections again after each reload, and every 5 s. If a certificate has expired or
-/// its CA is gone, the connection gets no new calls, and closes when its running calls have finished. A peer that has renewed its
-/// certificate connects again, and loses no call. With your own rustls configuration, only the expiry of the peer's leaf is checked.
+/// Servers and clients verify the peers of their open connections again after each reload, and every 5 s. If a peer's certificate has
+/// expired, or its CA is not trusted any more, the connection is drained: it accepts no new calls, and closes when the calls in flight have
+/// finished. If the peer has renewed its certificate, a new connection takes over and no call fails. With your own rustls configuration,
+/// this periodic check covers only the expiry of the peer's leaf certificate.
 ///
 /// ```
 /// use proconsul_rpc::Certificates;
@@ -56,7 +57,8 @@ pub struct Certificates {
     recheck: Option<Recheck>,
 }
 
-/// What verifies the peer.
+/// How the peer's certificate is verified: against the user's CAs, not at all, against the system's roots, or by the user's own rustls
+/// configuration.
 #[derive(Clone, Debug)]
 enum Source {
     GivenCas,
@@ -67,7 +69,7 @@ enum Source {
     RustlsClientPerServer(ConfigPerServer),
 }
 
-/// Returns a client's configuration for the server at an address.
+/// A callback that returns the rustls client configuration to use for a server, given the server's address and host name.
 #[derive(Clone)]
 struct ConfigPerServer(Arc<ConfigOfAddress>);
 
@@ -79,7 +81,7 @@ impl fmt::Debug for ConfigPerServer {
     }
 }
 
-/// Verifies the peer of an open connection again, for a rustls configuration.
+/// A callback that periodically verifies the peer of an open connection again. It is used only with a user-supplied rustls configuration.
 #[derive(Clone)]
 struct Recheck(Arc<CheckOfPeer>);
 
@@ -94,7 +96,7 @@ impl fmt::Debug for Recheck {
 /// The name that a client requires in a server's certificate.
 #[derive(Clone, Debug)]
 enum RequiredName {
-    /// `server.dc1.consul`, or the host of a URL.
+    /// The host if the server is given as an `https://` URL, and otherwise `server.dc1.consul`.
     Default,
     Host,
     Given(String),
@@ -155,8 +157,8 @@ impl Certificates {
         Self::new(Source::RustlsServer(config.into()))
     }
 
-    /// Configures a client with your own rustls configuration. The client overrides its ALPN protocols, and resumes no session,
-    /// so that it always sees a server's current certificate.
+    /// Configures a client with your own rustls configuration. The client overrides its ALPN protocols, and disables session resumption so
+    /// that it always sees a server's current certificate.
     ///
     /// The server name that rustls verifies is the [`domain_name`](Self::domain_name) if you set one, and otherwise the host that the
     /// client connects to.
@@ -262,13 +264,16 @@ impl Certificates {
     }
 }
 
-/// The TLS settings of `proconsul-mesh`.
+/// Additional methods of `Certificates` that only `proconsul-mesh` uses.
 pub trait CertificatesExt {
-    /// As [`rustls_client_per_server`](Certificates::rustls_client_per_server). `config_for` also gets the server's DNS name, or else its IP address.
+    /// Like [`rustls_client_per_server`](Certificates::rustls_client_per_server), but `config_for` also gets the server's DNS name, or its
+    /// IP address if the server has no name.
     fn rustls_client_per_name(config_for: impl Fn(SocketAddr, &str) -> ClientConfig + Send + Sync + 'static) -> Self;
 
-    /// Replaces the check of the leaf's expiry by which a rustls configuration's open connections are drained. `proconsul-mesh` verifies
-    /// its peers against the current roots in this way.
+    /// Sets the check that is run periodically on the peer of each open connection. A connection is drained if the check fails.
+    ///
+    /// This applies to a user-supplied rustls configuration, where the default check covers only the expiry of the peer's leaf certificate.
+    /// `proconsul-mesh` uses it to verify peers against the current root certificates.
     #[must_use]
     fn recheck_with(self, check: impl Fn(&VerifiedPeer) -> Result<(), rustls::Error> + Send + Sync + 'static) -> Self;
 }

@@ -1,6 +1,6 @@
 //! Errors of calls and of builders.
-mod outcome; // what a handler returns
-mod sources; // go to the log, and not to the peer
+mod outcome; // traits that take a handler's return type apart
+mod sources; // logs an error's sources instead of sending them to the peer
 mod typed; // the error of a method that declares its error type
 
 use std::{error::Error, fmt, io};
@@ -68,7 +68,7 @@ impl CallError {
             || matches!(cause.downcast_ref(), Some(Cause::TimedOut(_)))
     }
 
-    /// Returns the error of a call that has had an earlier attempt, whose outcome is unknown.
+    /// Turns `NotRun` into `MayHaveRun`. Use it when an earlier attempt of the same call may have reached a handler.
     pub(crate) fn after_another_attempt(self) -> Self {
         match self {
             Self::NotRun(cause) => Self::MayHaveRun(cause),
@@ -87,7 +87,7 @@ impl fmt::Display for CallError {
     }
 }
 
-/// Prints the variant with the text of its cause, for a `main` that returns the error.
+/// Prints the variant with the text of its cause, so that the error is readable when `main` returns it.
 impl fmt::Debug for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -98,9 +98,10 @@ impl fmt::Debug for CallError {
     }
 }
 
-/// Prints a failure of the transport with its sources, and a gRPC status by its message and code.
+/// Formats the cause of a `CallError`. A transport error is printed with its chain of sources, and a gRPC status as its message and code.
 ///
-/// The error of a client's layer is printed without its sources, because a handler may return this text to its own caller.
+/// Any other error, such as an error from a client's layer, is printed without its sources. Sources may contain secrets, and a handler may
+/// return this text to its own caller.
 struct CauseText<'a>(&'a BoxError);
 
 impl fmt::Display for CauseText<'_> {
@@ -116,7 +117,9 @@ impl fmt::Display for CauseText<'_> {
     }
 }
 
-/// Returns true if the status says that the call's time has run out. tonic's server says so with `CANCELLED` and a fixed text, and its
+/// Returns true if the status reports a timeout.
+///
+/// Besides `DEADLINE_EXCEEDED`, this includes `CANCELLED` with a fixed message, which is how a tonic server reports a timeout. That
 /// response can arrive before the client's own timer fires.
 #[cfg(feature = "grpc")]
 pub(crate) fn reports_timeout(status: &tonic::Status) -> bool {
@@ -136,7 +139,7 @@ impl Error for CallError {
     }
 }
 
-/// The deadline of a call has passed while it was held after this failure.
+/// The call's deadline passed before an attempt succeeded. The source is the most recent failure.
 #[derive(Debug, thiserror::Error)]
 #[error("the deadline has passed")]
 pub(crate) struct Expired(#[source] pub(crate) Cause);
@@ -210,7 +213,7 @@ pub enum BuildError {
         /// The error of the operating system.
         error: io::Error,
     },
-    /// A client has no server.
+    /// The client was given no server to connect to.
     #[error(
         "the client has no server: name one with `servers`, let the stream of `discover` begin with a list, or use `start_empty`"
     )]
@@ -234,7 +237,7 @@ pub enum BuildError {
         "`connect_with`, `connect_with_name`, `in_memory` and unix:// each make the connections: use only one of them, no TLS with `in_memory`, and neither servers nor TLS with `build_on`"
     )]
     TwoTransports,
-    /// The HTTP proxy of a client cannot be used. The text has no part of the proxy's credentials.
+    /// The HTTP proxy of a client cannot be used. The message never contains the proxy's credentials.
     #[error("the HTTP proxy cannot be used: {0}")]
     Proxy(String),
 }

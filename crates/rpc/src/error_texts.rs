@@ -1,7 +1,7 @@
-//! Errors on net/rpc's wire.
+//! Converts errors to and from the strings that net/rpc sends on the wire.
 //!
-//! An error there is a text, which a Go handler can choose freely. So only the key `NotRun` of a response's header proves a refusal. This
-//! server sets it only for the errors of [`refused`].
+//! A Go handler can return any string as its error, so the string cannot prove that a call was rejected before its handler ran. Only the
+//! key `NotRun` in the response header proves that. This server sets the key only for errors that [`refused`] has created.
 use std::fmt::Display;
 
 use proconsul_netrpc::{Fault, internal::FaultExt};
@@ -15,7 +15,7 @@ use crate::{
     stream::{SenderDropped, ServerStops},
 };
 
-/// Beginning of every error of the RPC system itself, in Go's net/rpc too.
+/// The prefix of errors that come from the RPC framework rather than from a handler. Go's net/rpc uses the same prefix.
 const SYSTEM_PREFIX: &str = "rpc: ";
 
 /// Returns the error of a call that has not reached its handler.
@@ -23,7 +23,7 @@ pub(crate) fn refused(why: impl Display) -> Fault {
     Fault::refusal(why)
 }
 
-/// Returns the refusal of an argument.
+/// Returns the error that rejects a call whose argument cannot be decoded. The message lists the parameters that the method expects.
 pub(crate) fn undecodable(signature: &Signature, why: impl Display) -> Fault {
     let names: Vec<_> = signature.parameters.iter().map(|parameter| parameter.name).collect();
     let query = if signature.returns == Returns::Watched { " as the `Argument` of a watch's query" } else { "" };
@@ -34,15 +34,16 @@ pub(crate) fn undecodable(signature: &Signature, why: impl Display) -> Fault {
     ))
 }
 
-/// Returns the error of a call that a layer has ended while or after its handler ran.
+/// Returns the error for a call that was aborted, for example by a layer, while or after its handler ran.
 pub(crate) fn aborted(why: impl Display) -> Fault {
     Fault::answer(format!("{SYSTEM_PREFIX}aborted: {why}"))
 }
 
-/// Returns a handler's error for the wire.
+/// Converts a handler's error to the error that is sent to the caller.
 ///
-/// A handler may pass on the error of a call that it has made itself. Its own caller must not take that text for a refusal, and call again.
-/// An empty text would even mean success. Such texts get the method's name in front.
+/// A handler may return the error of a downstream call. If that text looks like an error of the RPC framework, the handler's caller could
+/// conclude that the handler has not run, and retry. An empty text would even mean success. Such texts are therefore prefixed with the
+/// method's name.
 pub(crate) fn of_handler(method: &str, error: &BoxError) -> Fault {
     if error.is::<ServerStops>() || error.is::<SenderDropped>() {
         return aborted(error);
@@ -52,12 +53,12 @@ pub(crate) fn of_handler(method: &str, error: &BoxError) -> Fault {
     Fault::answer(if is_misleading { format!("handler of {method}: {text}") } else { text })
 }
 
-/// Reads an error that is not marked as a refusal.
+/// Converts the error string of a response to a `CallError`, for a response whose header does not have the `NotRun` mark.
 pub(crate) fn read(text: &str) -> CallError {
     match code_of_error(text, false, false) {
         Code::Unknown => CallError::Failed(text.to_owned()),
         Code::DeadlineExceeded => CallError::MayHaveRun(DeadlinePassed.into()),
-        // The RPC system itself has ended the call, and not its handler.
+        // The error comes from the server's RPC framework rather than from the handler, so the outcome of the call is unknown.
         _ => CallError::MayHaveRun(text.into()),
     }
 }

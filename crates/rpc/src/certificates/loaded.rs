@@ -31,7 +31,10 @@ impl<C> Configs<C> {
         if let Self::Reloadable(tls) = self { Some(tls.clone()) } else { None }
     }
 
-    /// Checks the peer of an open connection. `verify` does so for reloadable certificates.
+    /// Verifies the peer of an open connection again.
+    ///
+    /// Reloadable certificates are checked by `verify`. A user-supplied rustls configuration is checked by its `Recheck` callback, or only
+    /// for expiry if it has no callback.
     fn recheck(
         &self,
         peer: &VerifiedPeer,
@@ -45,20 +48,20 @@ impl<C> Configs<C> {
     }
 }
 
-/// The TLS of a server's listeners.
+/// The loaded TLS configuration of a server's listeners.
 pub(crate) struct ServerTls {
     configs: Configs<ServerConfig>,
     alpn: Vec<&'static str>,
 }
 
-/// The TLS of a client's connections.
+/// The loaded TLS configuration of a client.
 pub(crate) struct ClientTls {
     configs: Configs<ConfigPerServer>,
     server_name: RequiredName,
 }
 
 impl Certificates {
-    /// Loads the certificates of a port that offers the ALPN names `alpn`.
+    /// Loads the certificates for a server that offers the ALPN protocols `alpn`.
     pub(crate) fn for_server(self, alpn: Vec<&'static str>) -> Result<ServerTls, BuildError> {
         let configs = match &self.source {
             Source::RustlsServer(config) => self.fixed(&servable((**config).clone()))?,
@@ -154,7 +157,10 @@ impl ServerTls {
         self.configs.reloadable()
     }
 
-    /// Returns the configuration for a handshake. Unlike Consul's port, this one has the same policy with a type byte and without.
+    /// Returns the rustls configuration for an incoming handshake of the kind `how`.
+    ///
+    /// A client either starts TLS directly and selects a protocol by ALPN, or first sends the type byte that announces TLS. Consul's server
+    /// port always requires a client certificate in the first case. This server applies the same policy in both cases.
     pub(crate) fn config(&self, how: Incoming) -> Option<Arc<ServerConfig>> {
         let mut config = match (&self.configs, how) {
             (Configs::Reloadable(tls), Incoming::Alpn) => Arc::unwrap_or_clone(tls.incoming(Incoming::TypeByte)?),
@@ -181,7 +187,8 @@ impl ClientTls {
         self.configs.reloadable()
     }
 
-    /// Returns the configuration and the name for a handshake with `host` at `address` that offers the names `alpn`.
+    /// Returns the rustls configuration for connecting to `host` at `address`, and the name that the server's certificate must have. The
+    /// configuration offers the ALPN protocols `alpn`.
     pub(crate) fn dial(&self, host: &str, address: SocketAddr, is_url: bool, alpn: &[&str]) -> io::Result<Dial> {
         let name = parse_name(match &self.server_name {
             RequiredName::Default if !is_url => DEFAULT_SERVER_NAME,
@@ -195,7 +202,8 @@ impl ClientTls {
             }
             Configs::Fixed(configs, _) => (configs.0)(address, host),
         };
-        // A resumed session would have the certificate of its first handshake, long after the server has renewed it.
+        // Disable resumption, because a resumed session reports the certificate from its original handshake, even long after the server has
+        // renewed that certificate.
         config.resumption = Resumption::disabled();
         config.alpn_protocols = encode_alpn(alpn);
         Ok(Dial { config: Arc::new(config), name })

@@ -1,9 +1,11 @@
-//! When the certificate files, and the peers of open connections, are checked again.
+//! The background loop that reloads certificate files, and verifies the peers of open connections again.
 use proconsul_tls::{Tls, watch};
 use tokio::time::{sleep, timeout};
 
-/// Reloads the files of `tls` when they change. Runs `recheck` after each reload, and as often as the files are checked, because
-/// certificates expire. `tls` is `None` for a rustls configuration. It never returns.
+/// Reloads the files of `tls` whenever they change, and calls `recheck` after each reload. This function never returns.
+///
+/// `recheck` is also called periodically, because a certificate can expire without any file changing. `tls` is `None` for a user-supplied
+/// rustls configuration, which has nothing to reload.
 pub(crate) async fn follow<F: Future<Output = ()>>(tls: Option<Tls>, recheck: impl Fn() -> F) {
     let mut reloads = tls.as_ref().map(Tls::reloads);
     let files = async {

@@ -1,11 +1,12 @@
-//! Connections to servers: over TCP, a Unix socket, an HTTP proxy or the user's tunnel, in clear or with TLS.
+//! Opens connections to servers, with or without TLS, over TCP, a Unix socket, an HTTP proxy or a user-supplied connector (a *tunnel*).
 //!
-//! net/rpc is chosen by Consul's type bytes. gRPC is dialled as every gRPC client does, so that any server can be called.
-mod consul_port; // gRPC in clear on the server port of HashiCorp's Consul
+//! A net/rpc connection begins with Consul's *type byte*, a single byte that tells the server which protocol follows. A gRPC connection
+//! begins like any other gRPC client's connection, so that any gRPC server can be called.
+mod consul_port; // plaintext gRPC on the server port of HashiCorp's Consul
 #[cfg(feature = "http-proxy")]
 pub(super) mod proxy; // tunnels through an HTTP proxy
 #[cfg(feature = "tls")]
-mod verified; // open TLS connections, whose servers are verified again
+mod verified; // periodically verifies the servers of open TLS connections again
 
 use std::{
     io,
@@ -34,19 +35,19 @@ use {
 use self::consul_port::{ConsulFallback, FailedProbes};
 use super::target::{Scheme, Target};
 
-/// The kind of a handshake's error if the client's settings do not accept the server's certificate.
+/// The `io::ErrorKind` that marks a handshake error in which the client has rejected the server's certificate.
 const WRONG_CERTIFICATE: io::ErrorKind = io::ErrorKind::InvalidInput;
 
-/// Returns a byte stream to a server, on which nothing has been written.
+/// A user-supplied connector. It opens a byte stream to a server, and must not write anything to that stream.
 pub(super) type Tunnel =
     Box<dyn Fn(Target<'_>, SocketAddr, Route) -> BoxFuture<'static, io::Result<Box<dyn Io>>> + Send + Sync>;
 
-/// Returns the time limit of a dial to this address, if it has its own.
+/// A callback that returns the connect timeout for a particular address, or `None` to use the client's general connect timeout.
 pub(super) type TimeoutOf = Box<dyn Fn(SocketAddr) -> Option<Duration> + Send + Sync>;
 
 /// Makes the connections of a client.
 pub(super) struct Dialler {
-    /// Takes the place of TCP.
+    /// If set, this connector opens the connections instead of TCP.
     pub(super) tunnel: Option<Tunnel>,
     #[cfg(feature = "http-proxy")]
     pub(super) proxy: Option<proxy::Proxy>,
@@ -89,7 +90,7 @@ impl Dialler {
         false
     }
 
-    /// Returns false for a server whose name is resolved by the user's tunnel or by a proxy.
+    /// Returns true if the client itself must resolve the name of `server`, and false if a user-supplied connector or a proxy resolves it.
     #[cfg_attr(not(feature = "http-proxy"), expect(unused_variables, reason = "only a proxy has exceptions"))]
     pub(super) fn looks_up(&self, server: &str) -> bool {
         #[cfg(feature = "http-proxy")]
@@ -131,7 +132,8 @@ impl Dialler {
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
             *step = Step::Handshake;
-            // Consul's server port knows gRPC only by a name of its own.
+            // Consul's server port does not accept `h2`, and selects gRPC by a Consul-specific ALPN name. Offer both names, unless the
+            // target has a scheme such as `https://`.
             let consuls_name = row_of(route).and_then(|row| row.alpn).filter(|_| target.scheme == Scheme::None);
             let alpn: Vec<_> = [H2].into_iter().chain(consuls_name).filter(|_| is_grpc).collect();
             let dial = tls.dial(target.host(), to.address, target.scheme == Scheme::Https, &alpn)?;
@@ -145,12 +147,15 @@ impl Dialler {
             *step = Step::Preamble;
             io.write_all(preamble(route).as_slice()).await?;
         } else if target.scheme == Scheme::None && !self.has_tls() && is_direct {
+            // The server might be HashiCorp's Consul, which needs a type byte before plaintext gRPC. The wrapper detects that case, and
+            // reconnects with the type byte.
             io = Box::new(ConsulFallback::new(io, Arc::clone(self), to.address));
         }
         Ok(io)
     }
 
-    /// Returns the user's tunnel or a proxy's tunnel to a server. `None`: the server is reached directly.
+    /// Opens a stream to a server through the HTTP proxy or the user-supplied connector. Returns `None` if neither applies, so that the
+    /// caller connects directly.
     async fn open_tunnel(
         &self,
         target: Target<'_>,
@@ -159,7 +164,7 @@ impl Dialler {
     ) -> io::Result<Option<Box<dyn Io>>> {
         #[cfg(feature = "http-proxy")]
         if let Some(proxy) = self.proxy.as_ref().map(|proxy| proxy.of(target)).transpose()?.flatten() {
-            // A name that the proxy resolves has a made-up address here.
+            // If the proxy resolves the server's name, `address` is only a placeholder with an unspecified IP address, so send the name.
             let server = if address.ip().is_unspecified() { target.host_and_port() } else { address.to_string() };
             return Box::pin(self.through_proxy(&proxy, &server)).await.map(Some);
         }
@@ -175,7 +180,7 @@ impl Dialler {
         Ok(tcp)
     }
 
-    /// Dials as a node does.
+    /// Opens a net/rpc connection over TCP, with the same dial routine that Consul agents and servers use in this workspace.
     #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS needs the target"))]
     async fn netrpc_over_tcp(
         &self,
@@ -214,11 +219,12 @@ pub(super) fn is_wrong_certificate(step: Step, error: &io::Error) -> bool {
     if let Some(rustls::Error::InvalidCertificate(_)) = proconsul_tls::internal::tls_error(error) {
         return true;
     }
-    // An alert during the handshake may also come from a server that has not understood net/rpc's type byte.
+    // A TLS alert counts only after the handshake. During the handshake, an alert may instead come from a server that did not understand
+    // net/rpc's type byte.
     if step == Step::Handshake { error.kind() == WRONG_CERTIFICATE } else { is_peer_alert(error) }
 }
 
-/// Adds the method that fixes a failed handshake to its cause.
+/// Appends advice to the error of a failed TLS handshake, such as which builder method or setting is likely to fix it.
 #[cfg(feature = "tls")]
 fn with_remedy(cause: Cause, route: Route) -> Cause {
     use rustls::{
@@ -234,7 +240,8 @@ fn with_remedy(cause: Cause, route: Route) -> Cause {
         Some(Error::InvalidCertificate(UnknownIssuer)) => {
             "pass the server's CA to `Certificates::ca_file` or `from_files`"
         }
-        // A full server closes a new connection, and so does a server in clear that rejects the first byte.
+        // The connection failed without a TLS error. Both a server at its connection limit and a plaintext server that rejects the first
+        // byte simply close the connection.
         None => {
             "the server may have no room for another connection: check its `connections_max` and `connections_per_client`; \
              if the server has no TLS, use neither `tls` nor https://"
@@ -242,7 +249,8 @@ fn with_remedy(cause: Cause, route: Route) -> Cause {
         Some(Error::InvalidMessage(_)) => "if the server has no TLS, use neither `tls` nor https://",
         Some(_) => return cause,
     };
-    // net/rpc begins with a type byte before TLS, which a port must be told to expect.
+    // A net/rpc client sends a type byte before the TLS handshake. A listener that is built directly on `proconsul-mux` must be configured
+    // to expect that byte.
     let of_port = "; a `Port` of proconsul-mux needs `tls_after_byte(3)`";
     let of_port = if tls_error.is_none() && route != Route::InternalGrpc { of_port } else { "" };
     let is_certificate = matches!(tls_error, Some(Error::InvalidCertificate(_)));

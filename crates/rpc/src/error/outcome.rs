@@ -1,10 +1,12 @@
-//! What a handler returns: a plain value, or a `Result` whose error its client gets.
+//! Traits with which the `service` macro handles a method's return type, which is either a plain value or a `Result`.
 use std::{convert::Infallible, fmt::Display};
 
 use super::typed::FromFailure;
 use crate::{BoxError, CallError, Message, TypedError, method::typed_error, schema::Traced};
 
-/// The parts of a return type, which the macro cannot see behind an alias.
+/// Splits a handler's return type into its reply type and its error type.
+///
+/// The macro sees only syntax, so it cannot find these types itself if the return type is an alias of `Result`.
 #[diagnostic::on_unimplemented(message = "a `typed_error` method returns `Result<Reply, Error>`, and `{Self}` is none")]
 pub trait Outcome<const IS_RESULT: bool> {
     /// The type of `Ok`, or the plain value.
@@ -12,7 +14,7 @@ pub trait Outcome<const IS_RESULT: bool> {
     /// The type of `Err`.
     type Error;
 
-    /// Returns itself as a `Result`.
+    /// Wraps a plain value in `Ok`, and returns a `Result` unchanged.
     fn into_result(self) -> Result<Self::Reply, Self::Error>;
 }
 
@@ -34,18 +36,20 @@ impl<T> Outcome<false> for T {
     }
 }
 
-/// A return type in a service with `typed_error`, which has a typed error if it is an alias of `Result`.
+/// The return type of a method in a service that has the option `typed_error`.
+///
+/// If the type is a `Result`, or an alias of `Result`, the client gets a `TypedError`. For a plain value, the client gets a `CallError`.
 #[diagnostic::on_unimplemented(
     message = "the error of `{Self}` needs serde's traits and `Display`, because the service has `typed_error`",
     label = "to send only the error's text, give the method `#[rpc(typed_error = false)]`"
 )]
 pub trait TypedOutcome<const IS_RESULT: bool>: Outcome<IS_RESULT> {
-    /// The error of the client's method.
+    /// The error type that the generated client method returns.
     type ClientError: FromFailure;
-    /// The error in the schema.
+    /// Describes the error type for the service's schema, or is `None` if the method has no typed error.
     const TRACED: Option<Traced>;
 
-    /// Converts the handler's error.
+    /// Boxes the handler's error, so that the server can send the error's value to the client.
     fn boxed(error: Self::Error) -> BoxError;
 }
 
@@ -69,7 +73,9 @@ impl<T> TypedOutcome<false> for T {
     }
 }
 
-/// An error whose text a client gets.
+/// The bound on the error type of a method without `typed_error`, whose client gets only the error's text.
+///
+/// It is equivalent to `Into<BoxError>`, and exists to give a better compiler message.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the error of a method without `#[rpc(typed_error)]`",
     label = "the trait `std::error::Error` is not implemented for `{Self}`",
@@ -81,7 +87,7 @@ pub trait HandlerError: Into<BoxError> {}
 #[diagnostic::do_not_recommend]
 impl<E: Into<BoxError>> HandlerError for E {}
 
-/// The text of a typed error.
+/// The `Display` bound on a typed error. It is a separate trait in order to give a better compiler message.
 #[diagnostic::on_unimplemented(
     message = "the `typed_error` `{Self}` needs `Display`, because some clients get only its text",
     note = "for a `Result` that is an ordinary value, return `proconsul_rpc::Result<Result<Reply, {Self}>>`"
@@ -91,7 +97,7 @@ pub trait ErrorText: Display {}
 #[diagnostic::do_not_recommend]
 impl<E: Display> ErrorText for E {}
 
-/// Converts the error of a handler. The macro calls it with the span of the user's return type.
+/// Boxes a handler's error. The macro gives this call the span of the user's return type, so that a compiler error points there.
 pub fn boxed_error(error: impl HandlerError) -> BoxError {
     error.into()
 }

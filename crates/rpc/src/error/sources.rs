@@ -1,6 +1,7 @@
-//! Keeps the sources of an error from the other side of a call, and logs them instead.
+//! Logs the sources of an error (its `Error::source` chain) instead of sending them to the peer.
 //!
-//! An error's own text is written for its reader. Its sources come from other libraries, and may have a database's URL with its password.
+//! An error's own message is written for the caller. Its sources come from other libraries, and may contain secrets, such as a database URL
+//! with a password.
 use std::{
     error::Error,
     hash::{BuildHasher, RandomState},
@@ -13,11 +14,12 @@ use proconsul_mux::internal::Quiet;
 use proconsul_router::ErrorChain;
 use proconsul_types::internal::TokenBucket;
 
-/// Lines that the process logs at once, and then in each second.
+/// The burst size and the refill rate of the token bucket that limits these log lines for the whole process.
 const LINES_BURST: u32 = 32;
 const LINES_PER_SECOND: f64 = 1.0;
 
-/// Logs each error once a minute, so that a frequent error leaves the rate to the others.
+/// Rate-limits the log. Each distinct error is logged at most once a minute, so that a frequent error cannot use up the shared token bucket
+/// and hide other errors.
 struct LogLimit {
     hasher: RandomState,
     repetitions: Quiet<u64>,
@@ -25,7 +27,8 @@ struct LogLimit {
 }
 
 impl LogLimit {
-    /// Returns the number of suppressed repetitions, if this error is to be logged.
+    /// Returns `None` if this error must not be logged. Otherwise returns how many repetitions of the error were suppressed before this
+    /// one.
     fn pass(&self, error: &str, now: Instant) -> Option<u64> {
         self.repetitions.pass(self.hasher.hash_one(error), now).filter(|_| self.rate.lock().take(now))
     }
@@ -37,24 +40,25 @@ static LIMIT: LazyLock<LogLimit> = LazyLock::new(|| LogLimit {
     rate: Mutex::new(TokenBucket::full(LINES_PER_SECOND, LINES_BURST, Instant::now())),
 });
 
-/// Returns the text of `error` for the other side of a call, and logs its sources.
+/// Returns the message of `error` without its sources, for sending to the peer. The sources are logged instead.
 #[cold]
 pub(crate) fn text_for_peer(method: Option<&str>, error: &(dyn Error + 'static)) -> String {
     log_sources(method, error);
     #[cfg(feature = "grpc")]
     if let Some(status) = error.downcast_ref::<tonic::Status>() {
-        // tonic's own text includes the source.
+        // The `Display` output of a `Status` includes its source, so format a copy that has no source.
         return tonic::Status::new(status.code(), status.message()).to_string();
     }
     error.to_string()
 }
 
-/// Logs an error with its sources, if it has any.
+/// Logs an error together with its sources, subject to the rate limit. An error without sources is not logged.
 #[cold]
 pub(crate) fn log_sources(method: Option<&str>, error: &(dyn Error + 'static)) {
     #[cfg(feature = "grpc")]
     if error.downcast_ref().and_then(proconsul_router::internal::may_have_run).is_some() {
-        // The source of a channel's status is only the outcome of its call.
+        // This status comes from one of this crate's gRPC channels. Its source only records whether the call may have run, which is not
+        // worth logging.
         return;
     }
     if error.source().is_none() {

@@ -46,7 +46,7 @@ impl<E> TypedError<E> {
     }
 }
 
-/// The error of a call, with the body of its response.
+/// The error of a call, together with the body of the error response, if there is one. The body may contain an encoded typed error.
 #[derive(Debug)]
 pub struct Failure {
     pub(crate) error: CallError,
@@ -67,7 +67,8 @@ impl From<CallError> for Failure {
 
 /// The error type of a generated client's method.
 pub trait FromFailure: From<CallError> + Send + 'static {
-    /// Decodes the value, if this type has one.
+    /// Converts a failure to this error type. `TypedError` tries to decode the handler's error from the response body, and `CallError`
+    /// ignores the body.
     fn from_failure(codec: Codec, failure: Failure) -> Self;
 }
 

@@ -77,9 +77,10 @@ impl ServerBuilder {
     ///
     /// - The layer's service is created once and cloned for each call, so a concurrency limit applies to the whole server.
     /// - The caller gets the text of a layer's error, without its sources. Return [`Denied`](crate::Denied) to deny a caller.
-    /// - The paths of `public_http`, custom protocols, and the built-in ping and health services bypass the layers.
+    /// - Paths registered with `public_http`, custom protocols, and the built-in ping and health services bypass the layers.
     /// - A layer sees the gRPC path that the client has sent, even if a `grpc_layer` rewrites it later.
-    /// - A watch passes through the layers when its long poll arrives, and again before it returns a change. It waits outside them.
+    /// - A watch is a long poll. It passes through the layers when the request arrives, and again before it returns a change. While it
+    ///   waits for a change, it is not inside any layer.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().layer(tower::limit::ConcurrencyLimitLayer::new(100));
@@ -109,11 +110,13 @@ impl ServerBuilder {
         Self { certificates: Some(certificates), ..self }
     }
 
-    /// Adds a [guard](crate::guard), which authorizes each call before the layers. It also covers public paths, gRPC health checks and
-    /// custom protocols, which bypass the layers. The server must use mTLS, or every call is denied.
+    /// Adds a [guard](crate::guard), which authorizes each call before the layers.
     ///
-    /// If there are several guards, all of them must allow a call. The last one is asked first, and names the
-    /// [calling service](crate::Context::calling_service).
+    /// Unlike a layer, a guard also covers public HTTP paths, gRPC health checks and custom protocols. The server must use mTLS, or every
+    /// call is denied.
+    ///
+    /// If there are several guards, all of them must allow a call. The guard that was added last is checked first, and provides the name of
+    /// the [calling service](crate::Context::calling_service).
     ///
     /// ```
     /// # use proconsul_rpc::{Certificates, Server, ServerBuilder, guard::Guard};
@@ -128,8 +131,10 @@ impl ServerBuilder {
         self
     }
 
-    /// Makes the server report the [health statuses](Server::health) of `reporter`. Keep a clone to set statuses before the server starts, or
-    /// from handlers. A service without a status starts as `SERVING`.
+    /// Makes the server report the [health statuses](Server::health) of `reporter`.
+    ///
+    /// Keep a clone of the reporter to set statuses before the server starts, or from handlers. A service without a status starts as
+    /// `SERVING`.
     ///
     /// ```
     /// # #[tokio::main] async fn main() {
@@ -170,8 +175,8 @@ impl ServerBuilder {
     /// Limits the connections from one IP address to each listener. The default is 0, which means no limit. Note that all clients behind a
     /// proxy share one address.
     ///
-    /// At the limit, a new connection replaces a stalled handshake of that address, or a gRPC or net/rpc connection that has never made a
-    /// call.
+    /// When an address is at the limit, the server makes room for a new connection by closing another connection from that address, if one
+    /// is stalled in its handshake, or is a gRPC or net/rpc connection that has never made a call.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().connections_per_client(1000);
@@ -184,8 +189,8 @@ impl ServerBuilder {
     /// Limits the total number of connections on all listeners, where 0 means no limit. The default is 15/16 of the process's limit on open
     /// files.
     ///
-    /// At the limit, a new connection replaces the oldest connection that has not sent a request. A gRPC or yamux connection gets a
-    /// `GOAWAY` first. If there is none, the new connection is rejected.
+    /// At the limit, the server makes room for a new connection by closing the oldest connection that has not sent a request. If that
+    /// connection uses gRPC or yamux, it gets a `GOAWAY` first. If every connection has sent a request, the new connection is rejected.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().connections_max(10_000);
@@ -194,11 +199,13 @@ impl ServerBuilder {
         Self { connections_max: Some(connections), ..self }
     }
 
-    /// Sets the time in which a client has to finish its TLS handshake and select a protocol. A gRPC client then has
-    /// the same time for HTTP/2's preface. The default is 120 s, as in grpc-go, and zero means no limit.
+    /// Sets the time in which a client has to finish its TLS handshake and select a protocol.
     ///
-    /// A new connection replaces the oldest unfinished handshake if there are 10,000, or at
-    /// [`connections_max`](Self::connections_max). A stop does not wait for handshakes.
+    /// A gRPC client then has the same amount of time again to send the HTTP/2 connection preface. The default is 120 s, as in grpc-go, and
+    /// zero means no limit.
+    ///
+    /// If 10,000 handshakes are in progress, or the server is at [`connections_max`](Self::connections_max), the oldest unfinished
+    /// handshake is closed to make room for a new connection. A graceful shutdown does not wait for handshakes.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().handshake_timeout(std::time::Duration::from_secs(10));
@@ -225,7 +232,7 @@ impl ServerBuilder {
     /// Sets whether this server starts the [standby thread](crate::guide::reference#handlers-that-compute-or-block),
     /// which keeps connections running while your code blocks a worker thread. The default is true.
     ///
-    /// All servers and clients of a process share that thread. To run without it, turn it off for each of them.
+    /// All servers and clients of a process share that thread. To run without the thread, disable it on every server and client.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().standby_thread(false);
@@ -237,16 +244,19 @@ impl ServerBuilder {
     /// Limits the memory of requests that handlers have not read yet, in bytes, across the whole server. The default is 512 MiB, and the
     /// minimum is 1 MiB.
     ///
-    /// - From half of the limit, flow control slows senders down. A call fails if its sender stalls for 5 s in the middle of a message.
-    /// - At the limit, new calls fail with `NotRun` on each connection that holds more than 256 KiB. Calls in flight wait.
+    /// - Once half of the limit is in use, flow control slows senders down, and a call fails if its sender stalls for 5 s in the middle of
+    ///   a message.
+    /// - At the limit, new calls fail with `NotRun` on each connection that holds more than 256 KiB. Calls that are already in flight wait
+    ///   instead of failing.
     ///
-    /// The counter `rpc.request_memory.refused` shows both kinds of failure.
+    /// The counter `rpc.request_memory.refused` counts both kinds of failure.
     ///
     /// This is not a hard limit, because open calls can still fill their flow-control windows.
-    /// [The reference](crate::guide::reference#memory-under-overload) has the worst case.
+    /// [The reference](crate::guide::reference#memory-under-overload) describes the worst case.
     ///
-    /// The limit does not count what running handlers hold or have begun to read, or waiting watches. So set a concurrency limit too. It
-    /// does count net/rpc responses that a client has not read. At the limit, those delay the further calls on their connection.
+    /// The limit does not count requests that running handlers hold or have begun to read, nor watches that are waiting for a change, so
+    /// set a concurrency limit too. It does count net/rpc responses that a client has not read yet. At the limit, such unread responses
+    /// delay further calls on the same connection.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().request_memory_max(2 << 30);
@@ -258,8 +268,9 @@ impl ServerBuilder {
 
     /// Sets the read and write timeouts of net/rpc connections, and the settings of yamux, the protocol that multiplexes their calls.
     ///
-    /// For the keepalive, use [`netrpc_keepalive`](Self::netrpc_keepalive), which overrides the one in `limits`. That one lasts at least
-    /// 120 s, unless its interval or its timeout is below yamux's default.
+    /// To configure the keepalive, prefer [`netrpc_keepalive`](Self::netrpc_keepalive), which overrides the keepalive in `limits`. If the
+    /// keepalive does come from `limits`, the server extends its timeout so that a client may be silent for at least 120 s. The timeout is
+    /// not extended if you set the interval or the timeout below yamux's default.
     ///
     /// ```
     /// let limits = proconsul_rpc::Limits { write_timeout: std::time::Duration::from_secs(30), ..Default::default() };
@@ -269,12 +280,14 @@ impl ServerBuilder {
         Self { limits, ..self }
     }
 
-    /// Sets the keepalive of net/rpc connections, and no other limit. For gRPC, use `grpc_settings`.
+    /// Sets the keepalive of net/rpc connections, and leaves all other limits unchanged. For gRPC, use `grpc_settings`.
     ///
     /// The server pings a client that has been silent for `interval`. If the client then stays silent for `timeout`, the server closes the
-    /// connection, and cancels its calls. The defaults are 30 s and 90 s, and the minimum of both is 100 ms. An interval of `None`
-    /// disables these pings. A connection outlasts an outage only if [the client's keepalive](crate::ClientBuilder::netrpc_keepalive) does
-    /// too.
+    /// connection, and cancels its calls. The defaults are 30 s and 90 s, and the minimum of both is 100 ms. An interval of `None` disables
+    /// these pings.
+    ///
+    /// For a connection to survive a network outage, both this keepalive and
+    /// [the client's keepalive](crate::ClientBuilder::netrpc_keepalive) must be longer than the outage.
     ///
     /// ```
     /// use std::time::Duration;
@@ -306,8 +319,10 @@ impl ServerBuilder {
         self
     }
 
-    /// Disables the built-in method `Rpc.Schema`, which is net/rpc's counterpart of gRPC reflection. By default, it returns the
-    /// [`Schema`](crate::Schema) to every caller that the layers admit. The command `proconsul rpc` needs it to call your services.
+    /// Disables the built-in method `Rpc.Schema`, which is net/rpc's counterpart of gRPC reflection.
+    ///
+    /// By default, that method returns the [`Schema`](crate::Schema) to every caller that the layers admit. The command `proconsul rpc`
+    /// needs the schema to call your services.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().without_schema();
@@ -320,10 +335,10 @@ impl ServerBuilder {
     /// Listens on `host:port` or `unix://PATH`, and returns the running server. Unlike tonic's `serve`, it returns as soon as the listener
     /// is open.
     ///
-    /// `0.0.0.0` listens on IPv4 alone, and `[::]` on IPv4 and IPv6.
+    /// `0.0.0.0` listens on IPv4 only, and `[::]` on IPv4 and IPv6.
     ///
-    /// Port 0 selects a free port. The file of a Unix socket is removed when the server stops. If a killed server has left its
-    /// socket behind, it is replaced. A socket on which a server still listens is an error, and so is any other file.
+    /// Port 0 selects a free port. The file of a Unix socket is removed when the server stops. A stale socket file that a killed server has
+    /// left behind is replaced. Binding fails if another server still listens on the socket, or if the path is any other kind of file.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -341,8 +356,8 @@ impl ServerBuilder {
 
     /// Like [`bind`](Self::bind), but with your own TCP listener, Unix listener or [stream of connections](Listener::incoming).
     ///
-    /// The listener keeps its backlog. tokio's `TcpListener::bind` sets 128, and [`bind`](Self::bind) 1,024. If more clients than that
-    /// connect at once over a link that loses packets, some handshakes fail.
+    /// The server does not change the listener's accept backlog. tokio's `TcpListener::bind` uses a backlog of 128, whereas
+    /// [`bind`](Self::bind) uses 1,024. If more clients than that connect at once over a link that loses packets, some handshakes fail.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -357,7 +372,8 @@ impl ServerBuilder {
         self.start_on(std::future::ready(Ok(listener.into()))).await
     }
 
-    /// Checks the server before it opens `listener`.
+    /// Starts the server on `listener`. The future `listener` is awaited only after the configuration has been validated, so an invalid
+    /// configuration never opens a port.
     async fn start_on(
         mut self,
         listener: impl Future<Output = Result<Listener, BuildError>>,
@@ -381,6 +397,7 @@ impl ServerBuilder {
             let only = Some(if server.port.tls.is_some() { &GRPC_TLS_PORT } else { &GRPC_PORT });
             server.accept(listener, Settings { only, ..settings.clone() });
         }
+        // Until the server stops, reload changed certificate files, and drain connections whose client certificates have become invalid.
         #[cfg(feature = "tls")]
         if let Some(tls) = &server.port.tls {
             let (tls, port, registry) = (tls.reloadable(), Arc::clone(&server.port), Arc::clone(&server.registry));
@@ -394,8 +411,10 @@ impl ServerBuilder {
         Ok(server)
     }
 
-    /// Starts a server without a listener. Connect to it with [`Server::client`] in a test, which needs no TLS and also works under
-    /// tokio's paused clock. Unless it has certificates, you can pass it connections with [`Server::serve_connection`].
+    /// Starts a server without a listener.
+    ///
+    /// In a test, connect to it with [`Server::client`], which needs no TLS and also works under tokio's paused clock. If the server has no
+    /// certificates, you can also pass it connections with [`Server::serve_connection`].
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -411,7 +430,7 @@ impl ServerBuilder {
     }
 
     async fn start(self, allows_alpn: bool, tls: Option<ServerTls>) -> Result<Server, BuildError> {
-        // A server in memory does not load its certificates.
+        // An in-memory server does not load its certificates, so `tls` is `None` even if the user has configured TLS.
         #[cfg(feature = "tls")]
         let requires_tls = tls.is_some() || self.has_tls();
         #[cfg(not(feature = "tls"))]
@@ -510,13 +529,13 @@ fn check_protocols(protocols: &[OwnProtocol], has_tls: bool) -> Result<(), Build
     Ok(())
 }
 
-/// The methods of a [`ServerBuilder`] for `proconsul-mesh`.
+/// Additional methods of [`ServerBuilder`] that only `proconsul-mesh` uses.
 pub trait ServerBuilderExt {
     /// Returns true if [`tls`](ServerBuilder::tls) was called.
     #[cfg(feature = "tls")]
     fn has_tls(&self) -> bool;
 
-    /// Leaves the default keepalive at Consul's 40 s.
+    /// Uses Consul's default keepalive, which closes a connection after 40 s of silence, instead of this crate's default of 120 s.
     #[must_use]
     fn keep_consuls_keepalive(self) -> Self;
 }

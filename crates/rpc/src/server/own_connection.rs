@@ -1,4 +1,4 @@
-//! A connection of the user's own protocol.
+//! The connection type that the handler of a custom protocol receives.
 use std::{
     fmt,
     future::Future,
@@ -42,7 +42,10 @@ impl OwnConnection {
         self.caller.guard()?.service()
     }
 
-    /// A denial cancels the handler, but the handler may have moved the connection to another task.
+    /// Fails if a guard denies this connection.
+    ///
+    /// Every read and write checks this. A denial also cancels the handler, but that is not enough, because the handler may have moved the
+    /// connection to another task.
     fn authorize(&self) -> io::Result<()> {
         let decision = self.caller.guard().map_or(Ok(()), |guard| guard.check(None));
         decision.map_err(|denied| io::Error::new(io::ErrorKind::PermissionDenied, denied))

@@ -1,4 +1,6 @@
-//! The connections of a server, once their route is known: from a listener, or in memory.
+//! Hands each connection of a server to the code that serves its protocol. Connections come from a listener, or are created in memory.
+//!
+//! A connection's *route* is the protocol that was detected from its first bytes or its ALPN name.
 use std::{
     future::Future,
     io,
@@ -41,13 +43,13 @@ pub(super) type ServerTls = crate::certificates::ServerTls;
 #[cfg(not(feature = "tls"))]
 pub(super) type ServerTls = std::convert::Infallible;
 
-/// Bytes that a connection in memory holds in each direction.
+/// The buffer size of an in-memory connection, in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
 
-/// The position of HTTP/1 among a listener's own protocols, after the user's protocols.
+/// The index that stands for HTTP/1 in `serve_own`. The user's custom protocols have indices from 0, so they cannot collide with it.
 const HTTP1: usize = usize::MAX;
 
-/// Response to HTTP/1 of a server without the feature `grpc`.
+/// The response to any HTTP/1 request if the server was compiled without the feature `grpc`.
 #[cfg(not(feature = "grpc"))]
 const HTTP1_NOT_SERVED: &str = "HTTP/1.1 400 Bad Request\r\n\
     Content-Type: text/plain; charset=utf-8\r\n\
@@ -57,40 +59,44 @@ const HTTP1_NOT_SERVED: &str = "HTTP/1.1 400 Bad Request\r\n\
 
 pub(super) type OwnHandler = Box<dyn Fn(OwnConnection) -> BoxFuture<'static, io::Result<()>> + Send + Sync>;
 
-/// Everything that serves connections.
+/// The state that all connections of a server share: the services of each protocol, the open connections, the limits and the stop signal.
 pub(crate) struct Port {
     pub(super) netrpc: NetRpc,
-    /// The user has set the keepalive of net/rpc, so it applies to given connections too.
+    /// True if the user has configured the net/rpc keepalive. Only then does the keepalive also apply to connections that are passed to
+    /// `Server::serve_connection`.
     pub(super) has_explicit_keepalive: bool,
+    /// The open net/rpc connections.
     pub(super) open: OpenConnections<Connection>,
-    /// The connections with HTTP/1 or with the user's own protocols.
+    /// A signal for each open HTTP/1 or custom-protocol connection, which asks that connection to drain.
     pub(super) drain_signals: OpenConnections<DrainSignal>,
     #[cfg(feature = "grpc")]
     pub(super) grpc: super::grpc::Grpc,
     pub(super) admission: Admission,
-    /// 0 is no limit.
+    /// Zero disables the timeout.
     pub(super) handshake_timeout: Duration,
     pub(super) tls: Option<ServerTls>,
-    /// The builder had certificates, even if the server has no listener to use them on.
+    /// True if the builder was given certificates. An in-memory server does not load them, so this can be true while `tls` is `None`.
     pub(super) requires_tls: bool,
-    /// In the order in which they are asked.
+    /// The guards that authorize each call, in the order in which they are checked.
     pub(super) guards: Vec<Arc<dyn Guard>>,
     pub(super) own_protocols: Vec<OwnProtocol>,
-    /// In the order of `own_protocols`.
+    /// The handler of each custom protocol, at the same index as the protocol in `own_protocols`.
     pub(super) own_handlers: Vec<OwnHandler>,
     pub(super) stop: watch::Sender<Stop>,
-    /// Each task of the server holds a receiver.
+    /// Each task of the server holds a receiver of this channel, so the channel closes when all tasks have finished.
     pub(super) tasks: watch::Sender<()>,
-    /// Number of connections in memory since the start.
+    /// Counts the connections that did not come from a listener, in order to give each of them a unique ID.
     pub(super) joined: AtomicU64,
 }
 
 impl Port {
     pub(super) fn stop(&self, how: Stop) {
-        // net/rpc's connections come first, so that a client hears of the stop before its blocking query returns.
+        // Notify net/rpc connections before `self.stop` wakes the blocking queries. A client then learns of the shutdown before its
+        // blocking query returns.
         self.open.stop(how);
         self.stop.send_replace(how);
-        // gRPC's come last, so that a health watch has `NOT_SERVING` to send before its connection ends it.
+        // Notify gRPC connections last. `self.stop` changes the health status to `NOT_SERVING`, and a health watch must be able to send
+        // that status before its connection closes the stream.
         #[cfg(feature = "grpc")]
         self.grpc.open.stop(how);
     }
@@ -104,13 +110,13 @@ impl Port {
         (!self.guards.is_empty()).then(|| ConnectionGuard::new(&self.guards, io))
     }
 
-    /// Returns a future that is ready once the server is asked to stop at least this urgently.
+    /// Returns a future that completes once the server's stop level is `how` or more urgent. `Stop::Now` is more urgent than `Stop::Drain`.
     pub(super) fn asked_to_stop(&self, how: Stop) -> impl Future<Output = ()> + Send + use<> {
         let mut stop = self.stop.subscribe();
         async move { drop(stop.wait_for(|stop| *stop as u8 >= how as u8).await) }
     }
 
-    /// Starts a task for which [`ended`](Self::ended) waits.
+    /// Spawns a task, and tracks it so that [`ended`](Self::ended) waits for the task to finish.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let running = self.tasks.subscribe();
         standby::spawn(task.map(move |()| drop(running)));
@@ -120,13 +126,13 @@ impl Port {
         self.tasks.closed().await;
     }
 
-    /// Opens a connection in memory, and returns the client's end.
+    /// Opens an in-memory connection to this server for the protocol `route`, and returns the client's end.
     pub(crate) fn join(self: &Arc<Self>, route: Route) -> io::Result<DuplexStream> {
         if self.open.is_stopping() {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
-        // The registry of the listeners numbers its connections from the low end.
+        // IDs of connections from listeners count upwards, so count down from the maximum to avoid collisions.
         let id = u64::MAX - self.joined.fetch_add(1, Relaxed);
         let caller = Caller::new(None, self.stop.subscribe(), self.guard_for(None), None);
         let port = Arc::clone(self);
@@ -153,7 +159,7 @@ impl Port {
         Ok(near)
     }
 
-    /// Serves every route but yamux.
+    /// Serves a connection that does not use yamux: either gRPC, or net/rpc without multiplexing.
     async fn serve_rare(&self, mut accepted: Accepted) -> Reason {
         let caller = self.caller(&accepted.entry, &mut accepted.io);
         #[cfg(feature = "grpc")]
@@ -176,6 +182,8 @@ impl Port {
         record_end(&connection, ended, &entry)
     }
 
+    /// Runs the handler of the custom protocol at `index` until the handler returns, a guard denies the connection, the server closes all
+    /// connections, or the connection's drain time expires.
     fn serve_own(&self, index: usize, mut io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         Box::pin(async move {
             let Some(handler) = self.own_handlers.get(index) else { return Reason::NotServed };
@@ -187,7 +195,8 @@ impl Port {
                 Some(denied) = async { Some(guard?.revoked(None).await) } => Err(io::Error::other(denied)),
                 () = self.asked_to_stop(Stop::Now) => return Reason::Stopped,
                 () = drain.asked().then(|()| tokio::time::sleep(OWN_PROTOCOL_DRAIN_TIME)) => return Reason::Stopped,
-                // The block keeps the handler from being called for a denied connection.
+                // The async block defers the call of `handler` until this branch is polled. The guard's branch is polled first, so the
+                // handler is never called for a denied connection.
                 result = async { handler(OwnConnection { io, caller }).await } => result,
             };
             result.map(|()| Reason::PeerClosed).unwrap_or_else(|error| {
@@ -220,7 +229,7 @@ impl MultiplexedConnections for Port {
     }
 }
 
-/// The handle of a connection, as the admission of new connections takes it.
+/// Adapts a connection to the trait `Multiplexed`, through which admission control closes unused connections to make room for new ones.
 struct Handle<C>(Arc<C>);
 
 impl Multiplexed for Handle<Connection> {
@@ -244,7 +253,7 @@ impl Multiplexed for Handle<proconsul_grpc_server::Connection> {
     }
 }
 
-/// The rules of one of the server's listeners.
+/// Tells the accept loop of one listener how to admit connections, detect their protocols, and serve them.
 pub(super) struct ListenerRules {
     pub(super) port: Arc<Port>,
     pub(super) settings: Settings,
@@ -281,7 +290,9 @@ impl PortRules for ListenerRules {
         self.port.grpc.plain_http.is_some().then_some(Choice::Http1(HTTP1))
     }
 
-    /// HTTP/1 has no row, and many of its clients offer no name. So their first bytes decide.
+    /// Selects a protocol by the negotiated ALPN name, and returns `None` to let the first bytes inside TLS decide.
+    ///
+    /// HTTP/1 is always detected by its first bytes, because the ALPN table has no entry for it and many HTTP/1 clients do not use ALPN.
     fn by_alpn(&self, agreed: Option<&str>) -> Option<Choice> {
         let is_agreed = |own: &OwnProtocol| matches!(own, OwnProtocol::Alpn(name) if Some(*name) == agreed);
         match self.port.own_protocols.iter().position(is_agreed) {
@@ -295,14 +306,17 @@ impl PortRules for ListenerRules {
         self.port.tls.as_ref()?.config(how)
     }
 
-    /// Leaves out [`Route::RpcInsecure`], whose callers have no certificate.
+    /// Returns true for the protocols that this server accepts. [`Route::RpcInsecure`] is excluded on purpose, because it admits callers
+    /// without a client certificate.
     fn serves(&self, route: Route) -> bool {
         matches!(route, Route::RpcSingle | Route::RpcMulti)
             || (cfg!(feature = "grpc") && matches!(route, Route::InternalGrpc | Route::ExternalGrpc))
     }
 
-    /// This future is the memory of an idle connection. So it is no `async fn`, which would keep its argument twice, and other routes are
-    /// boxed.
+    /// Serves a connection until it closes.
+    ///
+    /// Every idle connection keeps the returned future in memory, so the future must be small. An `async fn` would store its argument
+    /// twice, which is why this is a plain function. For the same reason, the futures of protocols other than yamux are boxed.
     fn serve(&self, accepted: Accepted) -> impl Future<Output = Reason> + Send {
         let port = &*self.port;
         if accepted.route != Route::RpcMulti {

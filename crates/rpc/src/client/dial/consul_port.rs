@@ -1,8 +1,10 @@
-//! gRPC in clear on the server port of HashiCorp's Consul, which needs a type byte that every other gRPC server rejects.
+//! Supports plaintext gRPC to the server port of HashiCorp's Consul. That port expects a type byte before HTTP/2, which every other gRPC
+//! server rejects.
 //!
-//! A connection begins without that byte. If the server closes it without a word, a yamux ping on a second connection tests whether the
-//! port is Consul's. Only then does a third connection repeat what was written, after the type byte. That is just HTTP/2's preface and
-//! settings, because no call is sent before the server's settings have arrived.
+//! The client first connects without the type byte. If the server closes that connection without sending anything, the client opens a
+//! second connection and sends a yamux ping, to test whether the port belongs to Consul. If it does, the client opens a third connection,
+//! sends the type byte, and replays what it had written on the first connection. The replay is safe: it contains only the HTTP/2 preface
+//! and settings, because no call is sent before the server's settings have arrived.
 use std::{
     collections::BTreeMap,
     io,
@@ -28,13 +30,16 @@ use super::Dialler;
 const YAMUX_PING: [u8; 12] = [0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0];
 const YAMUX_PONG: [u8; 12] = [0, 2, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0];
 
-/// Time for which an address is not tested again, so that a proxy without a server does not get twice the connections.
+/// How long an address is not probed again after a failed probe.
+///
+/// A proxy without a backend also closes connections without sending anything. Without this pause, every connection to such a proxy would
+/// be followed by a probe.
 const PROBE_PAUSE: Duration = Duration::from_secs(3);
 
-/// The addresses that were recently found not to be Consul's.
+/// The addresses whose recent probe did not find a Consul server port, each with the time of that probe.
 pub(super) type FailedProbes = Mutex<BTreeMap<SocketAddr, Instant>>;
 
-/// A gRPC connection that starts again with the type byte if its server turns out to need it.
+/// A gRPC connection that transparently reconnects with Consul's type byte if the server turns out to need that byte.
 pub(super) struct ConsulFallback {
     io: Box<dyn Io>,
     state: State,
@@ -56,7 +61,8 @@ impl ConsulFallback {
         Self { io, state: State::Silent { written: Vec::new(), dialler, address } }
     }
 
-    /// Finishes a redial. If it fails, the closed connection stays, and reports its end.
+    /// Drives a reconnection to completion, if one is in progress. If it fails, the original, closed connection stays in place, so that the
+    /// next read reports the closure.
     fn poll_redial(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let State::Redialling(redial) = &mut self.state {
             if let Some(tcp) = ready!(redial.as_mut().poll(cx)) {
@@ -75,7 +81,8 @@ impl Dialler {
             return None;
         }
         let redial = async {
-            // Two pings are as long as HTTP/2's preface, so a gRPC server does not wait for more before it rejects them.
+            // Send two pings, which together are as long as the 24-byte HTTP/2 preface. A gRPC server then rejects them at once, instead of
+            // waiting for the rest of the preface.
             let mut probe = self.send(address, Route::RpcMulti, &YAMUX_PING.repeat(2)).await.ok()?;
             let mut replies = [[0; YAMUX_PONG.len()]; 2];
             probe.read_exact(replies.as_flattened_mut()).await.ok().filter(|_| replies[0] == YAMUX_PONG)?;
@@ -115,7 +122,8 @@ impl AsyncWrite for ConsulFallback {
         ready!(self.poll_redial(cx));
         let result = ready!(Pin::new(&mut self.io).poll_write(cx, bytes));
         let State::Silent { written, .. } = &mut self.state else { return Poll::Ready(result) };
-        // If the server has closed the connection, the next read finds that.
+        // Treat a failed write as successful, and record the bytes for the replay. The next read detects that the server has closed the
+        // connection, and starts the fallback.
         let count = result.unwrap_or(bytes.len());
         written.extend_from_slice(&bytes[..count]);
         Poll::Ready(Ok(count))

@@ -1,4 +1,4 @@
-//! Tunnels through an HTTP proxy, by the method CONNECT. The variables are read as by grpc-go.
+//! Connects through an HTTP proxy with `CONNECT`. The proxy environment variables are interpreted as in grpc-go.
 //!
 //! A proxy's URL may hold a password. So no error quotes the URL, and [`Intercept::uri`] is shown only after [`parse`]
 //! has made sure that it has no part of the credentials.
@@ -18,8 +18,8 @@ use crate::BuildError;
 const URL_FORM: &str =
     "http://host:port or http://user:password@host:port, with @ : / ? # % in a password percent-encoded";
 
-/// The variables that name the proxy, in the order in which they are read. A tunnel carries any protocol, so `HTTPS_PROXY` applies even
-/// to a server in clear.
+/// The environment variables that name the proxy, in order of precedence. A `CONNECT` tunnel carries any protocol, so `HTTPS_PROXY` applies
+/// to plaintext servers too.
 const VARIABLES: [&str; 2] = ["HTTPS_PROXY", "ALL_PROXY"];
 
 /// The user's choice of a proxy.
@@ -30,14 +30,14 @@ pub(in crate::client) enum ProxySetting {
 
 /// Decides which servers are reached through which proxy.
 pub(in crate::client) struct Proxy {
-    /// `None`: the environment names no proxy.
+    /// The proxy to use, or `None` if the environment does not name a proxy.
     proxy: Option<Intercept>,
-    /// `None`: the user's own URL applies to all servers.
+    /// The `NO_PROXY` exceptions, or `None` if the user has set the proxy's URL explicitly, in which case the proxy applies to all servers.
     no_proxy: Option<NoProxy>,
 }
 
 impl Proxy {
-    /// A malformed URL is an error, because the client would otherwise bypass its proxy in silence.
+    /// Reads the proxy configuration. A malformed URL is an error, because the client would otherwise silently bypass its proxy.
     pub(in crate::client) fn new(setting: ProxySetting) -> Result<Self, BuildError> {
         let environment = |name: &str| env::var(name).ok();
         let (named, no_proxy) = match setting {
@@ -52,7 +52,7 @@ impl Proxy {
         Ok(Self { proxy: named.map(parsed).transpose()?, no_proxy })
     }
 
-    /// Returns the proxy for a server. `None`: the server is reached directly.
+    /// Returns the proxy to use for a server, or `None` if the client connects to that server directly.
     pub(in crate::client) fn of(&self, target: Target<'_>) -> io::Result<Option<Intercept>> {
         if target.scheme == Scheme::Unix {
             return Ok(None);
@@ -72,11 +72,12 @@ impl Proxy {
     }
 }
 
-/// Splits a proxy's URL into its address and its credentials, unless it is malformed.
+/// Parses a proxy's URL into its address and its credentials. Returns `None` if the URL is malformed.
 fn parse(url: &str) -> Option<Intercept> {
     let proxy = Matcher::builder().https(url).build_strict().ok()?.intercept(&Uri::from_static("https://server"))?;
     let (uri, authority) = (proxy.uri(), proxy.uri().authority()?.as_str());
-    // A reserved character in a password, or a missing host, would make credentials look like the proxy's address.
+    // If a password has an unescaped reserved character, or the host is missing, part of the credentials is parsed as the proxy's address.
+    // Reject such a URL, because error messages show the address.
     let follows_credentials = url.split_once('@').is_none_or(|(_, rest)| rest.trim_end_matches('/') == authority);
     let has_valid_port = uri.port_u16().is_some() || uri.host() == Some(authority);
     (follows_credentials && has_valid_port && !authority.contains('@') && uri.host() != Some("")).then_some(proxy)

@@ -1,4 +1,4 @@
-//! The open TLS connections of a client, whose servers are verified again while they last.
+//! Tracks a client's open TLS connections, so that their servers' certificates can be verified again periodically.
 use std::sync::Weak;
 
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ pub(super) struct VerifiedServers(Mutex<Vec<VerifiedServer>>);
 struct VerifiedServer {
     server: Peer,
     name: ServerName<'static>,
-    /// It is gone once the connection has closed.
+    /// The certificates that the server presented in the handshake. Upgrading this reference fails once the connection has closed.
     handshake: Weak<VerifiedPeer>,
     since: Instant,
 }
@@ -27,12 +27,13 @@ impl VerifiedServers {
 }
 
 impl Dialler {
-    /// Reloads the certificate files, and retires the connections whose servers a new handshake would refuse. It returns only for a
-    /// client without TLS.
+    /// Keeps reloading the certificate files, and drains connections to servers whose certificates a new handshake would reject.
+    ///
+    /// It returns at once if the client does not use TLS, and otherwise never returns.
     pub(in crate::client) async fn follow_certificates(&self, router: &Router) {
         let Some(tls) = &self.tls else { return };
         let recheck = || async {
-            // The list is not locked during the checks, so that they delay no dial.
+            // Take the list out of the mutex, so that the checks do not block new connections from being added.
             let mut open = std::mem::take(&mut *self.verified.0.lock());
             open.retain(|VerifiedServer { server, name, handshake, since }| {
                 let Some(handshake) = handshake.upgrade() else { return false };
@@ -40,7 +41,8 @@ impl Dialler {
                 let cause = in_words(&error);
                 tracing::info!(server = %server.name, cause, "draining a connection whose certificate is no longer accepted");
                 router.retire_connections(server);
-                // A new connection may still wait for its server's first frame, and enter the router's pool only then.
+                // A new connection enters the router's pool only when the server's first frame arrives, so the call above may have missed
+                // it. Keep the entry until the connect timeout has passed, so that the next check drains the connection.
                 since.elapsed() < self.timeout
             });
             self.verified.0.lock().append(&mut open);
