@@ -1,4 +1,5 @@
-//! The attempts of one call. [`Attempts`] alone decides whether a failed attempt is followed by another, and the [`Driver`] does it.
+//! Retries and hedging of one call. [`Attempts`] decides whether a failed attempt is followed by another attempt, and the [`Driver`]
+//! carries out that decision.
 #[cfg(feature = "grpc")]
 pub(crate) mod agent_retries; // the unary gRPC calls of an agent's HTTP API
 mod count; // how many attempts a call has left
@@ -32,28 +33,28 @@ use crate::{
 pub struct FailedAttempt {
     pub(crate) cause: Cause,
     pub(crate) server: Option<(ServerId, Arc<Peer>)>,
-    /// The request was handed to a connection. The cause says what became of it there.
+    /// The request was handed to a connection. That alone does not mean that the server has read it: see `cause`.
     pub(crate) was_sent: bool,
-    /// The server has responded with a status that is no [fault](crate::is_server_fault).
+    /// The server has responded, with a status that does not [count against it](crate::is_server_fault), such as `NOT_FOUND`.
     pub(crate) is_answer: bool,
-    /// A picker that gives only a cause leaves this to the driver.
+    /// The classification of `cause`. If the picker has not filled it in, it is computed at its first use.
     pub(crate) class: OnceLock<Box<Classification>>,
-    /// The picker already knows that no attempt follows.
+    /// Set if the picker already knows that the call must not be retried, and why.
     pub(crate) end: Option<End>,
 }
 
-/// The best server that remains for a call after a failed attempt.
+/// The best kind of server that is still available for a retry after a failed attempt. The variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Remaining {
-    /// An untried server has the leader that the failed server lacks.
+    /// The failed server has no Raft leader, and a server that the call has not tried does have a leader.
     WithLeader,
-    /// An untried server is healthy.
+    /// A server that the call has not tried is healthy.
     Healthy,
-    /// An untried server may work.
+    /// A server that the call has not tried might work, but is not known to be healthy.
     Untried,
     /// The call has tried every server that may work.
     Tried,
-    /// The datacenter is down.
+    /// No server can take the call, for example because the whole datacenter is down.
     Nothing,
 }
 

@@ -18,16 +18,16 @@ pub(crate) use self::pushback::Pushback;
 pub use self::{code::code_of_error, response::ErrorResponse};
 use crate::{ErrorChain, NoRoute};
 
-/// What became of a failed attempt.
+/// How far a failed attempt got, which decides whether a handler may have run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fact {
-    /// No byte of the request has left, or the peer's protocol proves that the request was not read.
+    /// No byte of the request was sent, or the protocol proves that the server has not read the request.
     Unsent,
-    /// The server's dispatch rejected the request before any handler.
+    /// The server rejected the request before any handler ran.
     Refused,
     /// The server responded with an error.
     Answered,
-    /// Everything else.
+    /// No usable response has arrived, so it is unknown whether a handler has run.
     Lost,
 }
 
@@ -45,7 +45,7 @@ impl Fact {
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Cause {
-    /// The server answered with an error. Servers that forwarded the call have put their own text in front.
+    /// The server responded with an error. Each server that forwarded the call has added a prefix to the error's text.
     #[error("it answered: {0}")]
     Answered(ErrorResponse),
     /// The server has refused the call before any handler ran, and has said so in the header of its response.
@@ -57,7 +57,7 @@ pub enum Cause {
     /// The server could not be connected to. Nothing was sent.
     #[error(transparent)]
     Dial(#[from] Arc<DialError>),
-    /// The connection took no more calls. Nothing was sent, or the server has certainly not read it.
+    /// The connection accepted no more calls. The request was not sent, or the server has certainly not read it.
     #[error("no stream could be opened")]
     Open(#[source] OpenError),
     /// The stream closed before the answer.
@@ -72,20 +72,21 @@ pub enum Cause {
     /// The server closed the connection before the answer.
     #[error("the server closed the connection before the response")]
     ClosedByPeer,
-    /// The server has sent nothing for so long, not even the answer to a ping, although the connection stands. A write ends
-    /// with this only after the hold time, and may have been applied.
+    /// The connection is open, but the server has sent nothing for this long, not even a response to a ping.
+    ///
+    /// A write fails with this cause only after the hold time (the time for retries), and may have been applied.
     #[error("the server has not responded for {0:?}, not even to a ping")]
     Frozen(Duration),
     /// No answer came in time; the server was told to stop.
     #[error("there was no response within {0:?}")]
     TimedOut(Duration),
-    /// The limit of waiting calls is reached; this call was not made.
+    /// This many calls are already waiting, which is the limit. This call was not made.
     #[error("{0} calls wait already")]
     Busy(usize),
-    /// As many calls to the datacenter are in progress as its share allows. Nothing was sent.
+    /// The limit of calls in flight to one datacenter is reached. Nothing was sent.
     #[error("{0} calls to the datacenter are in progress")]
     TooManyCalls(usize),
-    /// The datacenter has as many connections as its share allows. Nothing was sent.
+    /// The limit of connections to one datacenter is reached. Nothing was sent.
     #[error("{0} connections to the datacenter are open")]
     TooManyConnections(usize),
     /// The client was closed; nothing was sent.
@@ -100,25 +101,28 @@ pub enum Cause {
     /// The answer breaks the protocol.
     #[error("the response is invalid: {0}")]
     Nonsense(Arc<client::CallError>),
-    /// The server has no leader, while another server has one. Only calls that may be made again end with this.
+    /// The call was cancelled because its server has no Raft leader while another server has one. Only idempotent calls fail with this
+    /// cause.
     #[error("the server is cut off from its leader")]
     CutOff,
     /// There is no server to call. Nothing was sent.
     #[error("no server is known")]
     NoRoute(NoRoute),
-    /// The list of this service is empty. Nothing was sent.
+    /// The service with this name has no known instances. Nothing was sent.
     #[error("no server of {0:?} is known")]
     NoInstance(Arc<str>),
-    /// The list is empty, because the look-up of a server's name has failed as this text says. Nothing was sent.
+    /// No server is known, because resolving a server's name has failed. The text is the resolver's error. Nothing was sent.
     #[error("no server is known: {0}")]
     Unresolved(Arc<str>),
-    /// The call's split [keeps its share](crate::Split::keeping_share), and lists no server. Nothing was sent.
+    /// The call was assigned to a traffic split that has no servers and [does not fail over](crate::Split::keeping_share). Nothing was
+    /// sent.
     #[error("{0}")]
     EmptySplit(Arc<str>),
-    /// The server has left its list, or reports that it is not serving. Only blocking queries end with this.
+    /// The server was removed from the list of servers, or reports that it is not serving. Only blocking queries fail with this cause.
     #[error("the server is no longer listed, or is not serving")]
     Unlisted,
-    /// The attempt has left for a better server. Nothing was sent.
+    /// The attempt was abandoned so that the call can go to a better server. Nothing was sent, unless the call is a read whose reply was
+    /// outdated.
     #[error("the server is avoided")]
     Avoided,
     /// A gRPC attempt has failed with this status.
@@ -133,7 +137,7 @@ impl Cause {
         match (self, operation) {
             (_, Operation::Read) if self.is_lost_elsewhere() => Advice::AskAnother,
             (Self::Answered(text), _) => text.advice(),
-            // All servers were tried.
+            // Another server would not help: all servers have been tried, or the limit applies to the whole datacenter.
             (Self::Unreachable(_) | Self::TooManyCalls(_) | Self::TooManyConnections(_), _) => Advice::TryLater,
             (Self::Open(OpenError::TooManyStreams(_) | OpenError::Unacknowledged(_)), _) => Advice::TryLater,
             (Self::NoRoute(_) | Self::NoInstance(_) | Self::Unresolved(_), _) => Advice::TryLater,
@@ -164,7 +168,7 @@ impl Cause {
         self.fact() == Fact::Unsent
     }
 
-    /// Returns what the transport knows about the attempt. No text plays a part in it.
+    /// Returns how far the attempt got, as far as the transport knows. Error texts are not interpreted here.
     pub(crate) fn fact(&self) -> Fact {
         match self {
             Self::Unreachable(_)
@@ -198,7 +202,7 @@ impl Cause {
         }
     }
 
-    /// Returns true if the peer has closed the connection, as a proxy without a server does after it has accepted one.
+    /// Returns true if the peer has closed the connection. A proxy that has no backend does so right after accepting a connection.
     pub(crate) fn is_closed(&self) -> bool {
         use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
         let is_close = |error: &io::Error| {
@@ -221,7 +225,8 @@ impl Cause {
         }
     }
 
-    /// Returns true if the peer has refused or closed the connection, which costs a caller no timeout.
+    /// Returns true if the peer has refused or closed the connection. Such a failure is immediate, so the caller has not waited for a
+    /// timeout.
     pub(crate) fn is_refused_or_closed(&self) -> bool {
         self.is_refused() || self.is_closed()
     }
@@ -242,7 +247,7 @@ impl From<client::CallError> for Cause {
         match error {
             client::CallError::Answered(text) => WireText::other(text.to_string()).into(),
             client::CallError::Lost(seq) => Self::Lost(seq),
-            // yamux knows that the request was not read.
+            // If the I/O error wraps yamux's `OpenError`, the server has not read the request, and the call counts as unsent.
             client::CallError::Io(error) => {
                 error.downcast().map_or_else(|error| Self::Stream(Arc::new(error)), Self::Open)
             }

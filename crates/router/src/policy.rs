@@ -1,4 +1,6 @@
-//! Everything that differs between the callers of the engine. No other module knows who is calling: it reads one of three values.
+//! Everything that depends on who uses the router: a user's service, a program that calls Consul, an agent or a server.
+//!
+//! The other modules never ask which kind of caller they serve. They read one of three values:
 //!
 //! | value | is decided | says |
 //! |---|---|---|
@@ -24,24 +26,24 @@ pub(crate) use self::{
 };
 use crate::backoff::Backoff;
 
-/// Key in the reply of a service's `Status.Ping`, with the list of the net/rpc services for which the server wants no calls.
+/// Key in a service's reply to `Status.Ping`. Its value lists the net/rpc services that the server reports as not serving.
 pub const NOT_SERVING_KEY: &str = "NotServing";
 
 /// The rules of a [`Router`](crate::Router) that depend on what it calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
     caller: Caller,
-    /// Backoff between the dials of a server. It stays short, because calls wait for it.
+    /// Reconnect backoff after a failed dial. Its maximum is short, because calls wait until the backoff is over.
     pub(crate) redial: Backoff,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Caller {
-    /// A client of a user's own service. It follows gRPC, and no error text means anything to it.
+    /// A client of a user's own service. It follows gRPC's retry rules, and does not interpret Consul's error texts.
     Service,
     /// A program that calls Consul's servers through a library.
     Program,
-    /// Such a program, which was given its servers by name.
+    /// Like `Program`, but the program was given a fixed list of server names or addresses, which is never shuffled.
     NamedProgram,
     /// A client agent.
     Agent,
@@ -73,27 +75,27 @@ impl Caller {
     }
 }
 
-/// What a router and its client do for their servers beside the calls.
+/// The background work and the connection settings that a policy requires of a router, as opposed to the rules for single calls.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Upkeep {
     /// A new session must answer a ping before it gets a call.
     pub(crate) greets: bool,
-    /// Servers that are in use are asked for their health. Without calls, the maintenance then has nothing to do.
+    /// Servers that are in use get periodic health checks. The router's maintenance task can then sleep while there are no calls.
     pub(crate) checks_health: bool,
-    /// Servers that are in use are asked for their leader.
+    /// Servers that are in use are periodically asked whether they have a Raft leader.
     pub(crate) checks_leaders: bool,
-    /// Lists are shuffled every few minutes.
+    /// Each list of servers is shuffled every few minutes, to spread the clients over the servers.
     pub(crate) rebalances: bool,
     /// Writes stay on one connection, so that none overtakes another.
     pub(crate) keeps_write_order: bool,
     /// Calls follow the default [`Balance`](crate::Balance), and not Consul's order of servers.
     pub(crate) has_default_balance: bool,
-    /// Takes the place of Consul's time limit for a dial.
+    /// If set, this replaces Consul's dial timeout.
     pub(crate) dial_timeout: Option<Duration>,
 }
 
 impl Policy {
-    /// For a service of your own. No error text causes a retry, and an empty list of servers holds calls like an outage.
+    /// For a service of your own. No error text causes a retry. While the list of servers is empty, calls wait as they do in an outage.
     pub const SERVICE: Self = Self::of(Caller::Service);
     /// For a client of Consul's servers. Errors such as `No cluster leader` are retried, and lists are rebalanced every few minutes.
     pub const CONSUL: Self = Self::of(Caller::Program);

@@ -1,7 +1,8 @@
-//! The one record of an outgoing call.
+//! The description of an outgoing call, which all parts of the router share.
 //!
-//! Each way into the router builds an [`RpcRequest`], and every later step only borrows it: the policy makes its plan from it, routes
-//! match on it, and the session writes its header. A new key in the header is a field of [`CallHeader`], and a new limit a field here.
+//! Every entry point of the router builds an [`RpcRequest`], and the later steps only borrow it: the policy derives the call's plan from
+//! it, routes match on it, and the session writes its header. To add a header key, add a field to [`CallHeader`]. To add a limit, add a
+//! field to the request.
 mod faulty_servers; // the servers that have failed the queries of a watch
 mod options; // the public types from which a record is built
 pub(crate) mod retry_policy; // retries that a user has configured
@@ -17,17 +18,17 @@ pub use self::{
 };
 use crate::{Peer, routes::RequestHead};
 
-/// A call of either RPC system, or a connection, with everything that its caller has said about it.
+/// A net/rpc call, a gRPC call or a request for a connection, with all the options that its caller has set.
 #[derive(Clone, Copy, Debug)]
 pub struct RpcRequest<'a> {
     /// The servers that may get it.
     pub to: Target<'a>,
-    /// The method, and on net/rpc the other keys of the header. A gRPC call has its path as its method. A request without a method is
-    /// not a call, and is in no metric of calls.
+    /// The method and, for net/rpc, the other header keys. The method of a gRPC call is its path. A request with an empty method only opens
+    /// a connection, and is not counted in the metrics of calls.
     pub header: CallHeader<'a>,
     /// What is sent after the header.
     pub content: Content<'a>,
-    /// On whose behalf it is made.
+    /// Whether the request is a caller's call, a probe or proxied traffic.
     pub purpose: Purpose,
     /// See [`Outgoing::repeatable`].
     pub is_repeatable: bool,
@@ -37,11 +38,12 @@ pub struct RpcRequest<'a> {
     pub timeout: Option<Duration>,
     /// Time limit until the request is sent.
     pub send_within: Option<Duration>,
-    /// Most attempts that may have reached a handler.
+    /// Maximum number of attempts that may reach a handler.
     pub runs_max: u32,
-    /// Index that the caller of a sticky blocking query has seen. A hedged request whose reply has a lower `Index` does not win.
+    /// For a sticky blocking query, the index that the caller has already seen. The reply to a hedged request is discarded if its `Index`
+    /// is lower.
     pub seen_index: u64,
-    /// The record of the watch whose query this is.
+    /// If the request is one query of a watch, the servers that have failed earlier queries of that watch.
     pub faulty_servers: Option<&'a FaultyServers>,
     /// The caller's choice of retries and of a server.
     pub options: SendOptions<'a>,
@@ -54,7 +56,8 @@ pub enum Target<'a> {
     Datacenter(&'a str),
     /// The server of this datacenter that is listed with this address.
     Listed(&'a str, SocketAddr),
-    /// A server that no list needs to have, as Raft may name a leader that gossip has not found yet. Writes to it keep their order.
+    /// A specific server, which need not be in the directory: Raft may name a leader that gossip has not discovered yet. Writes to this
+    /// server are kept in order.
     Peer(&'a Arc<Peer>),
 }
 
@@ -63,30 +66,30 @@ pub enum Target<'a> {
 pub enum Content<'a> {
     /// One msgpack value.
     Encoded(&'a [u8]),
-    /// Another caller's body, which has not been checked against the method's type.
+    /// A body that is forwarded for another caller. It has not been checked against the method's argument type.
     Forwarded(&'a [u8]),
-    /// An argument that each attempt gets in the form that its server understands.
+    /// An argument that each attempt encodes in the format that the attempt's server understands.
     Typed(&'a dyn Payloads),
-    /// The head of a gRPC call or of a request of plain HTTP. Its body is a stream, which the exchange replays.
+    /// The head of a gRPC call or of a plain HTTP request. The body is a stream, which the transport buffers and replays for retries.
     #[cfg(feature = "grpc")]
     Http(&'a http::request::Parts),
 }
 
-/// On whose behalf a request is made.
+/// The reason why a request is made, which affects its retry rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// A caller's own call or connection.
     Call,
     /// The router's ping or check of one server.
     Probe,
-    /// A request of plain HTTP in the mesh, which is treated as a sidecar would treat it.
+    /// A plain HTTP request in the service mesh, which is routed as a sidecar proxy would route it.
     ProxiedRequest,
-    /// The same for a connection of any protocol.
+    /// A connection of any protocol in the service mesh, which is routed as a sidecar proxy would route it.
     ProxiedConnection,
 }
 
 impl<'a> RpcRequest<'a> {
-    /// Returns the record of a call with an encoded body.
+    /// Returns the request for a call whose body is already encoded.
     #[inline]
     pub fn new(to: impl Into<Target<'a>>, call: Outgoing<'a>, options: SendOptions<'a>) -> Self {
         let Outgoing { method, body, repeatable, waits, timeout, caller } = call;
@@ -126,7 +129,7 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Returns true if the router chooses the server. A caller that has chosen the server also chooses the next one.
+    /// Returns true if the router chooses the server. Otherwise the caller has named the server, and any failover is up to the caller.
     pub(crate) fn is_choice(self) -> bool {
         matches!(self, Self::Datacenter(_))
     }
@@ -143,12 +146,12 @@ impl<'a> From<Destination<'a>> for Target<'a> {
 }
 
 impl<'a> Content<'a> {
-    /// Returns the body as one msgpack value, or nothing if it has another form. Consul's requests always have this one.
+    /// Returns the body if it is an encoded msgpack value, as Consul's requests always are, and otherwise an empty slice.
     pub(crate) fn encoded(self) -> &'a [u8] {
         if let Self::Encoded(body) | Self::Forwarded(body) = self { body } else { &[] }
     }
 
-    /// Returns the content with an edited body. An edit does not check a forwarded body, so that body stays one.
+    /// Returns the content with its body replaced. A forwarded body stays marked as forwarded, because editing it does not validate it.
     pub(crate) fn with_body(self, body: &'a [u8]) -> Self {
         if let Self::Forwarded(_) = self { Self::Forwarded(body) } else { Self::Encoded(body) }
     }

@@ -1,4 +1,5 @@
-//! Retries of the unary calls that an agent makes for its own HTTP API, whose attempts need not cross a connection.
+//! Retries for the unary gRPC calls that an agent makes on behalf of its own HTTP API. The caller supplies each attempt as a closure, so an
+//! attempt need not use a connection.
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -13,7 +14,8 @@ use crate::{
     request::{RpcRequest, Target},
 };
 
-/// Calls the method with this path under the service config of Consul's agents. `attempt` is told whether it is a retry.
+/// Runs `attempt`, and retries it as the gRPC service config of Consul's agents prescribes for the method at `path`. The argument of
+/// `attempt` is true for a retry.
 ///
 /// # Errors
 /// The status of the last attempt.
@@ -24,7 +26,7 @@ where
     let GrpcMethod { policy, is_repeatable, .. } = ServiceConfig::method_of_agent(path);
     let call = Outgoing { repeatable: is_repeatable, ..Outgoing::default() };
     let request = RpcRequest::new(Target::Datacenter(""), call, SendOptions::default());
-    // The number of attempts ends the call, and no time does.
+    // Retries have no time limit here. Only the service config's maximum number of attempts ends them.
     let driver = Driver::new(&policy, &request, Duration::MAX, ATTEMPT_PAUSES);
     driver.run(&AgentCall(Mutex::new(attempt))).await.map_err(|error| match error.cause {
         Cause::Grpc(_, status) => status,
@@ -46,7 +48,7 @@ where
         attempt.await.map_err(|status| Cause::Grpc(Fact::Answered, status).into())
     }
 
-    /// The service config limits the attempts of each call, and has no budget that calls share.
+    /// Provides a fresh budget each time. The service config limits the attempts of each call, and has no budget that calls share.
     fn with_budget<R>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> R) -> R {
         use_budget(&mut RetryBudget::default())
     }

@@ -2,15 +2,19 @@
 use super::FailedAttempt;
 use crate::{Cause, cause::Pushback, policy::CallPlan};
 
-/// Most times that a request which its connection has not read is sent again at once, as after a GOAWAY. Later ones count as failures.
+/// Maximum number of transparent retries of one call.
+///
+/// A request that the server has provably not read, as after a GOAWAY, is resent at once this many times. Any further unread request counts
+/// as a failed attempt.
 const RESENDS_MAX: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct AttemptCount {
-    /// Attempts so far, without those that were steered elsewhere, were resent, or have found no server.
+    /// Number of attempts so far. It excludes transparent retries, attempts that were redirected to a better server (`Cause::Avoided`), and
+    /// attempts that found no server.
     pub(crate) made: u32,
     pub(super) in_flight: u32,
-    /// Failed attempts that may have run.
+    /// Number of failed attempts for which a handler may have run.
     pub(super) sent: u32,
     pub(super) refused: u32,
     resent: u32,
@@ -24,7 +28,8 @@ impl AttemptCount {
         self.in_flight += 1;
     }
 
-    /// Counts the end of an attempt. Returns false if it was no failure: the attempt was steered away, or has to be sent again.
+    /// Counts the end of an attempt. Returns false if the attempt does not count as a failure, because it was redirected to a better server
+    /// or gets a transparent retry.
     pub(super) fn end(&mut self, plan: &CallPlan<'_>, failure: &FailedAttempt) -> bool {
         let (cause, class) = (&failure.cause, failure.class(plan));
         self.in_flight -= 1;
@@ -48,12 +53,13 @@ impl AttemptCount {
         self.in_flight > 1
     }
 
-    /// Returns true if the newest attempt adds to the load that this call has put on the servers.
+    /// Returns true if the newest attempt adds load to the servers: a server has received an earlier attempt, or another attempt is in
+    /// flight.
     pub(crate) fn is_retry(&self) -> bool {
         self.received() > 0 || self.is_hedging()
     }
 
-    /// Returns the number of attempts that the call's limits allow beside those in flight.
+    /// Returns how many more attempts the call's limits allow, in addition to the attempts in flight.
     pub(crate) fn left(&self, plan: &CallPlan<'_>) -> u32 {
         let left = |limit: u32, used: u32| limit.saturating_sub(used + self.in_flight);
         left(plan.attempts_max, self.received()).min(left(plan.runs_max, self.sent))

@@ -1,22 +1,23 @@
-//! The pause after a failed dial, which all calls and streams to a server share.
+//! The reconnect backoff after a failed dial, which all calls and streams to a server share.
 use std::time::{Duration, Instant};
 
 use crate::{Backoff, Cause};
 
-/// Time after its end at which a pause no longer lengthens the next pause.
+/// Once a reconnect backoff has been over for this long, the next failed dial starts again with the shortest backoff.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug)]
 pub(crate) struct DialPause {
     pub(crate) since: Instant,
     pub(crate) until: Instant,
-    /// Error of the dial, or of the call that the new connection has lost.
+    /// The error of the failed dial or, if a new connection has closed during its first call, the error of that call.
     pub(crate) cause: Cause,
     failures: u32,
 }
 
 impl DialPause {
-    /// Returns the pause that follows `last` after a failure. The calls that have shared one dial count as one failure.
+    /// Returns the backoff after a failed dial, given the `last` backoff. A failure during the last backoff does not extend it, so several
+    /// calls that have shared one dial count as one failure.
     pub(crate) fn after(last: Option<Self>, cause: &Cause, pauses: Backoff, now: Instant, random: u64) -> Self {
         let failures = match last {
             Some(last) if now < last.until => return last,
@@ -25,7 +26,8 @@ impl DialPause {
         Self { since: now, until: now + pauses.pause(failures, random), cause: cause.clone(), failures }
     }
 
-    /// Forgets the failures of a pause that ended long ago. Its cause stays, as the error of the server's latest dial.
+    /// Resets the count of failures if the backoff ended long ago. `cause` is kept, because it is reported as the server's latest dial
+    /// error.
     pub(crate) fn age(&mut self, now: Instant) {
         if self.until + FORGOTTEN_AFTER <= now {
             self.failures = 0;

@@ -1,4 +1,4 @@
-//! The one driver of all outgoing calls: it starts their attempts, polls them, and does what [`Attempts`] decides.
+//! The retry and hedging loop of every outgoing call. It starts the call's attempts, polls them, and does what [`Attempts`] decides.
 use std::{
     future::poll_fn,
     ops::Deref,
@@ -27,7 +27,7 @@ use crate::{
     request::RpcRequest,
 };
 
-/// Interval at which a suspected blocking query looks for a server to hedge with.
+/// Interval at which a blocking query whose server seems unresponsive looks for another server to send a hedged request to.
 const QUERY_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Chooses the server of each attempt of one call, and hands the attempt to a transport.
@@ -38,33 +38,35 @@ pub trait Picker: Sync {
     /// Makes one attempt. The first attempt of a call [deposits](RetryBudget::deposit) into the retry budget.
     fn attempt(&self, driver: &Driver<'_>) -> impl Future<Output = Result<Self::Reply, FailedAttempt>> + Send;
 
-    /// Lends the retry budget that the calls to these servers share.
+    /// Runs `use_budget` with the retry budget, which all calls to these servers share.
     fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T;
 
     /// Returns a random number, for the jitter of pauses.
     fn random(&self) -> u64;
 
-    /// Returns the best server that remains after a failure. It may replace the failure by the reason why none remains.
+    /// Returns the best kind of server that is still available for a retry. If there is none, the picker may replace `failure` with an
+    /// error that says why.
     fn remaining(&self, _failure: &mut FailedAttempt) -> Remaining {
         Remaining::Tried
     }
 
-    /// Returns true if a hedged request could start now beside the [suspected](Driver::suspect) ones.
+    /// Returns true if a hedged request could start now, in addition to the [suspected](Driver::suspect) attempts in flight.
     fn can_hedge(&self) -> bool {
         false
     }
 
-    /// Returns true if the call belongs to one server for as long as that server is healthy, so that its retries go there too.
+    /// Returns true if the call is pinned to one server for as long as that server is healthy, so that its retries go to the same server.
     fn has_fixed_server(&self) -> bool {
         false
     }
 
-    /// Returns false if a part of the request is gone.
+    /// Returns false if the request cannot be replayed, because a part of it is not buffered any more.
     fn can_send_again(&self) -> bool {
         true
     }
 
-    /// Pauses, and returns true as soon as there is a new server. That server has not failed the call, so its attempt needs no budget.
+    /// Sleeps for the backoff `time`, or returns true early when a new server is added. The new server has not failed this call, so an
+    /// attempt there is not charged to the retry budget.
     fn pause(&self, time: Duration) -> impl Future<Output = bool> + Send {
         sleep(time).map(|()| false)
     }
@@ -72,14 +74,16 @@ pub trait Picker: Sync {
 
 /// Drives one call. All its attempts run in the caller's task, so dropping the call cancels them.
 ///
-/// Suspicion is a guess, so the driver never cancels an attempt for it. It only starts a hedged request beside the suspected attempts.
+/// An attempt is *suspected* while its server seems unresponsive, for example because a ping is overdue. The server may only be slow, so
+/// the driver never cancels a suspected attempt. When all attempts in flight are suspected, it may start a hedged request.
 #[derive(Debug)]
 pub struct Driver<'p> {
     plan: CallPlan<'p>,
     pub(crate) began: Instant,
-    /// Attempts in flight that are suspected. Only attempts that are being polled change this, so it needs no waker.
+    /// Number of attempts in flight whose server seems unresponsive. An attempt changes this only while the driver polls it, so the driver
+    /// needs no waker to notice a change.
     suspected: AtomicUsize,
-    /// A call whose first attempt succeeds promptly never has this.
+    /// The retry state. It is allocated at its first use, so a call whose first attempt succeeds promptly does not pay for it.
     attempts: OnceLock<Box<Mutex<Attempts>>>,
 }
 
@@ -89,7 +93,7 @@ struct Suspicion<'d>(&'d AtomicUsize);
 type Running<'a, T> = Vec<BoxFuture<'a, Result<T, FailedAttempt>>>;
 
 impl<'p> Driver<'p> {
-    /// Begins a call that is retried for `hold`, with this backoff.
+    /// Creates the driver of a call. After a failure, the call is retried for up to `hold`, with `backoff` between the rounds of attempts.
     pub fn new(policy: &'p Policy, request: &RpcRequest<'p>, hold: Duration, backoff: Backoff) -> Self {
         Self::with_plan(CallPlan::new(policy, request, hold, backoff, None))
     }
@@ -98,12 +102,13 @@ impl<'p> Driver<'p> {
         Self { plan, began: now(), suspected: AtomicUsize::new(0), attempts: OnceLock::new() }
     }
 
-    /// Makes the call, with as many attempts as it may have.
+    /// Makes the call, with the retries and hedged requests that its policy allows.
     ///
     /// # Errors
     /// The last attempt has failed.
     pub async fn run<P: Picker>(&self, picker: &P) -> Result<P::Reply, SendError> {
-        // Nearly every call ends with its first attempt. Everything else is boxed, which keeps this future small.
+        // Nearly every call ends with its first attempt, so only that attempt is stored inline. The loop for retries and hedging is boxed,
+        // which keeps this future small.
         let mut first = pin!(picker.attempt(self));
         let ended = poll_fn(|cx| match first.as_mut().poll(cx) {
             Poll::Pending if self.suspected.load(Relaxed) > 0 => Poll::Ready(None),
@@ -122,7 +127,9 @@ impl<'p> Driver<'p> {
         self.attempts.get().is_none()
     }
 
-    /// Counts the calling attempt as suspected, until the returned guard is dropped.
+    /// Marks the calling attempt as suspected, which means that its server seems unresponsive, until the returned guard is dropped.
+    ///
+    /// When all attempts in flight are suspected, the driver may start a hedged request.
     pub fn suspect(&self) -> impl Send + use<'_, 'p> {
         self.suspected.fetch_add(1, Relaxed);
         Suspicion(&self.suspected)
@@ -132,12 +139,13 @@ impl<'p> Driver<'p> {
         &self.plan
     }
 
-    /// Lends the state of the attempts for reading. Other modules report [events](super::events) to change it.
+    /// Locks the retry state for reading. Other modules change the state only through the methods in [`events`](super::events).
     pub(crate) fn attempts(&self) -> impl Deref<Target = Attempts> {
         self.attempts_mut()
     }
 
-    /// As [`attempts`](Self::attempts()), but a call [at its first attempt](Self::is_first) gets no state for it.
+    /// Like [`attempts`](Self::attempts()), but returns `None`, without allocating the state, for a call [at its first
+    /// attempt](Self::is_first).
     pub(crate) fn earlier_attempts(&self) -> Option<impl Deref<Target = Attempts>> {
         self.attempts.get().map(|attempts| attempts.lock())
     }
@@ -146,12 +154,13 @@ impl<'p> Driver<'p> {
         self.attempts.get_or_init(|| Box::new(Mutex::new(Attempts::new(self.began)))).lock()
     }
 
-    /// Returns the deadline of an attempt that begins `now`.
+    /// Returns the deadline of an attempt that begins `now`. Each attempt of a blocking query gets the full timeout. The attempts of any
+    /// other call share one deadline.
     pub(crate) fn deadline(&self, now: Instant) -> Option<Instant> {
         if self.plan.waits { now } else { self.began }.checked_add(self.plan.timeout?)
     }
 
-    /// Returns the time after which a request is no longer sent.
+    /// Returns the deadline for sending the request, if the call has one. A request that is still unsent by then times out.
     pub(crate) fn send_deadline(&self) -> Option<Instant> {
         self.began.checked_add(self.plan.send_within?)
     }
@@ -161,7 +170,8 @@ impl<'p> Driver<'p> {
         self.earlier_attempts().is_some_and(|attempts| attempts.count.is_hedging())
     }
 
-    /// Returns true if the newest attempt is a hedged request, and the attempts beside it are no longer suspected.
+    /// Returns true if the newest attempt is a hedged request that has become unnecessary, because no attempt's server seems unresponsive
+    /// any more.
     pub(crate) fn is_hedge_needless(&self) -> bool {
         self.is_hedging() && self.suspected.load(Relaxed) == 0
     }
@@ -184,6 +194,7 @@ impl<'p> Driver<'p> {
                         Decision::AwaitOthers => continue,
                         Decision::Resend => {}
                         Decision::RetryByPolicy(failure, backoff) => {
+                            // As in gRFC A6, the retries of a retry policy are throttled only if the user has configured a budget.
                             uses_budget = picker.with_budget(|budget| budget.is_configured);
                             if uses_budget && !self.withdraw(picker, Fact::Answered) {
                                 return Err(self.error(failure, End::Throttled));
@@ -209,7 +220,8 @@ impl<'p> Driver<'p> {
         Box::pin(async move {
             let result = picker.attempt(self).await;
             if is_retry && uses_budget && result.as_ref().err().is_none_or(|failure| failure.was_sent) {
-                // `NOT_FOUND` shows as well as a reply does that the server can take retries.
+                // An application error such as `NOT_FOUND` counts as a successful retry: like a reply, it shows that the server has
+                // capacity for retries.
                 let is_served = |it: &FailedAttempt| it.is_answer && is_result(&self.plan, it, true);
                 let has_succeeded = result.as_ref().err().is_none_or(is_served);
                 picker.with_budget(|budget| budget.retried(has_succeeded, now()));
@@ -221,7 +233,8 @@ impl<'p> Driver<'p> {
         })
     }
 
-    /// Waits for the end of an attempt, and returns its position with its result. `None`: another attempt is to start beside them.
+    /// Waits until one of the `running` attempts ends, removes it, and returns its index and its result. Returns `None` instead when it is
+    /// time to start a hedged request.
     async fn next_result<P: Picker>(
         &self,
         picker: &P,
@@ -245,7 +258,8 @@ impl<'p> Driver<'p> {
                 if picker.can_hedge() && self.withdraw(picker, Fact::Lost) {
                     return Poll::Ready(None);
                 }
-                // Any server may become usable, even one that is excluded. Blocking queries check more rarely, because they are many.
+                // No hedged request can start now, so set a timer to check again. Any server may become usable by then, so forget the
+                // excluded servers. Blocking queries check less often, because a client may have very many of them.
                 self.attempts_mut().servers.excluded.clear();
                 timer =
                     Some(Box::pin(sleep(pause.max(if self.plan.waits { QUERY_RECHECK_INTERVAL } else { SILENCE }))));
@@ -255,10 +269,10 @@ impl<'p> Driver<'p> {
         .await
     }
 
-    /// Waits until the next attempt may start, after a failure that no retry policy lists.
+    /// Waits until the next attempt may start, after a failure that the user's retry policy does not cover.
     ///
     /// # Errors
-    /// There is no next attempt.
+    /// The call must not be retried, or has no time left for a retry.
     async fn wait_for_retry(&self, picker: &impl Picker, mut failure: FailedAttempt) -> Result<(), SendError> {
         let plan = &self.plan;
         let remaining = picker.remaining(&mut failure);
@@ -276,6 +290,8 @@ impl<'p> Driver<'p> {
             if self.time_left().is_zero() {
                 return Err(self.error(failure, End::Deadline));
             }
+            // A retry needs no token if it adds no load, if it goes to a newly added server, or if the policy relies on the backoff alone
+            // to limit the load of rejected calls.
             let is_paid_by_pause = plan.throttling == Throttling::ExceptRefusals && class.is_paced && !pause.is_zero();
             let is_free = !costs_budget(plan, &failure.cause) || is_new_server || is_paid_by_pause;
             let mut attempts = self.attempts_mut();
@@ -284,7 +300,7 @@ impl<'p> Driver<'p> {
                 attempts.last_cause = Some(failure.cause);
                 return Ok(());
             }
-            // The budget is empty, so the call waits for another round.
+            // The retry budget is empty, so back off once more and then ask the budget again.
             next = attempts.pause(plan, &class, remaining, now(), picker.random());
         }
     }
@@ -297,10 +313,10 @@ impl<'p> Driver<'p> {
         is_new_server
     }
 
-    /// Waits out the backoff after a status that the user's retry policy lists.
+    /// Sleeps for the backoff before a retry, after a status that the user's retry policy lists as retryable.
     ///
     /// # Errors
-    /// The call's time is used up.
+    /// The call's deadline has passed during the backoff.
     async fn wait_by_policy(
         &self,
         picker: &impl Picker,
@@ -322,7 +338,7 @@ impl<'p> Driver<'p> {
         Ok(())
     }
 
-    /// Takes a retry from the budget, for the repetition of an attempt with this fact.
+    /// Takes a token from the retry budget, and returns false if the budget denies the retry. `fact` is how the previous attempt ended.
     fn withdraw(&self, picker: &impl Picker, fact: Fact) -> bool {
         let is_granted = picker.with_budget(|budget| budget.withdraw(fact == Fact::Refused, self.began, now()));
         if !is_granted {

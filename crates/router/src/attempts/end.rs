@@ -1,10 +1,10 @@
 //! Every way in which a call ends.
 //!
-//! Three ways involve no decision here:
+//! In three cases a call ends without a decision by the retry logic:
 //!
-//! - An attempt gets a reply that is not [out of date](super::Driver::lags).
+//! - An attempt gets a reply, and that reply is not [older than what the caller has seen](super::Driver::lags).
 //! - The caller drops the call.
-//! - A gRPC handler's error [is returned as the response](is_final_response) in which it has arrived.
+//! - A gRPC handler's error cannot be retried, so the caller [gets the response](is_final_response) that contains it.
 //!
 //! Any other call ends with a [`SendError`](super::SendError), which cannot be made without an [`End`].
 use super::FailedAttempt;
@@ -13,48 +13,51 @@ use crate::{
     policy::{CallPlan, Classification, Commit},
 };
 
-/// The reason why a failed attempt is its call's last.
+/// The reason why a failed attempt is not retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     /// A handler's error or a middleware's denial [is the call's result](is_result).
     Result,
-    /// The call is at its limit of attempts, a pushback forbids more, or its request is no longer buffered.
+    /// The call has reached its limit of attempts, a server's pushback forbids retries, or the request is not buffered any more.
     LastAttempt,
     /// The call may have run, and must not run twice.
     NotRepeatable,
-    /// No other attempt would do better. That includes an attempt that has reached the call's deadline.
+    /// A retry would fail in the same way. That includes an attempt that has reached the call's deadline.
     NoRemedy,
-    /// The call has no retries.
+    /// Retries are turned off for this call.
     NoRetries,
-    /// The call's datacenter or split is down, or its server cannot reach the datacenter that the request names.
+    /// The call's datacenter or traffic split has no working server, or the called server cannot reach the datacenter that the request
+    /// names.
     Down,
-    /// No untried server is left, or the retry budget is empty, and the call may not pause.
+    /// The call would have to back off, because it has tried every server or the retry budget is empty, and its policy allows no backoff.
     NoServerLeft,
-    /// The hold time is over, or would be before the end of the next pause or of a server's pushback.
+    /// The time for which the call is retried (its hold time) is over, or would be over before the next backoff or a server's pushback
+    /// ends.
     HoldOver,
     /// The retry budget has no token for a retry of the user's policy. As in gRPC, such a call gets its status at once.
     Throttled,
-    /// The next pause would pass the deadline of a caller that [wants the last error](CallPlan::reports_last_error).
+    /// The next backoff would end after the deadline, and the caller [prefers the last error](CallPlan::reports_last_error) to a timeout.
     PauseTooLong,
     /// The deadline has passed during a pause.
     Deadline,
 }
 
-/// Returns true if this failure is the call's result, whatever other attempts are in flight. `is_oldest`: no earlier one is.
+/// Returns true if this failure becomes the call's result, even if other attempts are still in flight. `is_oldest` says that no attempt
+/// which began earlier is still in flight.
 pub(super) fn is_result(plan: &CallPlan<'_>, failure: &FailedAttempt, is_oldest: bool) -> bool {
     let class = failure.class(plan);
     if !(class.is_result || failure.is_answer && class.is_layers_answer) {
         return false;
     }
     match plan.commit {
-        // These are gRFC A6's non-fatal codes: another server may do better.
+        // `UNAVAILABLE` and the retry policy's codes are the non-fatal status codes of gRFC A6: another server may succeed.
         Commit::FirstFatalStatus => class.code != Code::Unavailable && !plan.is_retryable(&failure.cause, class.code),
         Commit::OldestAttempt => is_oldest,
     }
 }
 
-/// Returns true if no further attempt can follow the error in a response, so that the caller gets that response with its headers.
-/// `has_rival`: another attempt is in flight.
+/// Returns true if the error in a response will not be retried, so that the caller can be given that response with its headers. `has_rival`
+/// says that another attempt of the call is in flight.
 pub(crate) fn is_final_response(plan: &CallPlan<'_>, cause: &Cause, class: &Classification, has_rival: bool) -> bool {
     let may_repeat = (plan.is_repeatable() || class.is_refusal) && !class.is_result;
     !has_rival && !may_repeat && !plan.is_retryable(cause, class.code)

@@ -1,4 +1,4 @@
-//! Errors of calls, in Rust and as Consul's peers read them.
+//! The errors of calls, and their conversion to the error texts that Consul's agents and servers expect on the wire.
 use std::{io, sync::Arc};
 
 use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
@@ -26,7 +26,7 @@ pub enum RouteError {
     },
 }
 
-/// A call that failed, with the facts about its attempts.
+/// A call that failed, with the number of its attempts and whether any of them may have run.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{}", if self.may_have_run() { "the call may have run" } else { "the call has not run" })]
 #[non_exhaustive]
@@ -40,7 +40,7 @@ pub struct SendError {
     pub attempts: u32,
     /// Number of those attempts that may have reached a handler.
     pub attempts_sent: u32,
-    /// The call's time limit has expired. If nothing was sent by then, `cause` may say why.
+    /// The call's time limit has expired. If the request was never sent, `cause` may hold the reason, such as a failed dial.
     pub is_timeout: bool,
     /// The status of the last failure.
     pub(crate) code: Code,
@@ -64,13 +64,15 @@ impl From<SendError> for RouteError {
 }
 
 impl RouteError {
-    /// Converts the error of [`Router::open`](crate::Router::open) for a [`Dialler`](crate::Dialler). `server` is what was to be reached.
+    /// Converts the error of [`Router::open`](crate::Router::open) into the error of a [`Dialler`](crate::Dialler). `server` names the
+    /// target of the dial.
     pub fn into_dial_error(self, server: String) -> DialError {
         let cause = DialCause::Io(io::Error::other(ErrorChain(&self).to_string()));
         DialError { server, step: Step::Connect, cause }
     }
 
-    /// Text for a peer that passed its call on to this node. Consul's peers decide by its parts whether they call again.
+    /// Returns the error text to send to a peer whose call this node has failed to forward. Consul's agents and servers match substrings of
+    /// this text to decide whether they retry.
     ///
     /// Source: Consul 1.21.4, `agent/pool`, and the errors of Go's `net` and of yamux.
     pub fn wire_text(&self) -> WireText {
@@ -90,7 +92,7 @@ fn text_of(server: &Peer, cause: &Cause) -> WireText {
             WireText::error_getting_client(&format!("failed to get conn: {}", dial_text(server, error)))
         }
         Cause::Open(error) => WireText::error_getting_client(&format!("failed to start stream: {}", open_text(error))),
-        // Peers repeat a read after this text.
+        // Consul's agents and servers take `EOF` for a lost connection, and retry a read after it.
         Cause::Lost(_)
         | Cause::Stream(_)
         | Cause::Connection(_)

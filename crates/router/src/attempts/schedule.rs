@@ -7,14 +7,15 @@ use crate::{
     policy::{CallPlan, Classification},
 };
 
-/// Backoff between the hedged requests of a call that have failed beside a suspected attempt.
+/// Backoff before the next hedged request, after a hedged request has failed while an earlier attempt is still stuck.
 const HEDGING_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), most: Duration::from_secs(8) };
-/// Steps of that backoff for an error or a refusal, which is more likely to recur than a lost connection.
+/// Number of steps by which an error response or a rejection advances the hedging backoff. A lost connection advances it by one step,
+/// because it is less likely to recur.
 const STEPS_OF_RESPONSE: u32 = 4;
-/// Hold times that a blocking query must have waited at a server for that server to count as working.
+/// A server counts as having worked if a blocking query has waited there for this multiple of the call's retry period (its hold time).
 const HOLDS_OF_WORKING_SERVER: u32 = 2;
 
-/// The time for which a failing call is retried.
+/// The clock of a call's hold time, which is the period for which a failing call is retried. The first failure starts the clock.
 #[derive(Clone, Copy, Debug)]
 enum Hold {
     NotBegun,
@@ -27,12 +28,12 @@ pub(crate) struct Schedule {
     began: Instant,
     /// Start of the call, or end of its latest pause.
     pub(crate) round_began: Instant,
-    /// Beginning of the latest attempt, as far as the failures show it.
+    /// Estimated start of the latest attempt: the time of the previous failure, or the end of the backoff after it.
     attempted_at: Instant,
     hold: Hold,
     /// Pauses between rounds so far.
     pauses: u32,
-    /// Backoffs of the user's retry policy or of a watch, since the call's beginning, or since a server's pushback.
+    /// Number of backoffs so far under the user's retry policy, or of a failing watch. A server's pushback resets the count.
     backoffs: u32,
     /// Steps of [`HEDGING_BACKOFF`] so far.
     hedge_steps: u32,
@@ -46,8 +47,10 @@ impl Schedule {
         Self { began, round_began, attempted_at, hold, pauses: 0, backoffs: 0, hedge_steps: 0, hedge_backoff: None }
     }
 
-    /// Starts afresh, like the next query of a watch, if a blocking query has waited at a working server since its last failure.
-    /// Returns true if so.
+    /// Resets the backoff and the retry period if a blocking query had been waiting for a long time before it failed, and returns true if
+    /// so.
+    ///
+    /// Its server was working during that wait, so the failure is treated like the first failure of a new query.
     pub(super) fn restart_after_wait(&mut self, plan: &CallPlan<'_>, now: Instant) -> bool {
         let has_waited =
             now.saturating_duration_since(self.attempted_at) > plan.hold.saturating_mul(HOLDS_OF_WORKING_SERVER);
@@ -57,7 +60,7 @@ impl Schedule {
         has_waited
     }
 
-    /// Notes a failure that is to be retried. The first one begins the hold time.
+    /// Records a failure that will be retried. The first such failure starts the period for which the call is retried (its hold time).
     pub(super) fn failed(&mut self, class: &Classification, now: Instant) {
         if let Hold::NotBegun = self.hold {
             self.hold = Hold::Running { since: if class.counts_first_attempt { self.attempted_at } else { now } };
@@ -65,7 +68,7 @@ impl Schedule {
         self.attempted_at = now;
     }
 
-    /// Returns the time for which a call with this failure is still retried.
+    /// Returns how much longer a call with this failure is retried.
     pub(super) fn hold_left(&self, plan: &CallPlan<'_>, class: &Classification, now: Instant) -> Duration {
         let since = if let Hold::Running { since } = self.hold { since } else { now };
         let query_time = plan.timeout.filter(|_| class.holds_query).unwrap_or_default();
@@ -73,7 +76,7 @@ impl Schedule {
         class.hold.max(query_time_left).saturating_sub(now.saturating_duration_since(since))
     }
 
-    /// Ends a round of attempts, and returns the pause before the next round. `None`: the hold time is over.
+    /// Ends a round of attempts, and returns the backoff before the next round. Returns `None` if the time for retries is over.
     pub(super) fn pause(
         &mut self,
         plan: &CallPlan<'_>,
@@ -90,7 +93,8 @@ impl Schedule {
         Some(pause)
     }
 
-    /// Returns the pause of a watch that has failed more often than another call could.
+    /// Returns the next backoff of a watch. A watch has no limit of attempts, and backs off once it has failed as often as an ordinary call
+    /// may.
     pub(super) fn watch_backoff(&mut self, plan: &CallPlan<'_>, random: u64) -> Duration {
         self.backoffs = self.backoffs.saturating_add(1);
         plan.backoff.pause(self.backoffs, random)
@@ -106,17 +110,18 @@ impl Schedule {
         retry.backoff_after(self.backoffs - 1, random)
     }
 
-    /// Begins the retry after that pause. If it finds no server, it has the whole hold time.
+    /// Starts the retry that follows a retry policy's backoff. The retry period is reset, so that this attempt can wait for a server for as
+    /// long as a new call could.
     pub(super) fn retry_by_policy(&mut self, now: Instant) {
         (self.round_began, self.attempted_at, self.hold, self.pauses) = (now, now, Hold::NotBegun, 0);
     }
 
-    /// Notes that a hedged request has failed. `is_response`: it has got an error or a refusal.
+    /// Lengthens the hedging backoff after a hedged request has failed. `is_response` says that it got an error response or a rejection.
     pub(super) fn hedge_failed(&mut self, is_response: bool) {
         self.hedge_steps += if is_response { STEPS_OF_RESPONSE } else { 1 };
     }
 
-    /// Returns the pause after which a hedged request may start beside suspected attempts.
+    /// Returns the delay before the next hedged request: the retry policy's backoff if one is pending, and otherwise the hedging backoff.
     pub(super) fn hedge_pause(&mut self, random: impl FnOnce() -> u64) -> Duration {
         match (self.hedge_backoff.take(), self.hedge_steps) {
             (Some(backoff), _) => backoff,

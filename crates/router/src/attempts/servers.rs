@@ -6,19 +6,23 @@ use crate::ServerId;
 /// What the picker has to know about a call's earlier attempts.
 #[derive(Debug, Default)]
 pub(crate) struct UsedServers {
-    /// Servers that have failed the call in this round. They are asked last.
+    /// Servers at which the call has failed since its last backoff. Any other server is preferred to them.
     pub(crate) tried: Vec<ServerId>,
-    /// Servers whose answers the user's policy has retried. They are asked last within their priority.
+    /// Servers that have responded with a status that the user's retry policy retries. Other servers of the same failover priority are
+    /// preferred to them.
     pub(crate) answered: Vec<ServerId>,
-    /// Servers that have refused the call. That counts against them if another server accepts it.
+    /// Servers that have rejected the call. If another server then accepts the call, the rejection counts against these servers.
     pub(crate) refusing: Vec<ServerId>,
-    /// Servers that get no attempt until the call's only attempt in flight fails: they lag, or have failed a hedged request.
+    /// Servers that have returned an outdated reply, or have failed while another attempt was in flight.
+    ///
+    /// They get no further attempt until the list is cleared, which happens at the latest when the call's only attempt in flight fails.
     pub(super) excluded: Vec<ServerId>,
-    /// Suspected servers at which an attempt is in flight, unless only its connection is lost.
+    /// Servers that seem unresponsive and already have an attempt of this call in flight, so that hedged requests must go elsewhere. A
+    /// server is not listed if only that attempt's connection is dead.
     busy: Vec<ServerId>,
-    /// The time at which the call has begun to wait for a ready server, if it has had to since its latest failure.
+    /// When the call began to wait for a connected server. `None` if it has not had to wait since its latest failure.
     pub(crate) waits_since: Option<Instant>,
-    /// A blocking query has spent its wait at a server that lags.
+    /// The call is a blocking query that has already blocked at one server, and then got an outdated reply. Its retry must not block again.
     pub(crate) has_waited: bool,
 }
 
@@ -28,18 +32,20 @@ impl UsedServers {
         [&self.excluded, &self.busy, others].concat()
     }
 
-    /// Notes whether an attempt in flight keeps hedged requests away from its server.
+    /// Sets whether hedged requests must avoid this server, because an attempt of the call is stuck there.
     pub(crate) fn set_busy(&mut self, server: ServerId, is_busy: bool) {
         self.busy.retain(|busy| *busy != server);
         self.busy.extend(is_busy.then_some(server));
     }
 
-    /// Notes a failed attempt, which may have found no server. `has_rival`: another attempt is still in flight.
+    /// Records a failed attempt. `server` is `None` if the attempt found no server. `has_rival` says that another attempt is still in
+    /// flight.
     pub(super) fn failed(&mut self, server: Option<ServerId>, has_refused: bool, has_rival: bool) {
         self.waits_since = None;
         self.refusing.extend(server.filter(|id| has_refused && !self.refusing.contains(id)));
         if has_rival {
-            // The server stays untried, so that it is asked at once if the other attempts fail.
+            // Exclude the server from hedging, but do not mark it as tried. If the other attempts fail too, the call can then be retried
+            // there without a backoff.
             self.excluded.extend(server);
         } else {
             self.tried.extend(server.filter(|id| !self.tried.contains(id)));
@@ -47,7 +53,9 @@ impl UsedServers {
         }
     }
 
-    /// Takes back a server's failure, because the user's policy retries it there, or at least within its priority.
+    /// Removes a server from the tried servers, because the user's retry policy retries its status.
+    ///
+    /// With `keeps_server`, the retry goes to the same server. Otherwise it prefers another server of the same failover priority.
     pub(super) fn forgive(&mut self, server: ServerId, keeps_server: bool) {
         self.tried.retain(|tried| *tried != server);
         self.answered.extend((!keeps_server).then_some(server));

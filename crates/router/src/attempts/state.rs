@@ -1,9 +1,10 @@
-//! When a call is sent again. This is pure: the driver reports events, with the time and with random numbers, and carries out what is
-//! decided here. [`End`] lists the reasons why a call is not.
+//! Decides whether and when a call is retried. [`End`] lists the reasons why a call is not retried.
 //!
-//! **A write is sent again** only in one of these cases. A write is a call that is not declared as repeatable.
+//! This module does no I/O. The driver reports events, passes in the time and random numbers, and carries out the decisions.
 //!
-//! - It was not sent, its connection has not read it, or a server has refused it before any handler ([`is_safe_to_repeat`]).
+//! A write is a call that is not declared as repeatable (idempotent). **A write is retried** only in these cases:
+//!
+//! - It was not sent, the server has provably not read it, or the server has rejected it before any handler ran ([`is_safe_to_repeat`]).
 //! - The user's retry policy lists its status ([`Attempts::failed`]).
 //! - It has `Persistence::HoldAndResend`, like the few writes that Consul's agent resends, and its connection has closed.
 use std::time::{Duration, Instant};
@@ -27,9 +28,10 @@ pub(crate) struct Attempts {
     pub(crate) servers: UsedServers,
     pub(crate) count: AttemptCount,
     pub(crate) schedule: Schedule,
-    /// The latest failure, which explains a call that then times out before it is sent.
+    /// The cause of the latest failure. If the call times out without ever having been sent, this is reported in place of the bare timeout.
     pub(super) last_cause: Option<Cause>,
-    /// A handler's error that has not ended the call, because other attempts were in flight.
+    /// A handler's error that did not end the call, because other attempts were in flight. It is reported if the last attempt then loses
+    /// its connection.
     handlers_error: Option<FailedAttempt>,
 }
 
@@ -39,22 +41,23 @@ pub(super) enum Decision {
     Fail(SendError),
     /// The call waits for its other attempts.
     AwaitOthers,
-    /// The next attempt starts at once, because this one was steered away or was not read.
+    /// The next attempt starts at once, because the failed attempt was redirected to a better server or gets a transparent retry.
     Resend,
     /// The user's retry policy lists the status, and the next attempt starts after this backoff.
     RetryByPolicy(FailedAttempt, Duration),
-    /// [`Attempts::next`] decides, once it is known which servers remain.
+    /// The call may be retried. The driver finds out which servers remain, and then lets [`Attempts::next`] decide.
     Retry(FailedAttempt),
 }
 
-/// Returns true if another attempt cannot make the call run more often than it may.
+/// Returns true if a retry is safe: no handler has run, the call is idempotent, or its caller has opted in to a resend after a closed
+/// connection.
 fn is_safe_to_repeat(plan: &CallPlan<'_>, class: &Classification) -> bool {
     !class.fact.may_have_run() || plan.is_repeatable() || plan.resends_after_close() && class.has_closed
 }
 
 /// Returns true if the retry after this failure adds to the servers' load, and so has to be paid from the retry budget.
 pub(super) fn costs_budget(plan: &CallPlan<'_>, cause: &Cause) -> bool {
-    // A blocking query that the engine itself moves has not failed.
+    // A blocking query that the router itself has moved to another server has not failed, so its retry is free.
     let is_moved = plan.waits && matches!(cause, Cause::CutOff | Cause::Unlisted);
     !cause.is_unsent() && !is_moved
 }
@@ -67,7 +70,8 @@ impl Attempts {
         Self { servers, count, schedule, last_cause: None, handlers_error: None }
     }
 
-    /// Notes that this server's reply is older than what the caller has seen. `has_waited`: a blocking query has spent its wait there.
+    /// Records that this server's reply is older than a reply that the caller has already seen. `has_waited` says that the call is a
+    /// blocking query and has already blocked at that server.
     pub(super) fn lags(&mut self, server: ServerId, has_waited: bool) {
         self.servers.excluded.push(server);
         self.servers.has_waited |= has_waited;
@@ -76,7 +80,7 @@ impl Attempts {
         }
     }
 
-    /// Decides what follows a failed attempt. `is_oldest`: no earlier attempt is in flight.
+    /// Decides what follows a failed attempt. `is_oldest` says that no attempt which began earlier is still in flight.
     pub(super) fn failed(
         &mut self,
         plan: &CallPlan<'_>,
@@ -97,7 +101,8 @@ impl Attempts {
             false => (!has_rival && !can_retry).then_some(End::LastAttempt),
         };
         if let Some(end) = end {
-            // No attempt is left to fetch a hedged request's status again, and it says more than a lost connection.
+            // If the last attempt has merely lost its connection, report the handler's error that an earlier attempt got. That error is
+            // more informative, and no attempt is left to fetch it again.
             let is_lost = class.fact == Fact::Lost && class.code == Code::Unavailable;
             let reported = self.handlers_error.take_if(|_| is_lost).unwrap_or(failure);
             return Decision::Fail(self.error(plan, reported, end));
@@ -119,7 +124,8 @@ impl Attempts {
     }
 
     fn note_failure(&mut self, failure: &FailedAttempt, class: &Classification, has_rival: bool) {
-        // An unknown method counts against that method alone, and a layer's answer against no server.
+        // Some rejections must not count against the whole server. An unknown method counts only against that method, and a middleware's
+        // rejection of the caller or of the request counts against no server.
         let is_about_call = class.code == Code::Unimplemented || failure.is_answer && class.is_layers_answer;
         let is_unread = failure.was_sent && class.fact == Fact::Unsent;
         self.servers.failed(failure.server_id(), is_unread || class.is_refusal && !is_about_call, has_rival);
@@ -128,18 +134,18 @@ impl Attempts {
         }
     }
 
-    /// Returns the pause after which a hedged request may start beside suspected attempts. `None`: there is none.
+    /// Returns the delay before a hedged request may start, should all attempts in flight be suspected. `None` if the call may not hedge.
     pub(super) fn hedge_pause(&mut self, plan: &CallPlan<'_>, random: impl FnOnce() -> u64) -> Option<Duration> {
         let mut pause = self.schedule.hedge_pause(random);
-        // Servers that fall silent together are suspected one after the other. Without a pause, a call could run ahead of those
-        // suspicions, and spend its last attempt on a server whose ping is just about to be overdue.
+        // Delay the last attempt that the call's limit allows. When several servers stop responding at the same time, they become suspected
+        // one after the other. Without the delay, the call could spend its last attempt on a server whose ping is just about to be overdue.
         if plan.commit == Commit::FirstFatalStatus && self.count.is_hedging() && self.count.left(plan) == 1 {
             pause = pause.max(SILENCE);
         }
         (plan.is_repeatable() && plan.failover == Failover::Hedging && self.count.allows_another(plan)).then_some(pause)
     }
 
-    /// Returns the time for which a call still waits for a ready server, now that the dials of all its servers have failed.
+    /// Returns how much longer the call waits for a connected server (wait-for-ready), given that the dials of all its servers have failed.
     pub(super) fn hold_left(&mut self, plan: &CallPlan<'_>, class: &Classification, now: Instant) -> Duration {
         if plan.retries != Retries::WithBackoff || class.remedy == Remedy::Report {
             return Duration::ZERO;
@@ -148,8 +154,8 @@ impl Attempts {
         self.schedule.hold_left(plan, class, now)
     }
 
-    /// Decides what follows the failure of the only attempt in flight. Returns the pause before the next attempt, which is zero if another
-    /// server is asked at once.
+    /// Decides whether to retry after the only attempt in flight has failed. Returns the backoff before the retry, which is zero if another
+    /// server is tried at once, or the reason why there is no retry.
     pub(super) fn next(
         &mut self,
         plan: &CallPlan<'_>,
@@ -159,7 +165,7 @@ impl Attempts {
         random: u64,
     ) -> Result<Duration, End> {
         let class = failure.class(plan);
-        // Safety comes before any remedy.
+        // Check this first, so that no remedy below can make a write run twice.
         if !is_safe_to_repeat(plan, class) {
             return Err(End::NotRepeatable);
         }
@@ -171,6 +177,7 @@ impl Attempts {
             _ if left == Remaining::Nothing => return Err(End::Down),
             _ => {}
         }
+        // A blocking query that had been waiting at a working server for a long time starts its backoff and its limits afresh.
         if plan.waits && class.fact != Fact::Unsent && self.schedule.restart_after_wait(plan, now) {
             self.count.refused = 0;
         }
@@ -186,7 +193,8 @@ impl Attempts {
             _ => self.has_other_server(plan, class, left, now).then_some(before_other),
         };
         match class.pushback {
-            // A proxy, or another library's server, has said when it wants the call again.
+            // The status may come from a proxy or from another gRPC library's server, which has asked for this delay before the retry. Obey
+            // it, unless the call's time for retries would be over by then.
             Some(Pushback::RetryAfter(pause)) if class.may_be_lost => {
                 (pause <= self.schedule.hold_left(plan, class, now)).then_some(pause).ok_or(End::HoldOver)
             }
@@ -194,8 +202,10 @@ impl Attempts {
         }
     }
 
-    /// Returns true if the call asks another server without a pause. The list of tried servers limits such attempts, so a healthy server
-    /// gets its turn even after the hold time.
+    /// Returns true if the call is retried at another server without a backoff.
+    ///
+    /// Each server is tried only once in this way, which bounds these retries. So an untried healthy server can get the call even after the
+    /// time for retries (the hold time) is over.
     fn has_other_server(&self, plan: &CallPlan<'_>, class: &Classification, left: Remaining, now: Instant) -> bool {
         match class.remedy {
             Remedy::Pause | Remedy::AwaitLeader => false,
@@ -206,7 +216,7 @@ impl Attempts {
         }
     }
 
-    /// Ends a round of attempts, and returns the pause before the next round.
+    /// Ends a round of attempts, and returns the backoff before the next round. Within a round, servers are tried without a delay.
     pub(super) fn pause(
         &mut self,
         plan: &CallPlan<'_>,
@@ -221,14 +231,16 @@ impl Attempts {
             return Err(End::NoServerLeft);
         }
         let pause = self.schedule.pause(plan, class, now, random).ok_or(End::HoldOver)?;
-        // A refused call asks one server after each pause, and the servers in turn.
+        // Normally the next round may try every server again. A rejected call remembers its tried servers while a healthy untried server is
+        // left, so that it rotates through the servers, one after each backoff.
         if !class.is_paced || left > Remaining::Healthy {
             self.servers.tried.clear();
         }
         Ok(pause)
     }
 
-    /// Prepares the retry of a status that the user's policy lists. `has_fixed_server`: the call has a key, or its servers an order.
+    /// Prepares a retry after a status that the user's retry policy lists. `has_fixed_server` says that the call is pinned to one server,
+    /// by a hash key or by a fixed order of the servers.
     pub(super) fn retry_by_policy(
         &mut self,
         plan: &CallPlan<'_>,

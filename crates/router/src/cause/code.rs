@@ -1,25 +1,26 @@
 //! The status code of a failed attempt.
 //!
-//! A response of net/rpc has no field for a status, because Go's has none. So the texts of the RPC system's own errors are protocol, and this
-//! file alone turns them into gRPC's codes.
+//! A response of Go's net/rpc has no field for a status code, only an error text. The texts of the RPC system's own errors are therefore
+//! part of the protocol, and only this file maps them to gRPC's codes.
 use proconsul_netrpc::internal::REFUSED_PREFIX;
 
 use super::{Cause, Fact};
 use crate::status::{Code, FinalStatus, is_server_fault};
 
-/// Beginning of every error of the RPC system itself, in Go's net/rpc too. `proconsul-rpc` lets no handler's error begin so.
+/// Prefix of every error that comes from the RPC system itself, as in Go's net/rpc. `proconsul-rpc` ensures that a handler's error never
+/// starts with it.
 const SYSTEM_PREFIX: &str = "rpc: ";
 
 /// Error with which a service's `Status.Ping` reports that its server wants no calls.
 const NOT_SERVING: &str = "rpc: not serving";
 
-/// Beginning of the refusal of a built net/rpc server at which too many calls wait.
+/// Prefix of the error with which a net/rpc server of `proconsul-rpc` rejects a call because too many calls are waiting.
 const OVERLOADED: &str = "rpc: server is overloaded";
 
-/// Beginning of a layer's `Status`, as tonic prints it.
+/// Prefix of a tonic `Status` in its printed form. A middleware's rejection with a `Status` arrives in this form.
 const STATUS_PREFIX: &str = "code: '";
 
-/// Beginnings of the reasons for a refusal that are not overload, with their codes.
+/// Maps the start of the reason for a rejection to its status code. A reason that is not listed here counts as overload.
 const REFUSALS: [(&str, Code); 10] = [
     ("permission denied", Code::PermissionDenied),
     ("the argument of ", Code::InvalidArgument),
@@ -37,7 +38,8 @@ const REFUSALS: [(&str, Code); 10] = [
 #[cfg(feature = "grpc")]
 const TONIC_TIMEOUT: &str = "Timeout expired";
 
-/// Returns the code that a client makes of a net/rpc server's error, so that the server's metrics can have the same one.
+/// Returns the status code that a client derives from a net/rpc server's error. Servers use this so that their metrics report the same
+/// code.
 pub fn code_of_error(text: &str, is_refusal: bool, is_declared: bool) -> Code {
     if is_refusal { Cause::code_of_refusal(text) } else { Cause::code_of_text(text, is_declared) }
 }
@@ -63,15 +65,15 @@ impl Cause {
         matches!(self, Self::Answered(text) if text.as_str().starts_with(SYSTEM_PREFIX))
     }
 
-    /// Returns true if a ping's server wants no calls.
+    /// Returns true if this is the error with which a server answers a ping while it is not serving.
     pub(crate) fn is_not_serving(&self) -> bool {
         matches!(self, Self::Answered(text) if text.as_str() == NOT_SERVING)
     }
 
-    /// Returns true if a layer has rejected the caller or the request itself, as every server would.
+    /// Returns true if a middleware layer has rejected the caller or the request itself, so that every other server would reject it too.
     pub(crate) fn is_layers_answer(&self) -> bool {
         let status = FinalStatus { is_refusal: true, ..FinalStatus::new("", self.code()) };
-        // During a rolling upgrade, a newer server may decode an argument that this one cannot.
+        // An undecodable argument is an exception: during a rolling upgrade, a newer server may be able to decode it.
         let is_undecodable = status.code == Code::InvalidArgument
             && matches!(self, Self::Refused(_))
             && !self.message().trim_start_matches(REFUSED_PREFIX).starts_with(STATUS_PREFIX);
@@ -85,7 +87,8 @@ impl Cause {
                 known.map_or(Code::ResourceExhausted, |(_, code)| *code)
             }
             None if text.starts_with(OVERLOADED) => Code::ResourceExhausted,
-            // Without either prefix, it is the client that cannot send this argument to a server without the compact form.
+            // A text without the RPC system's prefix comes from this client: the server does not support the compact encoding, and the
+            // argument cannot be sent without it.
             None if !text.starts_with(SYSTEM_PREFIX) => Code::InvalidArgument,
             None => Self::code_of_text(text, false),
         }
@@ -110,7 +113,7 @@ impl Cause {
         if is_timeout { Code::DeadlineExceeded } else { status.code().into() }
     }
 
-    /// Returns the text of the server's error, or nothing.
+    /// Returns the text of the server's error, or an empty string if the failure has no such text.
     pub(crate) fn message(&self) -> &str {
         match self {
             Self::Answered(error) => error.as_str(),

@@ -1,4 +1,5 @@
-//! Where a gRPC status comes from, if it is not a handler's. tonic's `Status` has no field for that, so it is the status's typed source.
+//! Marks a gRPC status that does not come from a handler. tonic's `Status` has no field for its origin, so the mark is stored as the
+//! status's error source.
 use std::{error::Error, sync::Arc};
 
 use tonic::Status;
@@ -6,7 +7,8 @@ use tonic::Status;
 use super::{Cause, Fact};
 use crate::ErrorChain;
 
-/// Source of a status that is not a handler's. A source never crosses the wire, so no server and no handler can forge it.
+/// The error source that marks a status as not coming from a handler. An error source is never transmitted, so a server cannot forge the
+/// mark.
 #[derive(Debug, thiserror::Error)]
 #[error("{kind}")]
 struct NoAnswer {
@@ -34,7 +36,7 @@ fn kind_of(status: &Status) -> Option<NoAnswerKind> {
     facts(status).map(|facts| facts.kind)
 }
 
-/// Returns whether a server answered with this status; else a channel of this crate made it, since no answer came.
+/// Returns true if this status came from a server, and false if a channel of this crate created it because no response arrived.
 pub fn is_answer(status: &Status) -> bool {
     kind_of(status) != Some(NoAnswerKind::Nothing)
 }
@@ -44,7 +46,7 @@ pub fn is_unsent(status: &Status) -> bool {
     facts(status).is_some_and(|facts| facts.kind == NoAnswerKind::Nothing && !facts.may_have_run)
 }
 
-/// Marks `UNAVAILABLE` before any message, from a peer that may be a proxy.
+/// Marks a status as possibly coming from a proxy, and not from a handler. This is for `UNAVAILABLE` before any response message.
 pub(crate) fn of_possible_proxy(status: Status) -> Status {
     marked(status, NoAnswerKind::PossibleProxy, true)
 }
@@ -54,7 +56,8 @@ pub(crate) fn is_of_possible_proxy(status: &Status) -> bool {
     kind_of(status) == Some(NoAnswerKind::PossibleProxy)
 }
 
-/// Returns whether a handler may have run, if the status is not the response of a handler.
+/// Returns whether a handler may have run for the call that failed with this status. Returns `None` for an unmarked status, such as a
+/// handler's error.
 pub fn may_have_run(status: &Status) -> Option<bool> {
     facts(status).map(|facts| facts.may_have_run)
 }

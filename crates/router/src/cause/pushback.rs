@@ -1,4 +1,4 @@
-//! A server's word on the next attempt of a gRPC call.
+//! Server pushback: a gRPC server's instruction on whether and when to retry a call.
 //!
 //! Source: gRFC A6.
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::Cause;
 #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "net/rpc has no pushback"))]
 pub(crate) enum Pushback {
     RetryAfter(Duration),
-    /// The value is negative, or is no number.
+    /// The server forbids a retry: the header's value is negative, or is not a number.
     DoNotRetry,
 }
 
@@ -19,7 +19,7 @@ impl Pushback {
         match cause {
             #[cfg(feature = "grpc")]
             Cause::Grpc(_, status) => status.metadata().get("grpc-retry-pushback-ms").map(|value| {
-                // gRPC's libraries read 32 bits, which also keeps the pause from overflowing the clock.
+                // Parse only 32 bits, as gRPC's libraries do. That also keeps the delay from overflowing an `Instant`.
                 let millis = value.to_str().ok().and_then(|text| text.parse::<u32>().ok());
                 millis.map_or(Self::DoNotRetry, |it| Self::RetryAfter(Duration::from_millis(it.into())))
             }),

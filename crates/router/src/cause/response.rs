@@ -11,12 +11,13 @@ use super::Cause;
 #[derive(Clone)]
 pub struct ErrorResponse {
     text: WireText,
-    /// The response as it has arrived. Its text need not be UTF-8, and its body may be a value of the method's error type.
+    /// The original response. Unlike `text`, its error text need not be UTF-8, and its body may hold a value of the method's error type.
     pub(crate) received: Option<Arc<Responded>>,
 }
 
 impl ErrorResponse {
-    /// Returns true if the response has a value of the method's error type. The body of any other error is an empty map, in one byte.
+    /// Returns true if the response's body holds a value of the method's declared error type. The body of any other error is an empty
+    /// msgpack map, which is one byte long.
     pub(super) fn is_declared(&self) -> bool {
         self.received.as_ref().is_some_and(|response| response.body.len() > 1)
     }
@@ -66,7 +67,7 @@ impl fmt::Display for ErrorResponse {
     }
 }
 
-/// Leaves out the body, which may hold a user's data.
+/// Omits the response's body, which may hold a user's data.
 impl fmt::Debug for ErrorResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.text.fmt(f)

@@ -1,4 +1,5 @@
-//! What the errors of Consul's and Nomad's servers mean. Go's net/rpc gives an error only a text, and this file alone reads those texts.
+//! Interprets the errors of Consul's and Nomad's servers. In Go's net/rpc an error is only a string, and only this file matches those
+//! strings.
 use std::iter;
 
 use proconsul_types::{Advice, WireText, internal::token_limit};
@@ -6,24 +7,30 @@ use proconsul_types::{Advice, WireText, internal::token_limit};
 use super::Cause;
 use crate::status::Code;
 
-/// Endings of an error text which say that another server's connection closed. Go's pool takes the same ones for a lost connection.
+/// Suffixes of an error text which show that a forwarding server has lost its connection to the next server. Consul's connection pool
+/// recognises a lost connection by the same texts.
 const LOST_ELSEWHERE: &[&str] = &[": EOF", "stream closed", "session shutdown"];
 
-/// What a server of Consul, and one of Nomad, puts before the error of a call that it has forwarded.
+/// The prefixes that a Consul server and a Nomad server, respectively, add to the error of a call that they have forwarded.
 const FORWARDED: [&str; 2] = ["rpc error making call: ", "rpc error: "];
 
-/// Beginnings of the error of a server that got no stream to the server to which it had to forward a call. Consul has a prefix of its
-/// own for that. Nomad uses its prefix of forwarded errors, so the cause has to tell them apart.
+/// Prefixes of the error of a server that could not connect to the server to which it had to forward a call.
+///
+/// Consul has a dedicated prefix for this case. Nomad uses the same prefix as for any forwarded error, so its entries include the text that
+/// follows that prefix.
 const NOT_CONNECTED: [&str; 3] =
     ["rpc error getting client: ", "rpc error: failed to get conn: ", "rpc error: failed to start stream: "];
 
-/// Suffixes of the errors by which a Consul server says that it has appended nothing, because it no longer leads.
+/// Suffixes of the errors with which a Consul server says that it has appended nothing to the Raft log, because it has stopped being the
+/// leader.
 const NOT_LEADING: [&str; 2] = ["node is not the leader", TRANSFERRING];
 
-/// The error of hashicorp/raft for a write that arrives during a planned change of leader. It comes only before the write is appended.
+/// The error of hashicorp/raft for a write that arrives during a leadership transfer. It is returned only before the write is appended to
+/// the log.
 const TRANSFERRING: &str = "leadership transfer in progress";
 
-/// What the methods of keys, transactions, queries and sessions, which append one entry each, put before an error of Raft.
+/// The prefixes that Consul's methods for keys, transactions, prepared queries and sessions add to a Raft error. Each of these methods
+/// appends only one log entry.
 const APPLY_FAILED: [&str; 2] = ["raft apply failed: ", "apply failed: "];
 
 static DENIALS: [WireText; 2] = [WireText::PERMISSION_DENIED, WireText::ACL_NOT_FOUND];
@@ -55,7 +62,7 @@ impl Cause {
         self.has_text(&WireText::DATACENTER_NOT_AVAILABLE)
     }
 
-    /// Returns true if the server has forwarded the call, and has lost that connection.
+    /// Returns true if the called server forwarded the call, and then lost its connection to the next server.
     pub(crate) fn is_lost_elsewhere(&self) -> bool {
         matches!(self, Self::Answered(text) if LOST_ELSEWHERE.iter().any(|end| text.as_str().ends_with(end)))
     }
@@ -78,35 +85,41 @@ impl Cause {
         NOT_CONNECTED.iter().any(|start| text.as_str().starts_with(start))
     }
 
-    /// Returns true if a server does not know the token, or denies it the call. As in Consul, a part of the text decides.
+    /// Returns true if the server does not know the ACL token, or the token lacks a permission. As in Consul, a substring of the error is
+    /// enough.
     pub(crate) fn is_acl_denial(&self) -> bool {
         matches!(self.code(), Code::PermissionDenied | Code::Unauthenticated)
             || DENIALS.iter().any(|denial| self.message().contains(denial.as_str()))
     }
 
-    /// Returns true if this is the whole error of the server, or of a server to which it forwarded the call.
+    /// Returns true if the server's error equals `text`, ignoring the prefixes that forwarding servers have added.
     pub(crate) fn has_text(&self, text: &WireText) -> bool {
         original_text(self) == Some(text.as_str())
     }
 
-    /// Returns true if the server's gossip has lost its leader. Consul's agent never retries this error.
+    /// Returns true if the called server knows its Raft leader, but gossip does not list that leader. Consul's agent never retries this
+    /// error.
     pub(crate) fn has_lost_leader(&self) -> bool {
         matches!(self, Self::Answered(text) if **text == WireText::LEADER_NOT_TRACKED)
     }
 
-    /// Returns true if a server has rejected the call without applying it. The text of a token's own limit equals none of these texts
-    /// and has no advice, so that call is neither held nor repeated.
+    /// Returns true if a server has rejected the call without applying it.
+    ///
+    /// The error of a per-token rate limit is not among these texts and has no retry advice, so a call that exceeds that limit is not
+    /// retried.
     pub(crate) fn is_rejection(&self) -> bool {
         NOT_APPLIED.iter().any(|known| self.has_text(known))
     }
 
-    /// Returns true if a follower's leader says that it has appended nothing, because it no longer leads.
+    /// Returns true if the server that was taken for the leader says that it is not the leader any more, and has not appended the write.
     pub(crate) fn is_of_former_leader(&self) -> bool {
         original_text(self).is_some_and(|text| NOT_LEADING.iter().any(|end| text.ends_with(end)))
     }
 
-    /// Returns true if a planned change of leader has rejected the write. A program is told that its write has not run, so the whole
-    /// text must match: other errors end with names that a user chose.
+    /// Returns true if the write was rejected because of a leadership transfer.
+    ///
+    /// The caller is then told that its write has not run, so the whole text must match: other errors can end with a name that a user
+    /// chose.
     pub(crate) fn is_of_leadership_transfer(&self) -> bool {
         let Some(text) = original_text(self) else { return false };
         APPLY_FAILED.iter().any(|start| text.strip_prefix(start) == Some(TRANSFERRING))
@@ -118,30 +131,30 @@ impl Cause {
         limits.iter().any(|limit| self.has_text(limit))
     }
 
-    /// Returns true if the server that was called says that it cannot serve calls now, for another reason than a limit.
+    /// Returns true if the called server says that it cannot serve calls at present, for a reason other than a rate limit.
     pub(crate) fn is_unable_to_serve(&self) -> bool {
         let asks_for_another = matches!(self, Self::Answered(text) if text.advice() == Advice::AskAnother);
         self.is_not_forwarded() || asks_for_another && !self.is_rejection()
     }
 
-    /// Returns true if a token has exceeded its own rate limit, which follows that token to every server.
+    /// Returns true if the ACL token has exceeded its per-token rate limit. Switching servers does not help against that limit.
     pub(crate) fn is_token_limit(&self) -> bool {
         token_limit::is_error(self.message().as_bytes())
     }
 
-    /// Returns true if the error of a server's failed dial names this address. Go writes `dial tcp LOCAL->REMOTE: …`.
+    /// Returns true if the server's error reports a failed dial to this address. Go formats such an error as `dial tcp LOCAL->REMOTE: …`.
     pub(crate) fn names_dialled(&self, address: &str) -> bool {
         self.message().split([' ', '>']).any(|word| word.strip_suffix(':') == Some(address))
     }
 }
 
-/// Returns a server's error without the words of the servers that forwarded the call.
+/// Returns the text of a server's error without the prefixes that forwarding servers have added.
 fn original_text(cause: &Cause) -> Option<&str> {
     let Cause::Answered(text) = cause else { return None };
     iter::successors(Some(text.as_str()), |text| FORWARDED.iter().find_map(|prefix| text.strip_prefix(prefix))).last()
 }
 
-/// Returns true if the error begins with a denial of the call's token. The call has then not run, and a retry is of no use.
+/// Returns true if the error starts with `Permission denied` or `ACL not found`. The call has then not run, and a retry is useless.
 pub fn is_denial(cause: &Cause) -> bool {
     original_text(cause).is_some_and(|text| DENIALS.iter().any(|denial| text.starts_with(denial.as_str())))
 }
@@ -154,16 +167,17 @@ pub fn is_final_rejection(cause: &Cause) -> bool {
         || original_text(cause).is_some_and(|text| token_limit::is_error(text.as_bytes()))
 }
 
-/// Returns false for the errors that each attempt would get again, such as `ACL not found`.
+/// Returns true if a retry may succeed, and false for an error that every attempt would get again, such as `ACL not found`.
 #[cfg(feature = "grpc")]
 pub(crate) fn is_transient(status: &tonic::Status) -> bool {
     use tonic::Code;
     let text = WireText::other(status.message().to_owned());
     match status.code() {
         _ if text == WireText::NO_SERVERS || token_limit::is_error(text.as_str().as_bytes()) => false,
-        // Only this text proves that no handler has run, so that a write may be made again too.
+        // Retry only the server's rate limit. Only its text proves that no handler has run, which matters because this code is retried for
+        // writes too.
         Code::ResourceExhausted => text == WireText::RATE_LIMITED,
-        // The first two are the codes of a stream that was reset.
+        // `CANCELLED` and `INTERNAL` are the codes that a reset HTTP/2 stream produces.
         Code::Cancelled | Code::Internal | Code::DeadlineExceeded | Code::Unavailable => true,
         _ if text == WireText::NO_PATH_TO_DATACENTER => true,
         _ => {

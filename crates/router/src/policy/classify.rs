@@ -10,22 +10,25 @@ use crate::{
     cause::{Cause, Fact, Pushback, texts::is_denial},
 };
 
-/// Shortest time limit whose expiry says something about the server and not about the caller.
+/// A timeout counts against the server only if the call's time limit was at least this long. A shorter limit may simply have been too
+/// tight.
 const TELLING_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time for which an agent holds an unsent write while all servers close its connections. Consul's agent fails such a write at once, so
-/// that the holder of a lock learns of the outage early. This time lets the write outlast one pause between dials.
+/// Time for which an agent retries an unsent write while every server closes the agent's connections.
+///
+/// Consul's agent fails such a write at once, so that the holder of a lock learns of the outage early. This time is kept short for the same
+/// reason, but lets the write outlast one reconnect backoff.
 const CLOSED_WRITE_HOLD: Duration = Duration::from_secs(1);
 
-/// Fraction of the hold time at which Consul begins the pauses of a call that servers refuse.
+/// Consul's first backoff after a rejected call is the hold time (`rpc_hold_timeout`) divided by this number.
 const FIRST_PAUSE_DIVISOR: u32 = 16;
 
-/// A failure as its caller reads it. It is made once, where its attempt ends.
+/// What a failed attempt means under the caller's policy. It is computed once, when the attempt ends.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Classification {
-    /// Whether the call may have run. A caller that knows its servers' errors may know more than the transport does.
+    /// Whether the call may have run. A policy that knows Consul's error texts can sometimes rule that out where the transport cannot.
     pub(crate) fact: Fact,
-    /// What may help next. No remedy can make a write run twice: the attempts check `fact` before they take it.
+    /// The next step that may help. A remedy never makes a write run twice, because the retry logic checks `fact` first.
     pub(crate) remedy: Remedy,
     /// What the failure says about the server.
     pub(crate) server: ServerEffect,
@@ -33,48 +36,51 @@ pub(crate) struct Classification {
     pub(crate) code: Code,
     /// The server has rejected the call without trying it.
     pub(crate) is_refusal: bool,
-    /// It is a handler's error, and so a result like a reply.
+    /// The failure is a handler's error that no retry would change. It is the call's result, just as a reply would be.
     pub(crate) is_result: bool,
-    /// A layer has rejected the caller or the request itself, as every server would.
+    /// A middleware layer has rejected the caller or the request itself, so every other server would reject it too.
     pub(crate) is_layers_answer: bool,
-    /// The connection has closed, here or beyond the server that has forwarded the call.
+    /// A connection has closed: either this client's connection, or the connection on which the server had forwarded the call.
     pub(crate) has_closed: bool,
-    /// The connection was lost, or a proxy may have lost its server.
+    /// The connection was lost, or the status may come from a proxy that has lost its connection to the backend.
     pub(crate) may_be_lost: bool,
-    /// The other servers are likely to fail the call too, so it asks only a few of them between two pauses.
+    /// The other servers are likely to fail the call too. So the call tries only a few servers at once, and then backs off before each
+    /// retry.
     pub(crate) is_paced: bool,
     pub(crate) pushback: Option<Pushback>,
 
     /// Time for which the call is retried.
     pub(crate) hold: Duration,
-    /// A blocking query is retried for the rest of its own time, if that is longer.
+    /// The call is a blocking query that is retried until its own timeout, if that is later than the end of `hold`.
     pub(crate) holds_query: bool,
-    /// That time counts from the beginning of the failed attempt, and not from its end.
+    /// `hold` is measured from the start of the failed attempt, and not from its end.
     pub(crate) counts_first_attempt: bool,
     /// Pauses between rounds of attempts.
     pub(crate) backoff: Backoff,
-    /// The last pause is cut short, so that a server which returns late in the hold time still gets the call. Otherwise it is left out.
+    /// If the last backoff would end after `hold`, it is shortened, so that a server which recovers late still gets the call. If this is
+    /// false, the call fails without that last backoff.
     pub(crate) shortens_last_pause: bool,
 }
 
 /// What may help after a failed attempt, if the call may be made again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Remedy {
-    /// Nothing: the caller gets the error.
+    /// Do not retry. The caller gets the error.
     Report,
-    /// Ask an untried server at once, or else pause.
+    /// Retry at once at an untried server. If there is none, back off.
     OtherServer,
-    /// The same, and the next server is dialled even for a call that has no retries.
+    /// Like `OtherServer`, but an untried server is dialled even if retries are turned off for the call.
     DialOtherServer,
-    /// Ask an untried server at once, or else report the error.
+    /// Retry at once at an untried server. If there is none, return the error.
     OtherServerOrReport,
-    /// The same, but only a healthy server is asked, so that the call waits for nothing.
+    /// Like `OtherServerOrReport`, but the untried server must be healthy, so that the retry does not have to wait.
     HealthyServerOrReport,
     /// Pause, because no other server would do better now.
     Pause,
     /// Pause until there is a new leader.
     AwaitLeader,
-    /// Pause as gRPC's service config does, in place of the backoff and the hold time: for this time, or else for a random one.
+    /// Retry by the rules of the gRPC service config, which replace the usual backoff and hold time. The value is a fixed delay, such as a
+    /// server's pushback. `None` means a random backoff.
     #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only a gRPC channel has it"))]
     ServiceConfig(Option<Duration>),
 }
@@ -89,33 +95,35 @@ impl From<Advice> for Remedy {
     }
 }
 
-/// What a failure says about its server. Outlier detection also counts its status.
+/// What a failure says about the health of its server. Independently of this, outlier detection counts the failure's status code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ServerEffect {
-    /// The failure has a reason of this side, or of one stream.
+    /// The failure says nothing about the server: its reason lies in this client, or concerns only one stream.
     None,
-    /// It has responded, and keeps its place in the list.
+    /// The server has responded, and keeps its position in the list of servers.
     Responded,
-    /// It has responded, and the next calls begin at another server.
+    /// The server has responded with an error, and the next calls try another server first.
     LosesPlace,
-    /// The same, because it says that it cannot serve calls now.
+    /// Like `LosesPlace`, and the server has said that it cannot serve calls at present.
     CannotServe,
-    /// The same, because it has no leader.
+    /// Like `LosesPlace`, and the server has said that it has no Raft leader.
     LacksLeader,
-    /// Its connection takes no more streams.
+    /// The connection to the server cannot take any more streams.
     Full,
-    /// The call has timed out. The liveness of the connection shows whether the server is dead.
+    /// The call has timed out. That alone does not count against the server: pings on the connection show whether the server is dead.
     Late,
-    /// The same, and the server loses its place unless its connection is silent. Suspicion deals with that, and moves no caller for good.
+    /// The call has timed out, and the next calls try another server first, unless the connection has stopped answering pings.
+    ///
+    /// A silent server is instead avoided only while it is silent, so that callers return to it afterwards.
     LateAndLosesPlace,
-    /// It counts towards the circuit breaker.
+    /// The server has not responded, which counts towards opening its circuit breaker.
     NoResponse,
-    /// It has been silent for so long that its circuit breaker opens at once.
+    /// The server has been silent for so long that its circuit breaker opens at once.
     Frozen,
 }
 
 impl ServerEffect {
-    /// Returns what the transport alone shows.
+    /// Returns the effect that follows from the kind of failure alone, without interpreting any error text.
     pub(crate) fn of(cause: &Cause) -> Self {
         match cause {
             _ if cause.fact().is_response() => Self::Responded,
@@ -131,7 +139,7 @@ impl ServerEffect {
         }
     }
 
-    /// Returns true if the server's own error sends the caller's next calls elsewhere.
+    /// Returns true if the server has responded with an error that makes the next calls try another server first.
     pub(crate) fn is_servers_error(self) -> bool {
         matches!(self, Self::LosesPlace | Self::CannotServe | Self::LacksLeader)
     }
@@ -173,51 +181,57 @@ impl CallPlan<'_> {
         }
     }
 
-    /// Returns true if the user's retry policy lists this failure. The wait for a server has its own time, and no policy.
+    /// Returns true if the user's retry policy retries this failure. The policy never applies to a timeout, or to an unsent request, whose
+    /// wait for a server has a separate time limit.
     pub(crate) fn is_retryable(&self, cause: &Cause, code: Code) -> bool {
         self.retry.is_some_and(|retry| retry.covers(code)) && !cause.is_unsent() && !matches!(cause, Cause::TimedOut(_))
     }
 
-    /// Returns true if an empty list holds the call like an outage. Otherwise it is an error that the caller's peers expect at once.
+    /// Returns true if the call waits and retries while the list of servers is empty, as it does in an outage. Otherwise it fails at once,
+    /// as Consul's peers expect.
     pub(crate) fn holds_empty_list(&self) -> bool {
         self.policy.caller.remedy(&Cause::NoRoute(NoRoute::NoServer)) != Remedy::Report
     }
 
     fn hold_after(&self, cause: &Cause) -> Duration {
         let is_query = self.waits && self.timeout.is_some();
-        // Consul retries these calls after a closed connection.
+        // Consul retries reads and a few particular writes after a closed connection, so these calls keep the full time for retries.
         let counts_as_read = self.is_repeatable() || self.persistence != Persistence::Hold;
         match self.policy.caller {
             Caller::Agent if !is_query && cause.has_lost_leader() => Duration::ZERO,
             Caller::Agent if !is_query && cause.is_closed() && !counts_as_read => self.hold.min(CLOSED_WRITE_HOLD),
-            // Consul checks the hold time before each pause, so its last attempt comes a part of a pause later. Half a hold time
-            // more outlasts two in three of its calls.
+            // Consul checks the hold time before each backoff and not after it, so its last attempt comes somewhat after the hold time.
+            // Retrying for 1.5 times the hold time lasts longer than two out of three such calls in Consul.
             Caller::Agent | Caller::Follower => self.hold.saturating_add(self.hold / 2),
             _ => self.hold,
         }
     }
 
     fn holds_query_after(&self, cause: &Cause) -> bool {
-        // Consul does not hold a blocking query after a dial that was refused or has timed out.
+        // Consul does not keep retrying a blocking query after a dial that was refused or has timed out.
         let is_unreachable = matches!(cause, Cause::Dial(_)) && !cause.is_closed();
         self.waits && matches!(self.policy.caller, Caller::Agent | Caller::Follower) && !is_unreachable
     }
 }
 
-/// The three columns of `failures.md`.
+/// These methods compute the last three columns of the table in `failures.md`.
 impl Caller {
-    /// A text proves that a call was not applied only as a whole, because other errors quote names that a user chose.
+    /// Returns whether the call may have run, taking Consul's error texts into account.
+    ///
+    /// Where a text is to prove that the call was not applied, a mere substring is not enough, because other errors quote names that a user
+    /// chose.
     fn fact(self, cause: &Cause) -> Fact {
         let is_proven_unapplied = match self {
             Self::Service => false,
-            // A server that forwards to another datacenter leaves any other rejected write to its own caller.
+            // A server that forwards to another datacenter retries a write only after `No cluster leader`. After any other rejection, it
+            // leaves the retry to the original caller.
             Self::Server => cause.is_no_leader(),
             Self::Agent => cause.is_rejection(),
             Self::Follower => cause.is_rejection() || cause.is_of_former_leader(),
             Self::Program | Self::NamedProgram => {
                 cause.is_rejection() || cause.is_of_leadership_transfer() || cause.is_not_connected()
             }
-            // A Consul server sends this code before it does anything.
+            // A Consul server returns `RESOURCE_EXHAUSTED` only before it has run the call.
             #[cfg(feature = "grpc")]
             Self::Channel(_) => {
                 matches!(cause, Cause::Grpc(Fact::Answered, it) if it.code() == tonic::Code::ResourceExhausted)
@@ -227,10 +241,10 @@ impl Caller {
     }
 
     fn remedy(self, cause: &Cause) -> Remedy {
-        // Whether the call may run twice is decided by its fact, so this is the advice on a read.
+        // Ask for the advice for a read even if the call is a write. Whether a retry is safe is checked separately, by `fact`.
         let advice = || Remedy::from(cause.advice(Operation::Read));
         let by_transport = || match cause.fact() {
-            // A server that refuses a call is up, so there is no outage to wait out.
+            // A server that rejects a call is running, so there is no outage that a backoff could wait out.
             Fact::Refused => Remedy::OtherServerOrReport,
             Fact::Answered if cause.is_of_possible_proxy() => Remedy::HealthyServerOrReport,
             Fact::Answered => Remedy::Report,
@@ -241,11 +255,13 @@ impl Caller {
             #[cfg(feature = "grpc")]
             (Self::Channel(config), _) => config.remedy(cause),
             (Self::Follower, Cause::NoRoute(_)) => Remedy::AwaitLeader,
-            // The peers of the other callers expect this error at once.
+            // For Consul's other callers, having no server is an error that their peers expect at once.
             (_, Cause::NoRoute(_)) => Remedy::Report,
-            // Every server would forward the call to the same leader, and a follower has already held it.
+            // A retry is useless: every server would forward the call to the same rate-limited leader, and a follower has already retried
+            // it.
             (Self::Agent, _) if cause.has_text(&WireText::RATE_LIMITED_AT_LEADER) => Remedy::Report,
-            // This limit asks for another server. A follower has no other leader, and its caller repeats the call.
+            // This error tells the client to try another server. A follower can forward only to its one leader, so it returns the error and
+            // lets the original caller retry.
             (Self::Follower, _) if cause.has_text(&WireText::RATE_LIMITED) => Remedy::Report,
             (Self::Agent, _) if cause.has_lost_leader() => Remedy::OtherServer,
             _ if self.is_program() && (cause.is_not_connected() || cause.is_of_leadership_transfer()) => Remedy::Pause,
@@ -256,14 +272,17 @@ impl Caller {
             (Self::Agent, _) if cause.fact() == Fact::Answered && advice() == Remedy::OtherServer => {
                 Remedy::OtherServerOrReport
             }
-            // Consul's agent does not hold a call that every server has refused to connect.
+            // Consul's agent fails a call without a backoff once every server has refused the connection.
             (Self::Agent, _) if cause.is_refused() && !cause.is_closed() => Remedy::OtherServerOrReport,
             (Self::NamedProgram, Cause::Dial(_)) => Remedy::DialOtherServer,
             _ => by_transport(),
         }
     }
 
-    /// Consul's agents and servers take the next server after every error. Even `ACL not found` can come from a server that lags.
+    /// Returns what the failure says about the server.
+    ///
+    /// Consul's agents and servers switch to the next server after nearly every error, because even `ACL not found` can come from a server
+    /// whose state is outdated.
     fn effect_on_server(self, cause: &Cause) -> ServerEffect {
         match ServerEffect::of(cause) {
             effect if !self.is_consuls() => effect,
@@ -279,15 +298,16 @@ impl Caller {
 
     fn counts_first_attempt(self, cause: &Cause) -> bool {
         match (self, cause) {
-            // The election begins only when the leader is lost, however long the call has waited there.
+            // A follower retries in order to outlast an election. The election begins only when the leader is lost, so the time that the
+            // call had already spent at that leader does not count.
             (Self::Follower, _) => false,
-            // A dial has its own time limit, which may be longer than the hold time. Consul's callers wait on their old connection
-            // for as long as two dials to a paused server take.
+            // The time of a dial that hangs does not count, because a dial's own timeout may be longer than the hold time. This also
+            // matches Consul, whose callers wait on their old connection to a paused server for as long as two such dials take.
             (_, Cause::Dial(_)) => self.is_consuls() && cause.is_refused() && !cause.is_closed(),
-            // Consul's agent does not add the time that a call has waited on a stalled connection.
+            // In Consul's agent, the time that a call has spent on a stalled connection counts towards its hold time.
             (Self::Agent, _) if cause.is_closed() => true,
             (_, Cause::Frozen(_)) => true,
-            // An attempt that was not lost has itself been a wait for a server or a leader.
+            // Unless the connection was lost, the failed attempt was itself spent waiting for a server or a leader, so its time counts.
             _ => cause.fact() != Fact::Lost,
         }
     }

@@ -1,4 +1,5 @@
-//! The rules of one call. They are decided here, once, and the engine reads nothing else about the caller.
+//! The rules of one call. They are derived here, once for each call, from the policy and the request. The retry and routing code reads only
+//! these rules, and never the kind of caller.
 use std::time::Duration;
 
 use super::{
@@ -11,40 +12,42 @@ use crate::{
     routes::RequestHead,
 };
 
-/// Number of servers that a call of Consul's, or a watch, asks after a refusal before it pauses or fails.
+/// Number of servers that may reject a call to Consul before the call backs off or fails. The next constant is the same limit for a watch.
 const CONSUL_REFUSALS_MAX: u32 = 2;
 const WATCH_REFUSALS_MAX: u32 = 3;
 
 const NO_PAUSE: Backoff = Backoff { first: Duration::ZERO, most: Duration::ZERO };
 
-/// The kind of a call, its limits, and what it may do. Its driver owns it, and only ever lends it for reading.
+/// The kind of a call, its limits, and its rules for retries and hedging. The call's driver owns the plan, which never changes.
 #[derive(Debug)]
 pub(crate) struct CallPlan<'p> {
     pub(super) policy: &'p Policy,
     pub(super) persistence: Persistence,
     pub(crate) kind: CallKind,
-    /// The call may wait at its server, so its time says nothing about that server, and each attempt has the whole timeout.
+    /// The call may block at its server, as a blocking query does. Its duration is then no measure of the server's latency, and each
+    /// attempt gets the full timeout.
     pub(crate) waits: bool,
-    /// What a read of Consul's asks for, so that its replies can be compared.
+    /// For a read from Consul, the identity of the query. It is used to compare the reply's index with earlier replies to the same query.
     pub(crate) query: Option<Query>,
 
     /// Time limit of all attempts together.
     pub(crate) timeout: Option<Duration>,
     /// Time limit until the request is sent.
     pub(crate) send_within: Option<Duration>,
-    /// Time for which a failing call is held.
+    /// The hold time: for how long a failing call is retried.
     pub(crate) hold: Duration,
     /// Pauses between rounds of attempts.
     pub(crate) backoff: Backoff,
-    /// The statuses after which the user wants another attempt.
+    /// The user's retry policy, which lists the retryable statuses.
     pub(crate) retry: Option<&'p RetryPolicy>,
-    /// Most attempts that a server has received.
+    /// Maximum number of attempts that servers receive, including attempts that they reject.
     pub(crate) attempts_max: u32,
-    /// Most attempts that may have reached a handler. Refusals do not count here.
+    /// Maximum number of attempts that may reach a handler. Rejected attempts do not count.
     pub(crate) runs_max: u32,
-    /// Most servers that refuse the call between two pauses.
+    /// Number of rejections after which the call stops trying other servers at once, and backs off before each further attempt or fails.
     pub(crate) refusals_max: u32,
-    /// Failed attempts after which a call without a limit of attempts backs off, in case its request harms the servers.
+    /// Number of failed attempts after which a call with unlimited attempts backs off before each retry, in case its request is what makes
+    /// the servers fail.
     pub(crate) backs_off_after: u32,
 
     pub(crate) retries: Retries,
@@ -58,7 +61,10 @@ pub(crate) struct CallPlan<'p> {
 }
 
 impl<'p> CallPlan<'p> {
-    /// Decides the rules of a call. `hold` and `backoff` are its caller's settings, and `route_timeout` is its route's.
+    /// Derives the rules of a call.
+    ///
+    /// `hold` is the time for which a failing call is retried, and `backoff` the pause between rounds of attempts. `route_timeout` is the
+    /// request timeout of the route that the call matches.
     pub(crate) fn new(
         policy: &'p Policy,
         request: &RpcRequest<'p>,
@@ -68,7 +74,7 @@ impl<'p> CallPlan<'p> {
     ) -> Self {
         let (caller, waits, retry) = (policy.caller, request.waits, request.options.retry);
         let is_service = caller == Caller::Service;
-        // A watch of a user's service lives on through any number of failures, so gRFC A6 is not for it.
+        // A watch on a user's service must survive any number of failures, so the limits of gRFC A6 do not apply to it.
         let follows_a6 = is_service && !waits;
         let persistence = if request.to.is_choice() { request.options.persistence } else { Persistence::Once };
         let (kind, query) = (caller.kind_of(request), caller.query_of(request));
@@ -88,7 +94,7 @@ impl<'p> CallPlan<'p> {
             attempts_max: retry.map_or(if follows_a6 { DEFAULT_ATTEMPTS } else { u32::MAX }, |it| it.max_attempts),
             runs_max: request.runs_max,
             refusals_max: match caller {
-                // The limit of attempts ends such a call.
+                // Such a call needs no limit on rejections, because `attempts_max` counts them.
                 _ if follows_a6 => u32::MAX,
                 _ if caller.is_consuls() => CONSUL_REFUSALS_MAX,
                 _ => WATCH_REFUSALS_MAX,
@@ -103,14 +109,16 @@ impl<'p> CallPlan<'p> {
             failover: match persistence {
                 Persistence::Once => Failover::Off,
                 _ if !hold.is_zero() => Failover::Hedging,
-                // Such a call would otherwise fail at one server beside a healthy one.
+                // This call neither waits nor retries. Unless its unsent attempt may move, it would fail at an unreachable server although
+                // a healthy server is available.
                 _ if wait_for_ready == WaitForReady::Off => Failover::WhileUnsent,
                 _ => Failover::Off,
             },
             commit: if follows_a6 { Commit::FirstFatalStatus } else { Commit::OldestAttempt },
             throttling: match caller {
                 _ if follows_a6 => Throttling::FailedRetries,
-                // Consul's agent has no budget. With one, calls would fail while a limited server has room again.
+                // Consul's agent has no retry budget. If rejected calls needed tokens, they could fail although a rate-limited server has
+                // capacity again.
                 Caller::Agent => Throttling::ExceptRefusals,
                 _ => Throttling::AllRetries,
             },
@@ -129,7 +137,8 @@ impl<'p> CallPlan<'p> {
             },
             evidence: match kind {
                 _ if !is_service => Evidence::ResponseHead,
-                // The router's own probes and a user's watches are given up for reasons that say nothing about their server.
+                // Probes and watches are cancelled for reasons unrelated to their server, so dropping one must not count against that
+                // server.
                 CallKind::Probe => Evidence::FinalStatus,
                 _ if waits => Evidence::FinalStatus,
                 _ => Evidence::FinalStatusOrDrop,
@@ -152,17 +161,17 @@ impl<'p> CallPlan<'p> {
         self.persistence == Persistence::HoldAsRead && !self.is_repeatable()
     }
 
-    /// Returns true if an unsent attempt may go to a healthy server.
+    /// Returns true if an attempt that has not sent its request yet may move from a failing server to a healthy server.
     pub(crate) fn leaves_while_unsent(&self) -> bool {
         self.failover != Failover::Off && self.kind != CallKind::OrderedWrite
     }
 
-    /// Returns true if an overdue dial goes on beside a hedged request.
+    /// Returns true if an attempt keeps waiting for a slow dial while a hedged request tries another server, rather than abandon the dial.
     pub(crate) fn keeps_dial(&self) -> bool {
         matches!(self.affinity, Affinity::StickyWatch | Affinity::KeepsDial)
     }
 
-    /// Returns true if the call has no other server than its present one.
+    /// Returns true if the call has exactly one possible server, so that the router has no choice to make.
     pub(crate) fn is_direct(&self) -> bool {
         matches!(self.dialling, Dialling::OneServer | Dialling::GivenPeer)
     }
@@ -172,18 +181,21 @@ impl<'p> CallPlan<'p> {
         if self.dialling == Dialling::GivenPeer { NO_PAUSE } else { self.policy.redial }
     }
 
-    /// Returns true if the call's failure can change the server of its caller's ordered writes, even if it is a read.
+    /// Returns true if the caller keeps its writes in order by sending them all to one server. Any failed call of such a caller, even a
+    /// read, can change which server that is.
     pub(crate) fn keeps_write_order(&self) -> bool {
         self.policy.caller.keeps_write_order()
     }
 
-    /// Returns true if the caller wants the last error rather than a timeout. Its own caller may still wait, and decides by that error.
+    /// Returns true if a call that runs out of time should fail with its last error, and not with a timeout.
+    ///
+    /// The call may have been forwarded for a peer that is still waiting, and that peer decides by the error whether to retry.
     pub(crate) fn reports_last_error(&self) -> bool {
         self.policy.caller.is_consuls()
     }
 }
 
-/// Returns the time limit of all attempts, and the limit until the request is sent.
+/// Returns the timeout of the whole call and the time limit for sending its request, after applying the timeout of the call's route.
 fn time_limits(request: &RpcRequest<'_>, route_timeout: Option<Duration>) -> (Option<Duration>, Option<Duration>) {
     let RpcRequest { timeout, send_within, .. } = *request;
     let Some(of_route) = route_timeout else { return (timeout, send_within) };
@@ -208,7 +220,8 @@ impl Caller {
         }
     }
 
-    /// Only a read that may go to several of Consul's servers can see their state go back.
+    /// Returns the query's identity if its replies must be checked for an index that goes backwards. That can happen only to a read for
+    /// which the router chooses among Consul's servers.
     fn query_of(self, request: &RpcRequest<'_>) -> Option<Query> {
         let body = request.content.encoded();
         let is_compared = self != Self::Service && request.is_repeatable && request.to.is_choice() && !body.is_empty();

@@ -3,7 +3,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use proconsul_msgpack::{Decoder, GoStr, from_slice};
 
-/// Fields that say how a query waits and is cached, and not what it reads.
+/// The request fields that control blocking, consistency and caching. They do not affect which data a query reads.
 const WISHES: [&str; 10] = [
     "MinQueryIndex",
     "MaxQueryTime",
@@ -17,10 +17,10 @@ const WISHES: [&str; 10] = [
     "AllowNotModifiedResponse",
 ];
 
-/// What a read asks for.
+/// Identifies a read request, so that the replies to repeated reads of the same data can be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Query {
-    /// It is the same in each consistency mode, and for any order of the request's fields.
+    /// Hash of the method and of the fields that select the data. It does not depend on the consistency mode or on the order of the fields.
     pub(crate) hash: u64,
     pub(crate) is_stale: bool,
 }
@@ -30,8 +30,10 @@ impl Query {
         let hasher = BuildHasherDefault::<DefaultHasher>::default();
         let (mut hash, mut is_stale) = (hasher.hash_one(method), false);
         for (name, value) in fields(body) {
+            // 0xc3 is msgpack's `true`.
             is_stale |= name == b"AllowStale" && value == [0xc3];
             if !WISHES.iter().any(|wish| wish.as_bytes() == name) {
+                // Addition is commutative, so the order of the fields does not matter.
                 hash = hash.wrapping_add(hasher.hash_one((name, value)));
             }
         }
@@ -45,7 +47,10 @@ pub(crate) fn datacenter_of(request: &[u8]) -> Option<GoStr> {
     from_slice::<GoStr>(value).ok().filter(|name| !name.is_empty())
 }
 
-/// Returns the names and the encoded values of a structure's fields. The names that matter here are short, so their header is one byte.
+/// Iterates over the names and the encoded values of the fields of a msgpack map.
+///
+/// It strips one header byte from each name, which is right for names of up to 31 bytes. All the names that callers look for are that
+/// short.
 pub(crate) fn fields(structure: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     let mut rest = match structure {
         [0x80..=0x8f, rest @ ..] | [0xde, _, _, rest @ ..] => rest,

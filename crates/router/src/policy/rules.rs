@@ -1,15 +1,15 @@
-//! The choices that a [plan](super::CallPlan) has for each of its rules. The terms are those of gRFC A6 where it has one.
+//! The possible values of each rule in a call's [plan](super::CallPlan). The terms follow gRFC A6 wherever it defines one.
 
-/// What a second run of a call would do.
+/// The kind of a call, which decides whether it may be retried, hedged or moved to another server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallKind {
-    /// It may run twice.
+    /// An idempotent call, which may run more than once.
     Read,
     /// A read that is answered when its result changes: a blocking query or a subscription.
     Watch,
-    /// It runs at most once.
+    /// A call that is not idempotent, and so must run at most once.
     Write,
-    /// A write that must not overtake an earlier write, and so ignores suspicion.
+    /// A write that must not overtake an earlier write. It therefore stays with its server even while that server seems unresponsive.
     OrderedWrite,
     /// A ping or a check of one server.
     Probe,
@@ -20,69 +20,79 @@ pub(crate) enum CallKind {
 pub(crate) enum Retries {
     /// Only the transparent retries of a request that no server has read, and those of the user's retry policy.
     Transparent,
-    /// Each server is asked once, without a pause.
+    /// Each server is tried once, without a backoff.
     EachServerOnce,
-    /// Rounds of attempts follow each other with a backoff, until the hold time is over.
+    /// The servers are tried in rounds, with a backoff between the rounds, until the time for retries (the hold time) is over.
     WithBackoff,
 }
 
-/// What a call does about a server that is suspected, or is in the pause after a failed dial. Each choice includes the previous one.
+/// What a call does if its server seems unresponsive, or is in reconnect backoff. Each variant includes the behaviour of the previous
+/// variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failover {
-    /// It stays.
+    /// The call stays with that server.
     Off,
-    /// An unsent attempt goes to a healthy server, unless it is an ordered write.
+    /// An attempt that has not sent its request yet moves to a healthy server, unless it is an ordered write.
     WhileUnsent,
-    /// A repeatable call also gets a hedged request beside an attempt that was sent.
+    /// In addition, an idempotent call whose request was already sent gets a hedged request at another server.
     Hedging,
 }
 
-/// Which error of a handler ends a call that has several attempts in flight. A reply always does.
+/// Decides which handler's error ends a hedged call while other attempts are still in flight. A successful reply always ends the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Commit {
-    /// The first fatal status, whichever attempt has got it. The attempts are few, so the last one is not spent on a suspected server.
+    /// The first fatal status ends the call, whichever attempt gets it. Such a call has few attempts, so its last hedged request does not
+    /// go to a server that seems unresponsive.
     FirstFatalStatus,
-    /// Only the error of the oldest attempt, which waiting alone would have brought too. Another server of Consul or of a watch may lag,
-    /// and an error has no index that would show it.
+    /// Only an error of the oldest attempt in flight ends the call, because the caller would have got that error without hedging too.
+    ///
+    /// This is for calls to Consul and for watches. The server of a hedged request may have outdated state, and unlike a reply, an error
+    /// carries no index that would reveal this.
     OldestAttempt,
 }
 
-/// The retries that the retry budget pays for.
+/// Decides which retries are charged to the retry budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Throttling {
-    /// Those that fail: a successful retry gets its token back.
+    /// Only retries that fail. A successful retry gets its token back.
     FailedRetries,
-    /// All that add to the servers' load.
+    /// Every retry that adds to the servers' load.
     AllRetries,
-    /// All but those of a refused call after its pause, whose load the backoff already limits.
+    /// Like `AllRetries`, but the retry of a rejected call is free after a backoff, because the backoff already limits the load.
     ExceptRefusals,
 }
 
 /// What a call does while the dials of its servers fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WaitForReady {
-    /// It never waits for the pause between dials, and fails with the last dial's error.
+    /// The call does not wait for the reconnect backoff. It fails with the error of the last dial.
     Off,
-    /// It waits for its hold time.
+    /// The call waits for a connection until its time for retries (the hold time) is over.
     On,
-    /// It waits, except for the servers of a split that [keeps its share](crate::Split::keeping_share).
+    /// Like `On`, but the call fails once all dials have failed in a traffic split that [keeps its share](crate::Split::keeping_share) of
+    /// calls.
     UnlessSplitFails,
-    /// It waits, and does so at a silent server if there is one. Meanwhile it dials the servers that refuse it rarely.
+    /// Like `On`, but if some server is unresponsive rather than refusing connections, the call waits for that server. Meanwhile it redials
+    /// the servers that refuse connections only rarely.
     AtSilentServer,
 }
 
-/// Who connects to a call's server, and what the directory learns of that server.
+/// Decides who opens the connection to a call's server, and whether the directory tracks that server's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialling {
-    /// Servers are dialled beside the calls, which take only connections on which their server has responded.
+    /// Background tasks dial the servers. A call uses only a connection on which the server has already responded.
     InBackground,
     /// Each attempt dials the server that it has chosen.
     ByAttempt,
-    /// Each attempt dials the only server of its channel. No new server ends the call's pauses, and that server is neither suspected nor
-    /// in any metric.
+    /// Each attempt dials the only server of its channel.
+    ///
+    /// Adding a server to the router does not cut the call's backoff short. The call never marks its server as unresponsive, and is not
+    /// counted in the metrics by server.
     OneServer,
-    /// Each attempt dials the peer that its caller has given. That caller retries, and may know a better server by then. So there is no
-    /// pause between dials, and an attempt waits for a dial only for the pool's [patience](crate::PoolOptions::dial_patience).
+    /// Each attempt dials the peer that the caller has named.
+    ///
+    /// The caller does the retrying, and may know a better server by then. So there is no reconnect backoff, and an attempt waits for a
+    /// dial no longer than the pool's [`dial_patience`](crate::PoolOptions::dial_patience).
     GivenPeer,
 }
 
@@ -91,22 +101,24 @@ pub(crate) enum Dialling {
 pub(crate) enum Affinity {
     /// The balancer chooses for each call.
     None,
-    /// The call stays with one server under every balancing policy, unless that server is suspected.
+    /// Successive calls go to the same server under every balancing policy, unless that server seems unresponsive.
     Sticky,
-    /// A sticky call that waits. It begins even at its suspected server, because it would stay wherever it began. An overdue dial goes on
-    /// beside a hedged request.
+    /// A sticky blocking query.
+    ///
+    /// It starts at its usual server even if that server seems unresponsive, because a long wait would tie it to any other server at which
+    /// it started. If the dial is slow, the dial continues while a hedged request tries another server.
     StickyWatch,
-    /// A balanced connection, whose overdue dial goes on beside the dial of the next server.
+    /// A load-balanced connection. If its dial is slow, that dial continues while the next server is dialled.
     KeepsDial,
 }
 
 /// What outlier detection learns from a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
-    /// The head of its response, which also ends its span.
+    /// Only the head of the response counts. The call's tracing span also ends there.
     ResponseHead,
-    /// Its final status.
+    /// The call's final status counts.
     FinalStatus,
-    /// Its final status, and a caller that gives it up without a response also counts against its server.
+    /// The final status counts. If the caller drops the call before any response, that counts against the server too.
     FinalStatusOrDrop,
 }

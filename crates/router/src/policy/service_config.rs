@@ -1,5 +1,7 @@
-//! What a gRPC method is to each caller, and the service config of Consul's agents for
-//! [`GrpcOptions::retries`](crate::grpc::GrpcOptions::retries). Pure.
+//! The retry rules of each gRPC method under each policy.
+//!
+//! This includes the gRPC service config of Consul's agents, which [`GrpcOptions::retries`](crate::grpc::GrpcOptions::retries) turns on.
+//! This module does no I/O.
 use std::time::Duration;
 
 use proconsul_types::WireText;
@@ -14,7 +16,8 @@ use crate::{
 /// Number of attempts of a call, the first one included; as in Consul's agents.
 pub const ATTEMPTS_MAX: u32 = 5;
 
-/// Longest pauses between attempts: one second, then two, and so on to five; each pause is random up to that. As in Consul's agents.
+/// Upper bounds of the backoff between attempts, as in Consul's agents: 1 s, doubling up to 5 s. Each actual backoff is a random time below
+/// its bound.
 pub(crate) const ATTEMPT_PAUSES: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(5) };
 
 /// Paths of methods that may be called twice without harm. Consul's agents have the same list.
@@ -55,22 +58,22 @@ pub(crate) struct ServiceConfig {
     is_listed: bool,
     /// The caller has declared that the request may run twice.
     is_declared: bool,
-    /// Only [transient](is_transient) errors are retried.
+    /// Only [transient](is_transient) errors are retried, even if the status code of another error is retryable.
     skips_lasting_errors: bool,
 }
 
-/// What a caller makes of a gRPC call.
+/// The rules for calls of one gRPC method under one policy.
 #[derive(Clone, Copy)]
 pub(crate) struct GrpcMethod {
     pub(crate) policy: Policy,
     pub(crate) is_repeatable: bool,
-    /// The response is a stream of changes, which stays with one server.
+    /// The response is a long-lived stream of changes, so the call is sticky: it prefers the same server each time.
     pub(crate) is_subscription: bool,
-    /// Without a deadline, the call may be a blocking query, whose time says nothing about its server.
+    /// If the call has no deadline, it may be a blocking query, whose duration is no measure of the server's latency.
     pub(crate) may_block: bool,
-    /// The channel may have other servers, and so takes a user's retry policy.
+    /// The channel can choose among several servers. Only such a channel applies a user's retry policy.
     pub(crate) has_choice: bool,
-    /// The response fails once its server is cut off from its leader, and its reader starts it again on another server.
+    /// The response stream fails when its server loses contact with the Raft leader, so that the reader can restart it on another server.
     pub(crate) follows_leader: bool,
 }
 
@@ -95,17 +98,19 @@ impl Policy {
         }
     }
 
-    /// Returns true if a gRPC call may be forwarded for another caller, whose trace headers then give way to this hop's.
+    /// Returns true if this caller may forward gRPC calls for other clients. The trace headers of such a call are replaced with this hop's
+    /// headers.
     pub(crate) fn forwards_grpc_calls(self) -> bool {
         self.caller != Caller::Service
     }
 
-    /// Returns the time limit of a request that only connects. A channel's only server gets one dial, which has its own limit.
+    /// Returns the timeout of a request that only establishes a connection. A channel to a single server needs none, because it makes one
+    /// dial, and the dial has a timeout.
     pub(crate) fn connect_timeout(self, usual: Option<Duration>) -> Option<Duration> {
         usual.filter(|_| !self.caller.is_channel())
     }
 
-    /// Returns the text that the caller's own peers expect of a gRPC call that has found no server.
+    /// Returns the error text that Consul's peers expect when a gRPC call finds no server, or `None` if the caller is not one of Consul's.
     pub(crate) fn text_without_server(self, reason: NoRoute) -> Option<WireText> {
         self.caller
             .is_consuls()
@@ -143,15 +148,18 @@ impl ServiceConfig {
     }
 }
 
-/// Returns the pause of [`Remedy::ServiceConfig`] after `made` attempts: the `fixed` one, or one of the [`ATTEMPT_PAUSES`]. `None`: the
-/// call has had all its attempts. `random` is any number.
+/// Returns the delay of [`Remedy::ServiceConfig`] after `made` attempts, or `None` if the call has used all its attempts.
+///
+/// The delay is `fixed` if that is given. Otherwise `random` chooses a time below the bound from [`ATTEMPT_PAUSES`].
 pub(crate) fn pause_after_attempts(fixed: Option<Duration>, made: u32, random: u64) -> Option<Duration> {
     let nanos = u64::try_from(ATTEMPT_PAUSES.pause(made, 0).as_nanos()).unwrap_or(u64::MAX);
     (made < ATTEMPTS_MAX).then(|| fixed.unwrap_or(Duration::from_nanos(random % nanos.max(1))))
 }
 
-/// Returns whether a method that ended with `code` may be attempted again. A server sends `RESOURCE_EXHAUSTED` before it does anything,
-/// so that a retry is right for every method.
+/// Returns whether a call that ended with `code` may be retried.
+///
+/// `is_listed` says that the method is idempotent. A server returns `RESOURCE_EXHAUSTED` before it runs the call, so that code is retryable
+/// for every method.
 fn may_retry(is_listed: bool, code: Code) -> bool {
     match code {
         Code::ResourceExhausted => true,

@@ -6,17 +6,18 @@ use crate::ServerId;
 /// Number of servers that one watch remembers. A further server replaces the oldest.
 const SERVERS_MAX: usize = 256;
 
-/// The servers that have responded to a watch's queries with a fault. Its next queries prefer other servers.
+/// The servers that have answered a watch's queries with a server-side error. The watch's next queries prefer other servers.
 ///
-/// Each watch has its own record. All sticky calls of a client share one server, and a watch that fails everywhere, as with a bad
-/// argument, must not drag the others from server to server.
+/// Each watch has a separate list. All sticky calls of a client share one server, and a watch that fails on every server, for example
+/// because of a bad argument, must not drag the other sticky calls from server to server.
 #[derive(Debug, Default)]
 pub struct FaultyServers(Mutex<Vec<ServerId>>);
 
 impl FaultyServers {
     pub(crate) fn add(&self, server: ServerId) {
         let mut servers = self.0.lock();
-        // The watch has come back for want of a better server. A new round begins, because the others may have recovered.
+        // The watch has returned to a server that failed it before, so no better server was left. Start the list afresh, because the other
+        // servers may have recovered.
         if servers.contains(&server) {
             servers.clear();
         } else if servers.len() == SERVERS_MAX {

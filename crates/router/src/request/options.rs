@@ -1,4 +1,4 @@
-//! What a caller of [`Router::send`](crate::Router::send) says about its call.
+//! The types with which a caller of [`Router::send`](crate::Router::send) describes its call.
 use std::{fmt, net::SocketAddr, time::Duration};
 
 use super::RetryPolicy;
@@ -8,7 +8,7 @@ use super::RetryPolicy;
 pub enum Destination<'a> {
     /// The best server of this datacenter.
     Datacenter(&'a str),
-    /// This server, for example the leader. It is called once.
+    /// One specific server, for example the leader. The call is not retried.
     Server {
         /// Its datacenter.
         datacenter: &'a str,
@@ -24,13 +24,14 @@ pub struct Outgoing<'a> {
     pub method: &'a str,
     /// The request, one msgpack value.
     pub body: &'a [u8],
-    /// The call changes nothing: any server may answer it, and it may be made again after a failure.
+    /// The call is idempotent, like a read: any server may answer it, and it may be retried after a failure.
     pub repeatable: bool,
-    /// The call is answered when its result changes, so that its time tells nothing about the server.
+    /// The call is a blocking query: the server responds when the result changes. Its duration is therefore not counted as the server's
+    /// latency.
     pub waits: bool,
-    /// Time limit of all attempts together; a blocking query has it anew at each. `None`: no limit.
+    /// Time limit of all attempts together, or `None` for no limit. A blocking query gets the full limit again for each attempt.
     pub timeout: Option<Duration>,
-    /// Address of the program that made the call, if it is forwarded for another. Servers of this program log it.
+    /// If the call is forwarded, the address of the original client. proconsul's servers log this address.
     pub caller: Option<SocketAddr>,
 }
 
@@ -48,13 +49,14 @@ impl fmt::Debug for Outgoing<'_> {
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct SendOptions<'a> {
-    /// Attempts that the call may have.
+    /// Whether and for how long the call is retried.
     pub persistence: Persistence,
     /// A hash from [`key_of`](crate::key_of). Calls with the same key go to the same server, for as long as it is listed and healthy.
     pub key: Option<u64>,
-    /// The call stays with one server although it is repeatable, so that successive blocking queries see one server's state.
+    /// Sends the call to the same server as earlier sticky calls, and does not balance it, so that successive blocking queries see one
+    /// server's state.
     pub is_sticky: bool,
-    /// The statuses after which the call is made again, even if it is not repeatable.
+    /// A retry policy. The call is retried after the statuses that the policy lists, even if the call is not repeatable.
     pub retry: Option<&'a RetryPolicy>,
 }
 
@@ -64,22 +66,24 @@ impl From<Persistence> for SendOptions<'_> {
     }
 }
 
-/// Attempts that a call may have. In every case, a call that is not repeatable is made again only if no server can have applied it.
+/// Whether and for how long a call is retried. Unless a variant says otherwise, a call that is not repeatable is retried only if no server
+/// can have applied it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Persistence {
-    /// Attempts go on, with pauses, for the [hold time](crate::RouterOptions::hold), or until the datacenter
-    /// [is down](crate::Directory::pick).
+    /// The call is retried with backoff for the [hold time](crate::RouterOptions::hold), or until the datacenter [is
+    /// down](crate::Directory::pick).
     #[default]
     Hold,
     /// Each server is tried once, without a pause.
     EachServerOnce,
     /// There is one attempt.
     Once,
-    /// No attempt follows a failure, but the call may go to another server while its server is suspected.
+    /// A failed attempt is not retried. But while its server seems unresponsive, the call may still move to another server or be hedged.
     UntilFailure,
-    /// As [`Hold`](Self::Hold), and even a call that is not repeatable is made again after its connection has closed. Such a call may
-    /// run twice, but it is never hedged. Consul's agent treats a few of its writes like this.
+    /// Like [`Hold`](Self::Hold), but even a call that is not repeatable is retried after its connection has closed.
+    ///
+    /// Such a call may run twice, but it is never hedged. Consul's agent treats a few of its writes like this.
     HoldAndResend,
     /// As [`Hold`](Self::Hold), and a call that is not repeatable waits for a server as long as a read does. It is still sent only once.
     HoldAsRead,

@@ -14,10 +14,10 @@ const JITTER: f64 = 0.2;
 /// Longest backoff. A longer time could overflow the clock.
 const BACKOFF_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// The statuses after which a call is made again, with the number of attempts and the backoff between them. This is gRPC's `retryPolicy`.
+/// The retryable statuses of a call, with the maximum number of attempts and the backoff between them. This is gRPC's `retryPolicy`.
 ///
-/// A handler has usually run when it returns a status. So list only statuses after which it may run again, even if the method is not
-/// repeatable. `UNAVAILABLE` includes a connection that was lost during the call.
+/// A handler has usually run when it returns a status, and the policy applies even to a method that is not repeatable. So list only
+/// statuses after which it is safe to run the handler again. `UNAVAILABLE` includes a connection that was lost during the call.
 ///
 /// ```
 /// use std::time::Duration;
@@ -70,7 +70,7 @@ impl RetryPolicy {
         code != Code::Ok && self.codes & 1 << code as u32 != 0
     }
 
-    /// Returns the backoff that follows so many earlier ones. `random` is any number.
+    /// Returns the next backoff, given the number of `earlier` backoffs of the call. `random` chooses the jitter.
     pub(crate) fn backoff_after(&self, earlier: u32, random: u64) -> Duration {
         let grown = self.initial_backoff.as_secs_f64() * self.multiplier.powf(earlier.into());
         let factor = 1.0 - JITTER + 2.0 * JITTER * (random as f64 / u64::MAX as f64);
