@@ -6,24 +6,25 @@ mod svg; // as SVG
 pub use mermaid::mermaid;
 pub use svg::svg;
 
-/// Returns the id of a route's row in the picture, by the route's label.
+/// Returns the SVG element id of the row that shows the route with this label.
 pub fn row_id(label: &str) -> String {
     format!("route-{label}")
 }
 
-/// Returns the id of the text on a route's arrow, by the route's label. The text is empty; the admin page writes a live count
-/// there.
+/// Returns the SVG element id of the text on the arrow of the route with this label.
+///
+/// The text element is empty. The admin page fills it with a live count of connections.
 pub fn live_id(label: &str) -> String {
     format!("live-{label}")
 }
 
-/// A way for a connection to begin, and the conditions on it.
+/// A box of the diagram that describes one of the four ways in which a connection can start.
 struct Gate {
-    /// First bytes of the connection.
+    /// What the client sends first.
     begins: &'static str,
-    /// Next step.
+    /// How the port then finds the route.
     does: &'static str,
-    /// Condition for it.
+    /// The TLS settings and certificates that this way of connecting depends on.
     condition: &'static str,
 }
 

@@ -48,35 +48,35 @@
 //! }
 //! ```
 pub(crate) mod accept; // accept loop
-pub(crate) mod admission; // the bound on all connections of an application
-mod auto_flush; // flushes a buffering stream by itself
-mod brief_yield; // a yield that a blocked worker cannot prolong
-mod client_counts; // connections of each client
+pub(crate) mod admission; // limits the total number of connections of an application's server
+mod auto_flush; // flushes a buffered stream without explicit calls of `flush`
+mod brief_yield; // yields to other tasks, and resumes even if the worker thread is blocked
+mod client_counts; // counts the connections of each client
 pub(crate) mod consul_rules; // the rules of the server port and the gRPC ports
-pub(crate) mod detect; // reads the first bytes and decides on them
+pub(crate) mod detect; // reads a connection's first bytes to find its protocol
 pub mod dial; // client side: dials a route on a server's port
 mod dispatch; // detects a connection's route and calls its handler
-pub(crate) mod entry; // facts about one live connection
+pub(crate) mod entry; // the registry's record of one open connection
 #[cfg(feature = "tls")]
 mod handshake_queue; // keeps a flood of handshakes from delaying calls
-mod history; // last closed connections of each peer, with reasons
-mod hold; // keeps a connection on a route without a handler
+mod history; // recently closed connections of each peer, with the reasons
+mod hold; // keeps a connection open although its route has no handler
 #[cfg(feature = "tls")]
-pub(crate) mod in_words; // TLS errors with cause and remedy as text
-pub(crate) mod lingering_close; // lingering close: the client can read why it is refused
+pub(crate) mod in_words; // rewrites TLS errors to state their cause and remedy
+pub(crate) mod lingering_close; // closes a rejected connection so that the client can still read the error
 pub(crate) mod log; // limits repeated log lines to one a minute
-mod own; // protocols of the embedder
-pub(crate) mod peer_alert; // a peer's TLS alert among I/O errors
+mod own; // custom protocols that an application adds to Consul's routes
+pub(crate) mod peer_alert; // recognizes an I/O error that is a TLS alert from the peer
 #[cfg(all(feature = "tls", feature = "tonic"))]
 pub(crate) mod peer_certs; // the value behind tonic's `Request::peer_certs`
 pub(crate) mod port; // a port with the user's routes
 pub(crate) mod registry; // registry of live and recently closed connections
 #[cfg(feature = "tls")]
 mod reloads; // closes the connections that reloaded TLS settings would refuse
-pub(crate) mod reserve; // Raft's share of the port
+pub(crate) mod reserve; // reserves capacity for Raft, which clients cannot exhaust
 mod rewind; // replays bytes that were read ahead
-pub(crate) mod rules; // what a listener gives to the accept loop
-mod socket; // socket whose responses carry the acknowledgements
+pub(crate) mod rules; // the trait with which each kind of listener customizes the accept loop
+mod socket; // socket that lets TCP ACKs piggyback on responses
 pub(crate) mod stream; // connection type for handlers, plain or TLS
 #[cfg(feature = "tls")]
 pub(crate) mod tls; // TLS handshakes and the reasons of failed ones
@@ -84,7 +84,7 @@ pub(crate) mod tls; // TLS handshakes and the reasons of failed ones
 pub(crate) mod tls_stream; // TLS connection that holds no buffer while idle
 pub(crate) mod transport; // a TCP socket, or any other byte stream
 #[cfg(not(feature = "tls"))]
-mod without_tls; // stand-ins for the types of TLS
+mod without_tls; // placeholders for the TLS types in a build without TLS
 
 use std::{
     fmt,
@@ -112,26 +112,29 @@ use crate::{CONNECTIONS_PER_CLIENT_MAX, Reason, Route, Row};
 /// Default of `limits.rpc_handshake_timeout`.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Default time for a handshake on a [`Port`](crate::Port) and on a server of `proconsul-rpc`. It is grpc-go's, and
-/// lets many clients reconnect at once through a narrow link.
+/// Default handshake timeout of a [`Port`](crate::Port) and of a `proconsul-rpc` server.
+///
+/// The value is grpc-go's default. It is long enough for many clients to reconnect at once over a slow link.
 pub const SERVICE_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Settings of the port.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// `limits.rpc_handshake_timeout`: time in which a client has to choose a route; 0 is no limit.
+    /// How long a client may take to select a route (`limits.rpc_handshake_timeout`). Zero disables the timeout.
     pub handshake_timeout: Duration,
-    /// `limits.rpc_max_conns_per_client`; 0 is no limit.
+    /// How many connections one IP address may have open (`limits.rpc_max_conns_per_client`). Zero disables the limit.
     pub max_conns_per_client: usize,
-    /// `rpc.http2_preface`: HTTP/2 without a type byte is served as internal gRPC.
+    /// Whether a connection that starts with the HTTP/2 preface instead of a type byte is served as internal gRPC
+    /// (`rpc.http2_preface`).
     pub http2_preface: bool,
-    /// Certificates and the policy for clients; `None`: the port speaks no TLS.
+    /// The server's certificates and its policy for client certificates. With `None`, the port does not support TLS.
     pub tls: Option<Tls>,
-    /// Row of a port with one route, one of [`PORTS`](crate::PORTS): every connection takes it. `None`: the server port.
+    /// For a port that serves a single route, its row from [`PORTS`](crate::PORTS). With `None`, this is the server port, on which each
+    /// connection selects its route.
     pub only: Option<&'static Row>,
 }
 
-/// Stands for no limit: a century, longer than any connection waits.
+/// The timeout that is used when the handshake timeout is disabled: 100 years.
 const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 impl Settings {
@@ -162,7 +165,7 @@ pub struct Accepted {
     pub io: Stream,
     /// Address of the peer.
     pub peer: SocketAddr,
-    /// Entry in the [`Registry`]. A note on it is logged with the reason when the connection ends.
+    /// The connection's entry in the [`Registry`]. A note that the handler sets on the entry is logged when the connection ends.
     pub entry: Arc<Entry>,
 }
 
@@ -171,11 +174,13 @@ pub trait Serve: Send + Sync + 'static {
     /// Returns true if the route has a handler.
     fn serves(&self, route: Route) -> bool;
 
-    /// Serves a connection until it ends, and returns the reason. Called only for routes that [`serves`](Self::serves) accepts.
-    /// The future is dropped when an operator kills the connection.
+    /// Serves a connection until it ends, and returns the reason why it ended.
+    ///
+    /// It is called only for routes for which [`serves`](Self::serves) returns true. The future is dropped if an operator kills the
+    /// connection.
     fn serve(&self, accepted: Accepted) -> impl Future<Output = Reason> + Send;
 
-    /// Returns the protocols that the handler serves beside the routes of the table.
+    /// Returns the custom protocols that the handler serves in addition to Consul's routes.
     fn own_protocols(&self) -> &[OwnProtocol] {
         &[]
     }

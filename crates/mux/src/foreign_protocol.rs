@@ -1,6 +1,6 @@
-//! Recognizes protocols meant for another port by their first bytes, for the log.
+//! Recognizes from its first bytes that a client speaks a protocol meant for another port, so that the log can name that protocol.
 
-/// Number of bytes that are examined.
+/// Maximum number of a connection's first bytes that are examined to recognize a foreign protocol.
 pub const FOREIGN_PROTOCOL_BYTES: usize = 16;
 
 /// Declares the protocols with their descriptions and advice.
@@ -52,7 +52,7 @@ strays! {
         "see which client mistakes this port for 3389: often a port scan";
 }
 
-/// First bytes of a protocol, and the positions where any byte fits.
+/// The bytes with which a protocol starts. `any` lists the offsets in `start` that are wildcards.
 struct Pattern {
     start: &'static [u8],
     any: &'static [usize],
@@ -60,7 +60,7 @@ struct Pattern {
 }
 
 impl Pattern {
-    /// Returns true if `bytes` and the pattern agree as far as both go.
+    /// Returns true if `bytes` matches the pattern up to the length of the shorter of the two.
     fn agrees(&self, bytes: &[u8]) -> bool {
         let mut pairs = self.start.iter().zip(bytes).enumerate();
         pairs.all(|(at, (expected, byte))| expected == byte || self.any.contains(&at))
@@ -71,8 +71,9 @@ const fn exact(start: &'static [u8], stray: ForeignProtocol) -> Pattern {
     Pattern { start, any: &[], stray }
 }
 
-/// First bytes of each protocol; the first match counts. A pattern that begins with one of the port's own type bytes is told
-/// apart by the bytes after it.
+/// The patterns of all known foreign protocols. The first match wins.
+///
+/// Some patterns start with one of Consul's type bytes. The bytes that follow distinguish them from a real client of that route.
 const TABLE: &[Pattern] = &[
     exact(b"PRI * HTTP/2", ForeignProtocol::Http2),
     exact(b"PROXY ", ForeignProtocol::ProxyHeader),
@@ -88,8 +89,8 @@ const TABLE: &[Pattern] = &[
     exact(b"TRACE ", ForeignProtocol::Http1),
     exact(b"SSH-", ForeignProtocol::Ssh),
     exact(b"\x16\x03", ForeignProtocol::Tls),
-    // Gossip over TCP: a type, then msgpack (a ping, the exchange of state, the same compressed); or an encrypted stream with its
-    // length and version; or a label with its length.
+    // A memberlist TCP stream starts in one of three ways: a message type followed by msgpack (a ping, a push/pull of state, or a
+    // compressed message); the header of an encrypted stream, with its length and version; or a label, with its length.
     Pattern { start: b"\x00\x82\xa4Node", any: &[1], stray: ForeignProtocol::Memberlist },
     Pattern { start: b"\x00\x82\xa5SeqNo", any: &[1], stray: ForeignProtocol::Memberlist },
     exact(b"\x06\x83\xa4Join", ForeignProtocol::Memberlist),
@@ -100,12 +101,12 @@ const TABLE: &[Pattern] = &[
     Pattern { start: b"\xf4\x01a", any: &[1, 2], stray: ForeignProtocol::Memberlist },
     Pattern { start: b"*1\r\n$", any: &[1], stray: ForeignProtocol::Redis },
     exact(b"PING\r\n", ForeignProtocol::Redis),
-    // SSLRequest, and a start-up message of version 3.0 of any length.
+    // PostgreSQL's SSLRequest, and its startup message for protocol 3.0, whose length varies.
     exact(b"\x00\x00\x00\x08\x04\xd2\x16\x2f", ForeignProtocol::Postgres),
     Pattern { start: b"\x00\x00\x00\x54\x00\x03\x00\x00", any: &[2, 3], stray: ForeignProtocol::Postgres },
     exact(b"EHLO ", ForeignProtocol::Smtp),
     exact(b"HELO ", ForeignProtocol::Smtp),
-    // TPKT, then a connection request of X.224.
+    // RDP starts with a TPKT header, followed by an X.224 connection request.
     Pattern { start: b"\x03\x00\x00\x13\x0e\xe0", any: &[3, 4], stray: ForeignProtocol::Rdp },
 ];
 
@@ -116,14 +117,15 @@ impl ForeignProtocol {
         TABLE.iter().find(fits).map(|pattern| pattern.stray)
     }
 
-    /// Returns true if more bytes could complete a known pattern. Always false once [`classify`](Self::classify) has an answer or
-    /// [`FOREIGN_PROTOCOL_BYTES`] are there.
+    /// Returns true if `first` is an incomplete prefix of a known protocol, so that reading more bytes might identify that protocol.
+    ///
+    /// It returns false once [`classify`](Self::classify) recognizes the bytes, or once there are [`FOREIGN_PROTOCOL_BYTES`] of them.
     pub fn may_become(first: &[u8]) -> bool {
         let open = |pattern: &Pattern| first.len() < pattern.start.len() && pattern.agrees(first);
         Self::classify(first).is_none() && TABLE.iter().any(open)
     }
 
-    /// Returns its name in metrics.
+    /// Returns the protocol's label in metrics.
     pub const fn label(self) -> &'static str {
         self.facts().0
     }
@@ -138,7 +140,7 @@ impl ForeignProtocol {
         self.facts().2
     }
 
-    /// Returns the answer to the client before its connection is closed, if there is one in its protocol.
+    /// Returns the error response to send to the client before its connection is closed. Only HTTP/1 clients get one.
     pub const fn answer(self) -> Option<&'static str> {
         match self {
             Self::Http1 => Some(HTTP1_ANSWER),
@@ -147,7 +149,7 @@ impl ForeignProtocol {
     }
 }
 
-/// Answer to a client that speaks HTTP/1.
+/// The response to a client that speaks HTTP/1.
 const HTTP1_ANSWER: &str = "HTTP/1.1 400 Bad Request\r\n\
     Content-Type: text/plain; charset=utf-8\r\n\
     Content-Length: 130\r\n\

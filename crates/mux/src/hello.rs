@@ -1,30 +1,32 @@
-//! Checks the first bytes of a TLS handshake as Go's TLS does. A TLS library differs on what is no TLS and on clients that are
-//! too old, and would answer them otherwise than Consul.
+//! Checks the first bytes of a TLS handshake as Go's `crypto/tls` does.
+//!
+//! rustls responds differently from Go to input that is not TLS, and to clients whose TLS version is too old. The port detects these
+//! two cases itself, so that such clients get the same response as from Consul.
 
-/// Length of a record's header.
+/// Length of a TLS record's header.
 const HEADER_BYTES: usize = 5;
-/// Length up to the end of the version in a ClientHello: two headers and the version.
+/// Offset of the end of the version field in a ClientHello, which follows the record header and the 4-byte handshake header.
 const UP_TO_VERSION_BYTES: usize = HEADER_BYTES + 4 + 2;
-/// Record types.
+/// The TLS record types for alerts and for handshake messages.
 const ALERT: u8 = 21;
 const HANDSHAKE: u8 = 22;
 /// First byte of an SSL 2 client; SSL 2 has no record types.
 const SSL2: u8 = 0x80;
 const CLIENT_HELLO: u8 = 1;
-/// First invalid major version. A record with this or a higher one is no TLS.
+/// A record whose major version is this value or higher is not treated as TLS.
 const MAJOR_VERSIONS_END: u8 = 0x10;
-/// TLS 1.2. Clients of later versions name it, too.
+/// The version number of TLS 1.2. A TLS 1.3 client also puts this value in the version field of its ClientHello.
 const TLS12: [u8; 2] = [3, 3];
 
 /// The fatal alert `protocol_version`, as a record.
 pub(crate) const PROTOCOL_VERSION_ALERT: &[u8] = &[ALERT, 3, 1, 0, 2, 2, 70];
 
-/// First bytes of a client that was expected to begin a handshake.
+/// The classification of the first bytes from a client that is expected to start a TLS handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hello {
-    /// Bytes to pass to the TLS library.
+    /// The bytes look like TLS, and are passed to rustls.
     Tls,
-    /// No TLS record. Go closes without an answer.
+    /// The bytes are not a TLS record. Go closes such a connection without a response.
     NotTls,
     /// A ClientHello of TLS 1.1 or older, or SSL. Go answers with [`PROTOCOL_VERSION_ALERT`].
     TooOld,
@@ -39,7 +41,8 @@ pub(crate) fn classify(bytes: &[u8]) -> Option<Hello> {
         _ => return Some(Hello::NotTls),
     }
     let length = usize::from(u16::from_be_bytes([header[3], header[4]]));
-    // A first record too short for the version passes to the TLS library: old clients do not split a ClientHello so.
+    // If the first record is too short to contain the version, leave the decision to rustls. Old clients do not fragment a ClientHello
+    // that early.
     let shows_version = header[0] == HANDSHAKE && HEADER_BYTES + length >= UP_TO_VERSION_BYTES;
     if !shows_version {
         return Some(Hello::Tls);

@@ -1,14 +1,14 @@
 #![cfg_attr(any(all(feature = "tls", feature = "tonic"), not(doctest)), doc = include_str!("../README.md"))]
-pub mod diagram; // the table as SVG and as a flowchart
+pub mod diagram; // draws the route table as SVG and as a flowchart
 mod foreign_protocol; // recognizes protocols meant for another port
 #[cfg(feature = "tls")]
 mod hello; // checks the first bytes of a TLS handshake
 mod preamble; // type byte that a client writes first
 mod reason; // reasons for closing a connection, with advice for operators
 mod routes; // the route table
-mod table; // the table as text
-mod unserved; // behaviour of a route without a handler
-mod verdict; // decides on a first byte or an ALPN name
+mod table; // the route table as text
+mod unserved; // how a server treats a route for which it has no handler
+mod verdict; // chooses a route from a connection's first bytes or ALPN name
 
 #[cfg(feature = "driver")]
 pub mod driver;
@@ -29,9 +29,9 @@ pub use reason::{Reason, Stage};
 pub use routes::{GRPC_PORT, GRPC_TLS_PORT, Needs, PORTS, ROUTES, Route, Row, Then, TlsPolicy, alpn_names};
 pub use table::{TableRow, table};
 pub use verdict::{Posture, Verdict, by_alpn, by_first_byte, by_first_bytes};
-// What the API names of other crates, so that a program needs none of them in its manifest.
+// These crates' types appear in this crate's API. They are re-exported so that a program need not depend on them directly.
 #[cfg(feature = "tls")]
 pub use {proconsul_tls as tls, tokio_rustls::rustls};
 
-/// Default of `limits.rpc_max_conns_per_client`.
+/// Default of the setting `limits.rpc_max_conns_per_client`: how many connections one IP address may have open.
 pub const CONNECTIONS_PER_CLIENT_MAX: usize = 100;

@@ -1,4 +1,4 @@
-//! Reasons for closing a connection: a closed set, with advice for operators.
+//! The fixed list of reasons for which a connection is closed, each with advice for operators.
 use std::fmt;
 
 use crate::ForeignProtocol;
@@ -6,16 +6,16 @@ use crate::ForeignProtocol;
 /// Stage that a connection had reached when it ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Stage {
-    /// Refused before a handler served it.
+    /// The connection was rejected before it reached a handler.
     Refused,
-    /// During the TLS handshake.
+    /// The connection ended during the TLS handshake, or while the port waited for the type byte that follows the handshake.
     Handshake,
-    /// After a handler served it.
+    /// The connection ended after it had reached a handler.
     Ended,
 }
 
 impl Stage {
-    /// Returns its name in docs.
+    /// Returns the stage's name as the documentation spells it.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Refused => "refused",
@@ -25,11 +25,10 @@ impl Stage {
     }
 }
 
-/// Declares the reasons with their facts, so that every reason has every fact.
+/// Generates `Reason` and its accessors from one table, so that no variant can lack a label, stage, log level, description or advice.
 macro_rules! reasons {
     ($($reason:ident = $label:literal, $stage:ident, $loud:literal, $what:literal, $advice:literal;)*) => {
-        /// Reason for closing a connection of the port. A closed set: each reason has a label for metrics and advice for
-        /// operators.
+        /// The reason why a connection was closed. The list is fixed, and each reason has a metric label and advice for operators.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Reason {
             /// The client speaks a protocol that this port does not serve.
@@ -40,7 +39,7 @@ macro_rules! reasons {
             )*
         }
 
-        /// All reasons but the strays, which have a table of their own.
+        /// All reasons except `Reason::Stray`, whose values are listed in `ForeignProtocol::ALL`.
         const PLAIN: &[Reason] = &[$(Reason::$reason),*];
 
         impl Reason {
@@ -54,7 +53,8 @@ macro_rules! reasons {
     };
 }
 
-// Columns: label; stage; true to log a warning, once a minute for each peer; what happened; advice.
+// The columns are: the metric label; the stage; whether the close is logged as a warning (at most once a minute for each peer); what
+// happened; and advice for the operator.
 reasons! {
     Empty = "empty", Refused, false,
         "the client closed without a byte, or after a TLS handshake without a byte inside",
@@ -199,7 +199,7 @@ impl Reason {
         PLAIN.iter().copied().chain(ForeignProtocol::ALL.iter().copied().map(Self::Stray))
     }
 
-    /// Returns its name in metrics: `[a-z_0-9]`, and stable.
+    /// Returns the reason's label in metrics. Labels are stable, and consist of the characters `[a-z_0-9]`.
     pub const fn label(self) -> &'static str {
         self.facts().0
     }
@@ -209,7 +209,7 @@ impl Reason {
         self.facts().1
     }
 
-    /// Returns true if it is logged as a warning, false if it is logged for debugging.
+    /// Returns true if a close for this reason is logged as a warning, and false if it is logged at debug level.
     pub const fn is_loud(self) -> bool {
         self.facts().2
     }

@@ -1,27 +1,27 @@
 //! The route table. Dispatch, the ALPN list, metric labels, the tests and the diagram in `docs/rpc` are derived from it.
 
-/// Route of a connection: the protocol that serves it.
+/// The protocol that a connection carries, which determines its handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Route {
-    /// net/rpc, one call after another.
+    /// Go's net/rpc, with one call at a time on the connection.
     RpcSingle,
-    /// yamux, each stream as [`Route::RpcSingle`].
+    /// A yamux session, in which each stream is served like a [`Route::RpcSingle`] connection.
     RpcMulti,
     /// Raft messages between servers.
     Raft,
-    /// A snapshot of the store, saved or restored.
+    /// Saves or restores a snapshot of the state store.
     Snapshot,
-    /// gRPC for agents and other servers: the internal surface.
+    /// The internal gRPC services, which agents and other servers call.
     InternalGrpc,
-    /// gRPC for data planes, peers and all clients with a token: the external surface, on separate ports.
+    /// The external gRPC services, which data planes, peered clusters and any client with an ACL token call. They have separate ports.
     ExternalGrpc,
-    /// gRPC writes of resources that a follower passes to the leader.
+    /// The gRPC service with which a follower forwards writes of resources to the leader.
     RaftForwarding,
     /// Gossip between datacenters, as packets.
     WanPacket,
     /// Gossip between datacenters, as a memberlist stream.
     WanStream,
-    /// net/rpc for clients without a certificate, one call after another: the few methods that issue one.
+    /// net/rpc for clients that have no certificate yet, with one call at a time. It serves only the methods that issue a certificate.
     RpcInsecure,
 }
 
@@ -43,54 +43,56 @@ impl Route {
     }
 }
 
-/// Client certificate that a TLS handshake asks for.
+/// Whether a TLS handshake asks the client for a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TlsPolicy {
-    /// As configured by `tls.internal_rpc`. All routes may follow.
+    /// The settings in `tls.internal_rpc` decide. After the handshake, the client selects a route with a second type byte.
     Verify,
-    /// None, for clients that have none yet. Only the methods that issue one follow.
+    /// No certificate is requested, because the client has none yet. The client can call only the methods that issue a certificate.
     Insecure,
 }
 
-/// Requirement of a route, besides the port's policy for all.
+/// What a route requires of a connection, in addition to the TLS policy that applies to the whole port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Needs {
-    /// Nothing.
+    /// The route has no additional requirement.
     Nothing,
-    /// TLS: the route exists only as an ALPN name.
+    /// The connection must use TLS. On the server port, such a route has an ALPN name and no type byte.
     Tls,
-    /// In TLS, the certificate of a server of this datacenter, when the configuration asks for that.
+    /// A client that uses TLS must present the certificate of a server of this datacenter, if the configuration enables that check.
     ServerCertificate,
 }
 
-/// Next step for a connection that takes a row.
+/// What the port does with a connection that matches a [`Row`] of the route table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Then {
-    /// A handler.
+    /// Pass the connection to the handler of this route.
     Serve(Route),
-    /// A TLS handshake, and then this table again.
+    /// Perform a TLS handshake. With [`TlsPolicy::Verify`], the first byte inside TLS is then looked up in the route table.
     StartTls(TlsPolicy),
-    /// A refusal: older versions or other editions of Consul speak this.
+    /// Reject the connection. Only older versions or other editions of Consul use this protocol.
     Retired,
 }
 
-/// A row of the route table: one way into the port.
+/// A row of the route table: a type byte or an ALPN name, and what the port does with a connection that presents it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Row {
-    /// The first byte of a connection that takes this route.
+    /// The first byte that selects this row, if there is one.
     pub byte: Option<u8>,
-    /// The protocol name in TLS.
+    /// The ALPN name that selects this row, if there is one.
     pub alpn: Option<&'static str>,
-    /// Name in metrics, logs and pictures.
+    /// The row's name in metrics, logs and diagrams.
     pub label: &'static str,
-    /// Requirement for the connection.
+    /// What the connection must satisfy to use this row.
     pub needs: Needs,
-    /// Next step.
+    /// What the port does with the connection.
     pub then: Then,
 }
 
-/// All routes of the server port, by byte, then those that have only a name. Source: Consul 1.21, `agent/pool`; goldens
-/// `routing*`.
+/// The route table of the server port, which maps Consul's type bytes and ALPN names to routes.
+///
+/// The rows follow the package `agent/pool` of Consul 1.21, and the golden files `routing*` record Consul's behaviour. The rows with a
+/// type byte come first, in the order of their bytes.
 pub const ROUTES: &[Row] = &[
     row(Some(0), Some("consul/rpc-single"), "rpc", Needs::Nothing, Then::Serve(Route::RpcSingle)),
     row(Some(1), Some("consul/raft"), "raft", Needs::ServerCertificate, Then::Serve(Route::Raft)),
@@ -110,17 +112,19 @@ pub const ROUTES: &[Row] = &[
     ),
     row(None, Some("consul/wan-gossip/packet"), "wan_packet", Needs::Tls, Then::Serve(Route::WanPacket)),
     row(None, Some("consul/wan-gossip/stream"), "wan_stream", Needs::Tls, Then::Serve(Route::WanStream)),
-    // An extension: Consul closes on the preface's first byte. Reached only if `Posture::http2_preface` is set.
+    // This row is an extension: Consul closes a connection that starts with the HTTP/2 preface. The row applies only if
+    // `Posture::http2_preface` is set.
     row(Some(HTTP2_PREFACE[0]), Some(H2), "http2", Needs::Nothing, Then::Serve(Route::InternalGrpc)),
 ];
 
-/// Ports with one route each, beside the server port: no byte or name chooses it.
+/// The rows of the gRPC ports. Unlike the server port, each of these ports serves a single route, so no type byte or ALPN name selects
+/// it.
 pub const PORTS: &[Row] = &[GRPC_PORT, GRPC_TLS_PORT];
 
-/// `ports.grpc`.
+/// The row of the plaintext gRPC port, `ports.grpc`.
 pub const GRPC_PORT: Row = row(None, None, "grpc_port", Needs::Nothing, Then::Serve(Route::ExternalGrpc));
 
-/// `ports.grpc_tls`: TLS from the first byte, as configured by `tls.grpc`.
+/// The row of the gRPC port `ports.grpc_tls`, whose connections start with a TLS handshake that `tls.grpc` configures.
 pub const GRPC_TLS_PORT: Row = row(None, None, "grpc_tls_port", Needs::Tls, Then::Serve(Route::ExternalGrpc));
 
 /// Number of rows in [`rows`].
@@ -132,7 +136,7 @@ pub(crate) fn rows() -> impl Iterator<Item = &'static Row> {
     ROUTES.iter().chain(PORTS)
 }
 
-/// Consul's type byte that starts a TLS handshake. The type byte of a route follows inside.
+/// The type byte with which a Consul client announces a TLS handshake. After the handshake, the client sends its route's type byte.
 pub const TLS_BYTE: u8 = 3;
 
 /// Highest type byte. A byte above it may begin a TLS ClientHello.
@@ -149,7 +153,9 @@ const fn row(byte: Option<u8>, alpn: Option<&'static str>, label: &'static str, 
 }
 
 impl Then {
-    /// Returns the route, if there is exactly one: byte 7 has no inner byte.
+    /// Returns the route that this step leads to, or `None` if the connection is rejected or must still select a route inside TLS.
+    ///
+    /// The insecure handshake (type byte 7) always leads to [`Route::RpcInsecure`], because no second type byte follows it.
     pub const fn route(self) -> Option<Route> {
         match self {
             Self::Serve(route) => Some(route),
@@ -164,7 +170,7 @@ pub fn row_of(route: Route) -> Option<&'static Row> {
     rows().find(|row| row.then.route() == Some(route))
 }
 
-/// Returns the row of a type byte. The first byte of the HTTP/2 preface is none.
+/// Returns the row that a type byte selects. The `P` that starts the HTTP/2 preface is not a type byte, and gives `None`.
 pub fn row_of_byte(byte: u8) -> Option<&'static Row> {
     ROUTES.iter().find(|row| row.byte == Some(byte) && byte <= LAST_TYPE_BYTE)
 }
@@ -174,7 +180,7 @@ pub fn row_of_alpn(name: &str) -> Option<&'static Row> {
     ROUTES.iter().find(|row| row.alpn == Some(name))
 }
 
-/// Returns the ALPN names offered in a TLS handshake, in the order of the table. `h2` only where the port speaks HTTP/2.
+/// Returns the ALPN names that the server port supports, in the order of the route table. `h2` is included only if `http2` is true.
 pub fn alpn_names(http2: bool) -> impl Iterator<Item = &'static str> {
     ROUTES.iter().filter_map(|row| row.alpn).filter(move |name| http2 || *name != H2)
 }

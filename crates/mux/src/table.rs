@@ -4,15 +4,15 @@ use crate::{Needs, ROUTES, Row, Then, TlsPolicy, routes::LAST_TYPE_BYTE};
 /// A row of [`ROUTES`] as text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableRow {
-    /// The row.
+    /// The row that the other fields describe.
     pub row: &'static Row,
-    /// Name in metrics, logs and pictures.
+    /// The row's name in metrics, logs and diagrams.
     pub label: &'static str,
-    /// First byte: a decimal number, or a character if it is printable; or empty.
+    /// The first byte that selects the row: a type byte in decimal, or any other byte as a character. Empty if the row has no byte.
     pub byte: String,
     /// The ALPN name, or empty.
     pub alpn: &'static str,
-    /// Requirement for a connection, besides the port's policy for all; or empty.
+    /// What the row requires of a connection, in addition to the port's TLS policy. Empty if it requires nothing more.
     pub needs: &'static str,
     /// Description of the route or the next step.
     pub leads_to: &'static str,
@@ -35,7 +35,7 @@ fn byte_name(byte: u8) -> String {
 }
 
 impl Needs {
-    /// Returns the requirement as text; empty for none.
+    /// Returns the requirement as text, or an empty string for [`Needs::Nothing`].
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Nothing => "",

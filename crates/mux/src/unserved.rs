@@ -1,23 +1,25 @@
-//! Behaviour of a route without a handler: until the peer makes a request, it sees the same as from Consul.
+//! Decides how long to keep a connection open if this server has no handler for its route.
+//!
+//! The goal is that the peer sees the same behaviour as from Consul until it makes a request.
 use std::time::Duration;
 
 use crate::{Route, Then, routes::HTTP2_PREFACE};
 
-/// Highest type of a Raft message, which is its first byte.
+/// Highest message type of the Raft transport. The type is the first byte of each message.
 const RAFT_TYPE_LAST: u8 = 4;
 
-/// Length of a TLS record's header; nothing is decided before it is there.
+/// Length of a TLS record's header. A client that asks for TLS is not rejected until it has sent this many bytes.
 const TLS_RECORD_HEADER_BYTES: usize = 5;
 
-/// Longest packet of gossip between datacenters. Consul's bound.
+/// Maximum size of a WAN gossip packet, as in Consul.
 pub(crate) const WAN_PACKET_BYTES_MAX: u32 = 4 * 1024 * 1024;
-/// Longest silence on a connection of such packets. Consul's bound.
+/// Idle timeout of a connection that carries WAN gossip packets, as in Consul.
 pub(crate) const WAN_PACKET_IDLE_MAX: Duration = Duration::from_secs(120);
 
-/// Longest silence on a stream of gossip between datacenters. It is memberlist's timeout for WAN gossip.
+/// Idle timeout of a WAN gossip stream. It equals memberlist's timeout for WAN gossip.
 pub(crate) const WAN_STREAM_IDLE_MAX: Duration = Duration::from_secs(30);
 
-/// A connection on a route without a handler.
+/// Tracks what a peer has sent on a route for which this server has no handler, to decide when to close the connection.
 #[derive(Clone, Debug)]
 pub struct Unserved {
     then: Then,
@@ -25,10 +27,10 @@ pub struct Unserved {
     packets: Packets,
 }
 
-/// Position in a sequence of packets, each behind its length of four bytes.
+/// The parser's position in a sequence of packets, each of which has a 4-byte big-endian length prefix.
 #[derive(Clone, Debug, Default)]
 struct Packets {
-    /// The length's bytes so far, and their number.
+    /// The part of the length prefix that has been read. `digits` counts its bytes.
     length: u32,
     digits: u8,
     /// Bytes of the packet that are still to come.
@@ -36,7 +38,7 @@ struct Packets {
 }
 
 impl Packets {
-    /// Skips received bytes. Returns false once a packet is announced that is longer than [`WAN_PACKET_BYTES_MAX`].
+    /// Discards received bytes. Returns false if a length prefix exceeds [`WAN_PACKET_BYTES_MAX`].
     fn skip(&mut self, mut bytes: &[u8]) -> bool {
         while let Some((first, others)) = bytes.split_first() {
             if self.rest > 0 {
@@ -60,13 +62,16 @@ impl Packets {
 }
 
 impl Unserved {
-    /// Creates the state of a connection whose row has this `then`.
+    /// Creates the state for a new connection. `then` comes from the row of the route table that the connection has selected.
     pub fn new(then: Then) -> Self {
         Self { then, seen: 0, packets: Packets::default() }
     }
 
-    /// Drops received bytes, and returns true if the connection is kept. A peer that begins as its protocol requires is kept
-    /// waiting, as by an idle server; any other is closed.
+    /// Discards received bytes, and returns true if the connection should stay open.
+    ///
+    /// On the Raft, internal gRPC and WAN gossip routes, a peer whose first bytes are valid for the protocol is left waiting for a
+    /// response. A peer that asks for TLS is closed once it has sent a record header. Any other peer is closed as soon as it sends
+    /// data.
     pub fn receive(&mut self, bytes: &[u8]) -> bool {
         let first = self.seen == 0;
         let start = self.seen.min(HTTP2_PREFACE.len());
@@ -84,7 +89,7 @@ impl Unserved {
         }
     }
 
-    /// Returns the longest silence allowed to the peer; `None` is no limit.
+    /// Returns the connection's idle timeout, or `None` if its route has no idle timeout.
     pub fn patience(&self) -> Option<Duration> {
         match self.then {
             Then::Serve(Route::WanPacket) => Some(WAN_PACKET_IDLE_MAX),
@@ -93,7 +98,7 @@ impl Unserved {
         }
     }
 
-    /// Returns true while the handshake timeout still runs.
+    /// Returns true if the peer has asked for a TLS handshake, in which case the handshake timeout applies to the connection.
     pub fn is_handshake(&self) -> bool {
         matches!(self.then, Then::StartTls(_))
     }

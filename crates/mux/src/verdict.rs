@@ -1,19 +1,19 @@
-//! Decides on a first byte or an ALPN name.
+//! Decides what to do with a new connection, given its first bytes or the ALPN name that its TLS handshake negotiated.
 use crate::{
     ForeignProtocol, Reason, Route, Then, TlsPolicy,
     routes::{HTTP2_PREFACE, LAST_TYPE_BYTE, row_of_alpn, row_of_byte},
 };
 
-/// Facts that the listener knows about a connection.
+/// The listener's settings and the connection's TLS state, which determine how the connection's first bytes are interpreted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Posture {
-    /// The TLS handshake is done.
+    /// The TLS handshake is complete, so the bytes being examined are decrypted ones.
     pub inside_tls: bool,
-    /// The server has a certificate, so a ClientHello as the first bytes can be answered.
+    /// The server has a certificate, so a client may start with a TLS ClientHello instead of a type byte.
     pub native_tls: bool,
-    /// Plain connections are refused (`verify_incoming`).
+    /// Plaintext connections are rejected (`verify_incoming`).
     pub require_tls: bool,
-    /// HTTP/2 without a type byte is spoken (`rpc.http2_preface`).
+    /// A client may start with the HTTP/2 preface instead of a type byte (`rpc.http2_preface`).
     pub http2_preface: bool,
 }
 
@@ -22,17 +22,17 @@ pub struct Posture {
 pub enum Verdict {
     /// Pass the connection to this route.
     Serve(Route),
-    /// Perform a TLS handshake with this policy, then decide by the next byte.
+    /// Perform a TLS handshake with this policy. With [`TlsPolicy::Verify`], the first byte inside TLS then selects the route.
     StartTls(TlsPolicy),
-    /// The byte began a ClientHello: perform the handshake, then decide by the ALPN name.
+    /// The byte may be the start of a ClientHello. Perform the TLS handshake, and then select the route by the negotiated ALPN name.
     NativeTls,
-    /// The byte began an HTTP/2 preface, and is part of the HTTP/2 stream.
+    /// The byte is the start of the HTTP/2 preface. Unlike a type byte, it must be passed to the handler.
     Http2,
     /// Close the connection.
     Refuse(Reason),
 }
 
-/// Decides by the first byte of a connection, or of the stream inside its TLS.
+/// Returns what to do with a connection, given its first byte or, after a TLS handshake, its first decrypted byte.
 pub fn by_first_byte(byte: u8, on: Posture) -> Verdict {
     let plain = on.require_tls && !on.inside_tls;
     if byte == HTTP2_PREFACE[0] && on.http2_preface {
@@ -57,10 +57,12 @@ pub fn by_first_byte(byte: u8, on: Posture) -> Verdict {
     }
 }
 
-/// Decides by the first bytes received so far, at least one; `None` when more are needed. As in Consul, one byte is normally
-/// enough. More bytes are awaited in two cases: for an HTTP/2 preface where HTTP/2 is spoken, and to recognize a stray protocol
-/// where Consul would wait for a ClientHello, too. Elsewhere, a stray protocol is recognized only if enough of its bytes are
-/// there already.
+/// Returns what to do with a connection, given the bytes received so far, or `None` if more bytes are needed.
+///
+/// As in Consul, one byte is normally enough. This function waits for more in two cases. If the port accepts HTTP/2 without a type
+/// byte, it waits for the whole preface. If Consul would treat the first byte as the start of a ClientHello and keep reading, it waits
+/// long enough to recognize a foreign protocol such as HTTP/1. In other cases, a foreign protocol is recognized only if enough of its
+/// bytes have already arrived.
 pub fn by_first_bytes(bytes: &[u8], on: Posture) -> Option<Verdict> {
     let byte = *bytes.first()?;
     let by_byte = by_first_byte(byte, Posture { http2_preface: false, ..on });
@@ -70,7 +72,7 @@ pub fn by_first_bytes(bytes: &[u8], on: Posture) -> Option<Verdict> {
     }
     match ForeignProtocol::classify(bytes) {
         Some(ForeignProtocol::Tls) if on.inside_tls => Some(Verdict::Refuse(Reason::TlsInTls)),
-        // The bytes began like a preface and are none.
+        // The bytes start like the HTTP/2 preface but then differ from it, so only the first byte decides.
         Some(ForeignProtocol::Http2) if on.http2_preface => Some(by_byte),
         Some(ForeignProtocol::Tls) if on.native_tls => Some(Verdict::NativeTls),
         Some(stray) => Some(Verdict::Refuse(Reason::Stray(stray))),
@@ -87,7 +89,7 @@ pub fn by_first_bytes(bytes: &[u8], on: Posture) -> Option<Verdict> {
 /// The first byte of a TLS handshake.
 pub(crate) const CLIENT_HELLO: u8 = 0x16;
 
-/// Decides by the protocol name that a TLS handshake agreed on.
+/// Returns what to do with a connection whose TLS handshake negotiated the ALPN protocol `name`.
 pub fn by_alpn(name: &str) -> Verdict {
     match row_of_alpn(name).map(|row| row.then) {
         Some(Then::Serve(route)) => Verdict::Serve(route),

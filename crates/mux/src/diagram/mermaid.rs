@@ -33,7 +33,7 @@ fn edges(out: &mut String, row: &TableRow) -> fmt::Result {
     let label = row.label;
     let sure = if row.row.needs == Needs::ServerCertificate { ", a server's certificate" } else { "" };
     match row.row.then {
-        // The row is the gate itself.
+        // These rows start a TLS handshake, which already has a node in the flowchart. Link each row to that node only.
         Then::StartTls(TlsPolicy::Verify) => return writeln!(out, "  route_{label} --- tls"),
         Then::StartTls(TlsPolicy::Insecure) => return writeln!(out, "  insecure --> route_{label}"),
         Then::Serve(_) | Then::Retired => {}

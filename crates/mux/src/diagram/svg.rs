@@ -6,7 +6,7 @@ use crate::{Needs, TableRow, Then, table};
 const WIDTH: u32 = 1080;
 const MARGIN: u32 = 16;
 
-/// The four ways to begin, side by side above the table.
+/// The four ways in which a connection can start, with their element ids. They are drawn side by side above the table.
 const GATES: [(&str, &Gate); 4] =
     [("plain", &PLAIN), ("tls", &TYPE_BYTE), ("native", &NATIVE), ("insecure", &INSECURE)];
 const ACCEPT_TOP: u32 = 16;
@@ -15,7 +15,7 @@ const GATE_TOP: u32 = 86;
 const GATE_HEIGHT: u32 = 92;
 const GATE_GAP: u32 = 12;
 
-/// Columns of the table: byte, name, arrow with a live count, and destination.
+/// The layout of the route table. Its columns are the type byte, the ALPN name, an arrow with a live count, and the destination.
 const ROWS_TOP: u32 = 262;
 const ROW_HEIGHT: u32 = 40;
 const BOX_HEIGHT: u32 = 32;
@@ -43,8 +43,9 @@ const STYLE: &str = "\
 .rt marker path{fill:var(--rt-line);stroke:none;marker-end:none}
 ";
 
-/// Returns the diagram as SVG, for a page or a file. Each row of the table is a group with the id [`row_id`]. On its arrow is an
-/// empty text with the id [`live_id`].
+/// Returns the routing diagram as SVG, to embed in a page or to save as a file.
+///
+/// Each row of the route table is a group whose id is [`row_id`]. The row's arrow has an empty text element whose id is [`live_id`].
 pub fn svg() -> String {
     let mut text = String::new();
     let _written = write(&mut text); // writing to a String cannot fail
@@ -83,7 +84,7 @@ fn gates(out: &mut String) -> fmt::Result {
         let x = MARGIN + (width + GATE_GAP) * index as u32;
         let middle = x + width / 2;
         let from = ACCEPT_TOP + ACCEPT_HEIGHT;
-        // The outer two begin at the box's ends, so that the arrows do not lie on it.
+        // The two outermost arrows would start beside the "accept" box, so clamp each arrow's start to the width of that box.
         let start = middle.clamp(accept_x + 30, accept_x + accept_width - 30);
         writeln!(out, "<path d=\"M{start} {from}C{start} {} {middle} {from} {middle} {}\"/>", from + 24, GATE_TOP - 2)?;
         writeln!(out, "<g id=\"gate-{id}\" class=\"{}\">", if id == "plain" { "rt-plain" } else { "rt-tls" })?;
@@ -94,7 +95,8 @@ fn gates(out: &mut String) -> fmt::Result {
             text(out, "rt-dim", x + 10, GATE_TOP + 61 + 16 * line as u32, &words)?;
         }
         writeln!(out, "</g>")?;
-        // Bytes lead to the byte column, and names to the name column; byte 7 has one row.
+        // Draw an arrow from this box to the column that selects the route: the type byte or the ALPN name. The box for type byte 7
+        // gets no arrow, because it always leads to the same row.
         let (to, below) = match id {
             "native" => (NAME_X + 90, ROWS_TOP - 36),
             "insecure" => continue,

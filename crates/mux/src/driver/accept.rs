@@ -33,23 +33,28 @@ use crate::internal::listen;
 /// Number of connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 1024;
 
-/// Interval of TCP keepalive probes. It is Go's default, so that half-open connections end as with Consul.
+/// Interval of TCP keepalive probes. It equals Go's default, so that half-open connections are detected as in Consul.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// Bytes that the kernel holds beyond those in flight: the customary value for HTTP/2. After a fast transfer it would
-/// hold megabytes, which a small call could not overtake.
+/// The value for `TCP_NOTSENT_LOWAT`, which limits the unsent bytes that the kernel queues for a socket. 16 KiB is customary for
+/// HTTP/2.
+///
+/// Without the limit, a fast transfer fills the send buffer with megabytes, and a small call on the same connection waits behind them.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 16 << 10;
 
-/// Peers without an address, as on a Unix socket, cannot be told apart. Together they have the limit of this many clients.
+/// Peers without an IP address, as on a Unix socket, cannot be told apart. They share one connection limit, which is this multiple of
+/// the per-client limit.
 const CLIENTS_WITHOUT_ADDRESS: usize = 100;
 
-/// Pause of accepting when descriptors or memory run out, doubled each time up to the maximum.
+/// The range of the exponential backoff between calls of `accept` when file descriptors or memory have run out.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Number of other errors in a row, without a wait between them, that a full queue of failed connections can explain.
-/// Each further one is followed by a fixed pause, so that a source that fails for ever does not spin.
+/// Number of immediate, consecutive `accept` errors, other than resource exhaustion, that are retried without a pause.
+///
+/// A full backlog of aborted connections can cause this many errors. After each further error the loop sleeps for `FAILURE_PAUSE`, so
+/// that a permanently broken listener does not spin.
 const FAILURES_IN_A_ROW_MAX: u32 = BACKLOG as u32;
 const FAILURE_PAUSE: Duration = Duration::from_millis(1);
 
@@ -96,7 +101,7 @@ impl Listener {
         Ok(Self { tcp, address })
     }
 
-    /// Has `runtime` watch the socket from now on, for an accept loop there.
+    /// Registers the socket with the I/O driver of `runtime`, so that an accept loop can run on that runtime.
     ///
     /// # Errors
     /// An error of the operating system.
@@ -128,7 +133,7 @@ pub fn configure_tcp<'s>(socket: impl Into<SockRef<'s>>) -> io::Result<()> {
     send_promptly(&*socket)
 }
 
-/// Keeps a small message from waiting in the kernel: turns on `TCP_NODELAY` and, unless it is set already, Linux's
+/// Reduces the time that small messages wait in the kernel, by turning on `TCP_NODELAY` and, unless it is set already, Linux's
 /// `TCP_NOTSENT_LOWAT`.
 ///
 /// # Errors
@@ -143,8 +148,9 @@ pub fn send_promptly<'s>(socket: impl Into<SockRef<'s>>) -> io::Result<()> {
     socket.set_tcp_nodelay(true)
 }
 
-/// Accepts connections until `stop` is ready, then waits until the open ones have ended. The handler has to end those that it
-/// serves.
+/// Accepts connections until `stop` completes, and then waits until all open connections have closed.
+///
+/// This function does not close the connections that `handler` is serving. The handler must close them itself at shutdown.
 ///
 /// Detection and handshakes run in each connection's own task. A slow handshake delays no other connection, nor the accept loop.
 pub async fn serve<H: Serve>(
@@ -157,14 +163,16 @@ pub async fn serve<H: Serve>(
     let rules = ConsulRules::new(settings, Arc::clone(&registry), handler);
     let calls = rules.lane().map(|reserve| reserve.calls.clone());
     let source = move |cx: &mut Context<'_>| {
-        // The runtime that is entered watches the new socket. Most connections are served by the runtime of calls.
+        // tokio registers an accepted socket with the runtime that is currently entered. Enter the runtime that serves RPCs, because
+        // most connections run there.
         let _entered = calls.as_ref().map(Handle::enter);
         listener.tcp.poll_accept(cx).map_ok(|(tcp, peer)| (tcp.into(), peer))
     };
     serve_from(source, rules, registry, stop).await;
 }
 
-/// As [`serve`], for the connections that `source` yields with the addresses of their peers. A peer without one has `0.0.0.0:0`.
+/// Like [`serve`], but takes connections and their peer addresses from `source`. For a peer without an address, `source` yields
+/// `0.0.0.0:0`.
 pub async fn serve_from(
     mut source: impl FnMut(&mut Context<'_>) -> Poll<io::Result<(Transport, SocketAddr)>>,
     rules: impl PortRules,
@@ -223,7 +231,8 @@ pub async fn serve_from(
     alive.closed().await;
 }
 
-/// Logs an error that concerns one connection, and pauses if too many have come `in_a_row`.
+/// Logs an `accept` error that affects only one connection. Sleeps briefly if `in_a_row`, the number of consecutive errors, is too
+/// high.
 async fn after_failure(error: &io::Error, in_a_row: u32) {
     if in_a_row == FAILURES_IN_A_ROW_MAX {
         tracing::warn!(%error, in_a_row, "failed to accept RPC conn: the listener yields only errors");
@@ -251,19 +260,19 @@ fn is_out_of_descriptors(error: &io::Error) -> bool {
 pub(super) struct Clients(Arc<Mutex<ClientCounts>>);
 
 impl Clients {
-    /// Returns a number that tells this listener from the other listeners of its server.
+    /// Returns an id that distinguishes this listener from the server's other listeners.
     pub(super) fn listener(&self) -> usize {
         Arc::as_ptr(&self.0).addr()
     }
 
-    /// Returns a slot, unless the client has `max` connections.
+    /// Counts a new connection from `client`, and returns a guard that releases it. Returns `None` if the client has reached its limit.
     pub(super) fn take(&self, client: IpAddr, max: usize) -> Option<ClientSlot> {
         let max = if client.is_unspecified() { max.saturating_mul(CLIENTS_WITHOUT_ADDRESS) } else { max };
         self.0.lock().admit(client, max).then(|| ClientSlot { counts: Arc::clone(&self.0), client })
     }
 }
 
-/// A connection's slot in the limit of its client, released on drop.
+/// Counts one connection against its client's connection limit until it is dropped.
 pub(super) struct ClientSlot {
     counts: Arc<Mutex<ClientCounts>>,
     client: IpAddr,

@@ -1,8 +1,8 @@
-//! Admits connections, and bounds all connections of an application's server.
+//! Admission control for an application's server, which limits its connections in total and for each client.
 //!
-//! At that bound, a new connection takes the place of the oldest one that has sent no request. So a flood of silent connections locks
-//! nobody out, and a connection is refused only if all others are in use. At the bound of one client, it takes the place of that
-//! client's oldest stalled handshake, or of its oldest connection without a stream.
+//! At the total limit, a new connection evicts the oldest "silent" connection, which is one that has not sent a request. So a flood of
+//! silent connections cannot lock clients out, and a new connection is rejected only if all others are in use. At one client's limit, a
+//! new connection evicts that client's oldest connection that is stalled in its handshake or has never opened a stream.
 use std::{
     collections::VecDeque,
     net::{IpAddr, SocketAddr},
@@ -37,18 +37,22 @@ use crate::{
     routes::{HTTP2_PREFACE, row_of_byte},
 };
 
-/// Connections of a [`Port`](crate::Port) or a server of `proconsul-rpc` that have not chosen a route yet. One more
-/// closes the oldest of them, whatever the limit of open files is.
+/// Maximum number of connections that have not selected a route yet, on a [`Port`](crate::Port) or a `proconsul-rpc` server.
+///
+/// A connection beyond this number evicts the oldest of them, even if the process has file descriptors to spare.
 pub const UNFINISHED_HANDSHAKES_MAX: usize = 10_000;
 
-/// Time that a new connection has for its handshake and its first request, before another may take its place.
+/// How long a new connection is protected from eviction, so that it can finish its handshake and send its first request.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(250);
-/// Longest wait for a displaced connection to close, and the pause between two looks at it.
+/// How long to wait for an evicted connection to close, and how often to check whether it has closed.
 const GIVE_WAY_MAX: Duration = Duration::from_millis(100);
 const GIVE_WAY_PAUSE: Duration = Duration::from_millis(1);
-/// Refused connections that are told why at the same time. Each holds a descriptor beyond the bound.
+/// Maximum number of rejected connections that are being sent an error response at one time. Each uses a file descriptor beyond the
+/// connection limit.
 const EXPLAINED_REFUSALS_MAX: usize = 8;
-/// Descriptors that connections leave to the rest of the process at least. They also leave a sixteenth of all.
+/// Minimum number of file descriptors that are kept free of connections, for the rest of the process.
+///
+/// The margin is a sixteenth of the process's limit if that is larger, and is never more than half of the limit.
 const SPARE_DESCRIPTORS_MIN: u64 = 16;
 
 const TOO_MANY_OF_CLIENT: &str = "this address has as many connections as the server's `connections_per_client` allows";
@@ -58,27 +62,29 @@ const NO_DESCRIPTORS: &str =
 
 /// Decides whether a listener has room for a connection.
 pub trait Admit: Sync {
-    /// Registers a connection, or closes it and records why.
+    /// Admits and registers a new connection. If there is no room, closes the connection, records the reason, and returns `None`.
     fn admit(&self, arrival: Arrival<'_>) -> impl Future<Output = Option<Admitted>> + Send;
 
-    /// Closes the oldest silent connection to free its descriptor. Returns false if it closes none.
+    /// Frees a file descriptor by closing the oldest connection that has sent no request. Returns false if no connection was closed.
     fn close_silent(&self) -> impl Future<Output = bool> + Send {
         async { false }
     }
 }
 
-/// A gRPC or yamux connection. Its peer sends frames without making a call, so only its handler knows whether it is used.
+/// A handle to a gRPC or yamux connection, with which admission control can evict the connection if it is unused.
+///
+/// Such a peer sends frames even when it makes no calls, so byte counts do not show whether the connection is in use.
 pub trait Multiplexed: Send + Sync {
     /// Returns true once the peer has opened a stream.
     fn is_used(&self) -> bool;
 
-    /// Asks the connection's task to send a final `GOAWAY` and to close, unless the connection is used by then.
+    /// Asks the connection's task to send a final `GOAWAY` and close, unless the peer has opened a stream by then.
     fn close_if_unused(&self);
 }
 
 /// The gRPC and yamux connections of a server.
 pub trait MultiplexedConnections: Send + Sync {
-    /// Returns the handle of a connection, if it has one of those protocols.
+    /// Returns the handle for the connection `entry`, or `None` if it is neither a gRPC nor a yamux connection.
     fn find(&self, entry: &Entry) -> Option<Box<dyn Multiplexed>>;
 }
 
@@ -87,12 +93,12 @@ pub struct Arrival<'l> {
     pub(super) io: Transport,
     pub(super) peer: SocketAddr,
     pub(super) clients: &'l Clients,
-    /// Connections that one client may have.
+    /// Maximum number of connections for each client. Zero means no limit.
     pub(super) limit: usize,
     pub(super) registry: &'l Arc<Registry>,
 }
 
-/// A connection that has its place.
+/// A connection that has passed admission control, with its slot in the per-client limit and its entry in the registry.
 pub struct Admitted {
     pub(super) io: Transport,
     pub(super) slot: ClientSlot,
@@ -100,22 +106,23 @@ pub struct Admitted {
     pub(super) placement: Placement,
 }
 
-/// The runtime on which a connection begins.
+/// Selects the runtime on which a new connection's task starts.
 pub(super) enum Placement {
-    /// The runtime of calls.
+    /// A client's connection, which starts on the runtime that serves RPCs.
     Client,
-    /// Raft's runtime. `calls` is `None` if the connection has come in on the reserve.
+    /// A connection from another server, which starts on Raft's runtime and moves to `calls` unless it carries Raft. `calls` is `None`
+    /// if the connection was admitted on capacity reserved for Raft.
     Server { calls: Option<Handle> },
 }
 
 /// Decides whether a server has room for another connection, on any of its listeners.
 #[derive(Debug)]
 pub struct Admission {
-    /// `None`: the bound follows the descriptors.
+    /// The limit on all connections. With `None`, the limit is derived from the process's limit of file descriptors.
     connections_max: Option<usize>,
-    /// A connection whose descriptor has this number or a higher one is at the bound.
+    /// If a new socket's file descriptor is this number or higher, the server has reached its connection limit.
     descriptors_max: AtomicU64,
-    /// Connections that may still be silent, the oldest first.
+    /// The candidates for eviction, oldest first: connections that have not been seen to send a request.
     arrivals: Mutex<VecDeque<Newcomer>>,
     refusals: Arc<Semaphore>,
     multiplexed: OnceLock<Weak<dyn MultiplexedConnections>>,
@@ -128,11 +135,12 @@ struct Newcomer {
     client: ClientKey,
 }
 
-/// A listener and an IP address, which together have one limit.
+/// A listener's id and a client's IP address. The per-client connection limit applies to each such pair.
 type ClientKey = (usize, IpAddr);
 
 impl Admission {
-    /// Creates a bound of this many connections, where 0 is no bound. Without a number it follows the process's limit of descriptors.
+    /// Creates admission control that allows `connections_max` connections in total. `Some(0)` means no limit, and `None` derives the
+    /// limit from the process's limit of file descriptors.
     pub fn new(connections_max: Option<usize>) -> Self {
         Self {
             connections_max,
@@ -143,7 +151,8 @@ impl Admission {
         }
     }
 
-    /// Lets these connections give way for as long as they have opened no stream. Only the first call has an effect.
+    /// Registers the server's gRPC and yamux connections, so that those which have never opened a stream can be evicted. Only the first
+    /// call has an effect.
     pub fn watch_streams(&self, connections: Weak<dyn MultiplexedConnections>) {
         let _again = self.multiplexed.set(connections);
     }
@@ -152,23 +161,26 @@ impl Admission {
         self.multiplexed.get()?.upgrade()?.find(entry)
     }
 
-    /// Returns a connection that is open and has sent no request.
+    /// Returns the entry if its connection is still open and has not sent a request.
     fn silent(&self, entry: &Weak<Entry>) -> Option<Arc<Entry>> {
         entry.upgrade().filter(|entry| match (self.multiplexed(entry), entry.row()) {
             (Some(connection), _) => !connection.is_used(),
-            // In the user's own protocol, the server may be the one who speaks.
+            // In a custom protocol, the server may be the only side that sends, so traffic in either direction counts as use.
             (None, Some(row)) if *row == OWN_ROW => entry.bytes_in() + entry.bytes_out() == 0,
             (None, _) => entry.bytes_in() <= HTTP2_PREFACE.len() as u64,
         })
     }
 
-    /// Closes a silent connection for the sake of this `setting`. Returns false if its first stream has come meanwhile.
+    /// Evicts a connection that has sent no request, because the limit named `setting` was reached. Returns false if the peer has
+    /// opened a stream in the meantime, in which case the connection stays open.
     ///
-    /// A gRPC or yamux connection decides that in its own task, so its `GOAWAY` truly says that no call has run.
+    /// A gRPC or yamux connection makes the final check in its own task. That avoids a race with a new stream, so its `GOAWAY`
+    /// correctly tells the client that no call was processed.
     async fn displace(&self, entry: Arc<Entry>, setting: &str) -> bool {
         entry.note(format!("it had sent no request when the server reached `{setting}`"));
         let connection = self.multiplexed(&entry);
-        // A connection that a route has taken may outlive its task.
+        // A connection that was handed to a route's handler may outlive its task, so the loop below does not wait for such a
+        // connection.
         let ends_with_task = connection.is_some() || entry.row().is_none();
         match &connection {
             Some(connection) => {
@@ -178,7 +190,8 @@ impl Admission {
             None => entry.displace(),
         }
         let (weak, until) = (Arc::downgrade(&entry), Instant::now() + GIVE_WAY_MAX);
-        // The handle holds the entry, too.
+        // The loop below waits for the last reference to the entry to go away. Drop both references held here: `connection` also
+        // contains one.
         drop((entry, connection));
         yield_briefly().await;
         while ends_with_task && weak.strong_count() > 0 && Instant::now() < until {
@@ -192,8 +205,11 @@ impl Admission {
         true
     }
 
-    /// Closes the oldest stalled handshake or unused connection of a client. It does not wait for a young one to have had
-    /// its time, because one client must not delay the others. Returns false if it closes none.
+    /// Evicts this client's oldest connection that is stalled in its handshake or has never opened a stream. Returns false if no
+    /// connection was closed.
+    ///
+    /// Connections that are still within `FIRST_REQUEST_GRACE` are skipped. Waiting for them would let one client stall the accept loop
+    /// for all others.
     async fn close_stalled_of(&self, client: ClientKey) -> bool {
         let is_stalled = |entry: &Arc<Entry>| entry.row().is_none() || self.multiplexed(entry).is_some();
         let oldest = {
@@ -213,17 +229,21 @@ impl Admission {
         self.displace(oldest, "connections_per_client").await
     }
 
-    /// Makes room for `io` beside `open` connections. The error says why there is none.
+    /// Checks that there is room for the new connection `io` when `open` connections exist, and evicts an unused connection if
+    /// necessary. The error is the explanation for rejecting `io`.
     async fn make_room(&self, open: usize, io: &mut Transport) -> Result<(), &'static str> {
         let (is_at_bound, refusal) = match self.connections_max {
             Some(max) => (max > 0 && open >= max, TOO_MANY),
-            // The kernel hands out the lowest free number, so the number of a new socket counts all descriptors of the process.
+            // The kernel assigns the lowest free file descriptor, so the process has at least as many open files as the new socket's
+            // number.
             None => (self.exceeds_descriptors(io.tcp().map_or(open as u64, |tcp| descriptor(tcp))), NO_DESCRIPTORS),
         };
         if !is_at_bound || self.close_silent().await { Ok(()) } else { Err(refusal) }
     }
 
-    /// Reads the limit again whenever it seems to be reached, because the program may have raised it.
+    /// Returns true if `used` file descriptors leave too few for the rest of the process.
+    ///
+    /// Whenever the cached limit appears to be reached, it is read again, because the program may have raised it.
     fn exceeds_descriptors(&self, used: u64) -> bool {
         if used >= self.descriptors_max.load(Relaxed) {
             let limit = std::fs::read_to_string("/proc/self/limits").ok().as_deref().and_then(open_files_limit);
@@ -231,14 +251,16 @@ impl Admission {
                 Some(limit) => {
                     self.descriptors_max.store(limit - (limit / 16).max(SPARE_DESCRIPTORS_MIN).min(limit / 2), Relaxed)
                 }
-                // Where the limit is unknown, only the failure of an accept shows it.
+                // If the limit cannot be read, as outside Linux, assume that there is none. A failing `accept` then reveals that
+                // descriptors have run out.
                 None => _ = self.descriptors_max.compare_exchange(0, u64::MAX, Relaxed, Relaxed),
             }
         }
         used >= self.descriptors_max.load(Relaxed)
     }
 
-    /// Notes a connection that has just entered `registry`.
+    /// Records a newly registered connection as a candidate for eviction. Also evicts the oldest unfinished handshake if there are too
+    /// many.
     fn admitted(&self, entry: &Arc<Entry>, client: ClientKey, registry: &Registry) {
         if let Some(oldest) = registry.oldest_handshake_beyond(UNFINISHED_HANDSHAKES_MAX) {
             oldest.note(format!("its handshake was the oldest of more than {UNFINISHED_HANDSHAKES_MAX}"));
@@ -246,13 +268,15 @@ impl Admission {
         }
         let open = registry.len();
         let mut arrivals = self.arrivals.lock();
+        // Prune closed and used connections only once they dominate the queue, so that the cost of the scan is amortized.
         if arrivals.len() > 2 * open + 64 {
             arrivals.retain(|newcomer| self.silent(&newcomer.entry).is_some());
         }
         arrivals.push_back(Newcomer { entry: Arc::downgrade(entry), arrived: Instant::now(), client });
     }
 
-    /// Closes a refused connection. A client of HTTP/2 or HTTP/1 in clear is told why; TLS and yamux have no place for a text.
+    /// Closes a rejected connection. A plaintext HTTP/1 or HTTP/2 client is first sent the explanation `why`. TLS and yamux cannot
+    /// carry such a text.
     fn refuse(&self, mut io: Transport, why: &'static str) {
         let Ok(place) = Arc::clone(&self.refusals).try_acquire_owned() else { return };
         tokio::spawn(async move {
@@ -290,7 +314,8 @@ impl Admit for Admission {
         Some(Admitted { io, slot, registration, placement: Placement::Client })
     }
 
-    /// Waits until that connection has had its time.
+    /// Evicts the oldest connection that has sent no request. If that connection is younger than `FIRST_REQUEST_GRACE`, this first
+    /// waits for the grace period to end, and then checks it again.
     async fn close_silent(&self) -> bool {
         loop {
             let Some(Newcomer { entry: oldest, arrived, .. }) = self.arrivals.lock().pop_front() else { return false };
@@ -317,7 +342,8 @@ fn open_files_limit(limits: &str) -> Option<u64> {
     limits.lines().find_map(|line| line.strip_prefix("Max open files"))?.split_whitespace().next()?.parse().ok()
 }
 
-/// Returns the refusal of a client that has begun with these bytes.
+/// Returns the rejection to send to a client whose first bytes are `first`: a 503 response for HTTP/1, a `GOAWAY` for HTTP/2, and
+/// `None` for other protocols.
 fn answer_to(first: &[u8], why: &str) -> Option<Vec<u8>> {
     if begins_http1(first) == Some(true) {
         let head = "HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close";

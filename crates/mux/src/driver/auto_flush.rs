@@ -1,4 +1,4 @@
-//! Flushes a buffering stream, such as a TLS session, by itself.
+//! Flushes a buffered stream, such as a TLS session, without explicit calls of `flush`.
 use std::{
     io,
     pin::Pin,
@@ -7,14 +7,17 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Wraps a stream that buffers written bytes until a flush. It flushes them at each read and write, so that it can be used like a
-/// socket.
+/// Wraps a stream that buffers writes, and flushes it during every read and write. Callers can then treat it like a socket, which needs
+/// no flush.
 #[derive(Debug)]
 pub(crate) struct AutoFlush<IO> {
     io: IO,
-    /// The stream may hold bytes that the socket has not taken.
+    /// The inner stream may still have written bytes in its buffer.
     unflushed: bool,
-    /// The task that waits to write. A reader in another task takes its place in the stream when it continues the flush.
+    /// The waker of a task that is blocked in a write or a flush.
+    ///
+    /// When a reader in another task continues the flush, the inner stream replaces the writer's waker with the reader's. So the reader
+    /// must wake the writer once the flush completes.
     writer: Option<Waker>,
 }
 
@@ -26,7 +29,7 @@ impl<IO> AutoFlush<IO> {
 }
 
 impl<IO: AsyncWrite + Unpin> AutoFlush<IO> {
-    /// Flushes the stream; ready when it holds no bytes.
+    /// Flushes the inner stream, if anything has been written since the last completed flush.
     fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.unflushed {
             ready!(Pin::new(&mut self.io).poll_flush(cx))?;
@@ -35,7 +38,7 @@ impl<IO: AsyncWrite + Unpin> AutoFlush<IO> {
         Poll::Ready(Ok(()))
     }
 
-    /// As [`poll_drain`](Self::poll_drain), for a writer that cannot go on before the flush completes.
+    /// Like [`poll_drain`](Self::poll_drain), but also stores the writer's waker while the flush is pending.
     fn poll_drain_for_writer(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let drained = self.poll_drain(cx);
         self.writer = drained.is_pending().then(|| cx.waker().clone());
@@ -45,7 +48,8 @@ impl<IO: AsyncWrite + Unpin> AutoFlush<IO> {
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for AutoFlush<IO> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        // A waiting reader is also woken when the socket takes more bytes, so that flushing goes on.
+        // Continue any pending flush. This also registers the reader to be woken when the socket becomes writable, so the flush makes
+        // progress while the caller only reads.
         if let Poll::Ready(drained) = self.poll_drain(cx) {
             if let Some(writer) = self.writer.take() {
                 writer.wake();

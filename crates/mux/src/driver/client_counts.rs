@@ -8,7 +8,8 @@ pub(super) struct ClientCounts {
 }
 
 impl ClientCounts {
-    /// Counts one more connection of `client`. Returns false if it has `max` already. 0 is no limit.
+    /// Counts a new connection from `client`. Returns false, without counting it, if the client already has `max` connections. A `max`
+    /// of 0 means no limit.
     pub(super) fn admit(&mut self, client: IpAddr, max: usize) -> bool {
         let count = self.counts.entry(client.to_canonical()).or_default();
         if max > 0 && *count >= max {
@@ -18,7 +19,7 @@ impl ClientCounts {
         true
     }
 
-    /// Counts one connection of `client` less.
+    /// Decrements the count of `client` when one of its connections closes.
     pub(super) fn release(&mut self, client: IpAddr) {
         let client = client.to_canonical();
         if let Some(count) = self.counts.get_mut(&client) {

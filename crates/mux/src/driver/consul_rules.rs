@@ -15,17 +15,17 @@ use super::{
 };
 use crate::{Posture, Reason, Route};
 
-/// Consul's routes, TLS policy and limits, for a handler with its settings.
+/// Applies Consul's routes, TLS policy and connection limits to a listener, and passes the connections to the handler `H`.
 pub struct ConsulRules<H> {
     settings: Settings,
     registry: Arc<Registry>,
     handler: H,
-    /// The connections of servers that have come in on the reserve.
+    /// Counts the extra connections that other servers have opened from the capacity reserved for Raft.
     reserved: Clients,
 }
 
 impl<H: Serve> ConsulRules<H> {
-    /// Creates the rules of a listener whose connections enter `registry`.
+    /// Creates the rules for a listener whose connections are recorded in `registry`.
     pub fn new(settings: Settings, registry: Arc<Registry>, handler: H) -> Self {
         for protocol in handler.own_protocols().iter().filter(|own| !own.is_available(&handler, &settings)) {
             tracing::error!(?protocol, "an own protocol is never served: TLS or a served route has its byte or name");
@@ -33,7 +33,8 @@ impl<H: Serve> ConsulRules<H> {
         Self { settings, registry, handler, reserved: Clients::default() }
     }
 
-    /// Returns the reserve if this is the server port, whose accept loop then runs on Raft's runtime.
+    /// Returns the capacity reserved for Raft, if there is any and this listener is the server port. In that case the accept loop runs
+    /// on a runtime that is dedicated to Raft.
     pub(super) fn lane(&self) -> Option<&Reserve> {
         self.registry.reserve.as_ref().filter(|_| self.settings.only.is_none())
     }
@@ -51,6 +52,8 @@ impl<H: Serve> Admit for ConsulRules<H> {
         let touches_reserve = registry.reserve.as_ref().zip(io.tcp()).is_some_and(|(it, tcp)| it.is_touched_by(tcp));
         let mut slot = if touches_reserve { None } else { clients.take(peer.ip(), reloaded.unwrap_or(limit)) };
         let mut placement = Placement::Client;
+        // Another server may exceed the ordinary limits by using a reserved slot. Such a connection gets no handle to the RPC runtime,
+        // so it is closed later unless it selects the Raft route.
         if let Some(reserve) = self.lane().filter(|reserve| reserve.is_server(peer.ip())) {
             placement = Placement::Server { calls: slot.is_some().then(|| reserve.calls.clone()) };
             slot = slot.or_else(|| self.reserved.take(peer.ip(), RESERVED_CONNECTIONS_PER_SERVER));
@@ -115,7 +118,8 @@ impl<H: Serve> PortRules for ConsulRules<H> {
     }
 
     fn serve(&self, mut accepted: Accepted) -> impl Future<Output = Reason> + Send {
-        // HashiCorp's yamux writes a request as two segments, which Linux would acknowledge in a separate packet.
+        // HashiCorp's yamux writes a request as two TCP segments, for which Linux would send a separate ACK packet. Deferring the ACK
+        // lets the response carry it.
         if accepted.route == Route::RpcMulti {
             accepted.io.socket_mut().defer_acks();
         }

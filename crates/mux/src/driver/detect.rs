@@ -1,4 +1,4 @@
-//! Reads the first bytes of a connection, or of the stream inside its TLS, and decides on them.
+//! Detects a connection's protocol from its first bytes or, after a TLS handshake, from its first decrypted bytes.
 use std::{
     future::poll_fn,
     io,
@@ -18,10 +18,10 @@ use crate::{
     routes::{H2, HTTP2_PREFACE, row_of_alpn, row_of_byte},
 };
 
-/// Bytes that are read with the first byte: enough for a small request, which then needs no further read.
+/// Size of the read that fetches a connection's first byte. A small request fits into it, and then needs no second read.
 const READ_AHEAD_BYTES: usize = 1024;
 
-/// Longest method with which a connection of HTTP/1 may begin.
+/// Maximum length of the method name in a connection's first HTTP/1 request.
 const HTTP_METHOD_BYTES_MAX: usize = 64;
 
 /// Reason of a failed detection or handshake, with details.
@@ -31,25 +31,26 @@ pub(super) struct Failed {
     pub(super) detail: Option<String>,
 }
 
-/// What a connection has chosen by its first bytes, or by its ALPN name.
+/// The protocol that a client has selected with its first bytes or its ALPN name.
 #[derive(Clone, Copy, Debug)]
 pub enum Choice {
-    /// A row of Consul's table, or the only row of a port. It may begin a TLS handshake.
+    /// A row of Consul's route table, or the row of a port with a single route. The row may call for a TLS handshake.
     Row(&'static Row),
-    /// The listener's own protocol at this position, whose handler gets all bytes.
+    /// The listener's custom protocol with this index. Its handler receives the stream from the first byte.
     Own(usize),
-    /// As `Own`, but the first byte is removed.
+    /// The listener's custom protocol with this index, selected by a type byte. Its handler does not receive that byte.
     TypeByte(usize),
-    /// As `Own`, but a client in clear gets a response if it needs TLS.
+    /// The listener's custom protocol with this index, which is HTTP/1. If the port requires TLS, a plaintext client gets an HTTP error
+    /// response before the close.
     Http1(usize),
-    /// A TLS handshake without a type byte.
+    /// The client has started a TLS handshake directly, without a type byte.
     ClientHello,
-    /// Nothing that the listener serves.
+    /// The connection is to be rejected for this reason.
     Refuse(Reason),
 }
 
 impl Choice {
-    /// Decides by Consul's table; `None` when more bytes are needed.
+    /// Looks up a connection's first bytes in Consul's route table. Returns `None` if more bytes are needed.
     pub fn by_table(ahead: &[u8], on: Posture) -> Option<Self> {
         Some(match by_first_bytes(ahead, on)? {
             Verdict::Serve(_) | Verdict::StartTls(_) | Verdict::Refuse(Reason::Retired) => {
@@ -62,7 +63,8 @@ impl Choice {
     }
 }
 
-/// Reads until the rules have a choice. Returns it with the bytes that belong to the chosen protocol.
+/// Reads until `rules` can identify the protocol. Returns the choice, and the bytes already read that the protocol's handler must still
+/// receive.
 pub(super) async fn read_choice<IO: AsyncRead + Unpin>(
     io: &mut IO,
     on: Posture,
@@ -74,11 +76,12 @@ pub(super) async fn read_choice<IO: AsyncRead + Unpin>(
     loop {
         let more = match timeout_at(deadline, read_ahead(io)).await {
             Ok(Ok(more)) => more,
-            // The connection ended without TLS's close_notify, as probes do.
+            // The client closed the connection without a TLS `close_notify`, as health checks and port scanners do.
             Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(cut_off(&ahead, on)),
             Ok(Err(error)) => return Err(Failed { reason: Reason::Reset, detail: Some(error.to_string()) }),
-            // The pools of hyper and Envoy keep a new connection unused if another one has become free for its request. To close such a
-            // connection early would lose the request that is just being sent on it. Clients of the other protocols speak at once.
+            // The client has finished its TLS handshake but has sent nothing, so let the rules choose a default protocol. The HTTP
+            // connection pools of hyper and Envoy leave a new connection unused if another connection became free first. Closing it
+            // could race with a request that the pool has just started to send on it. Clients of the other protocols send at once.
             Err(_) if ahead.is_empty() && on.inside_tls => {
                 return Ok((rules.by_silence().ok_or_else(|| timed_out(&[], on))?, ahead));
             }
@@ -108,9 +111,10 @@ pub(super) async fn read_choice<IO: AsyncRead + Unpin>(
     }
 }
 
-/// Returns true if these bytes begin an HTTP/1 request, whose method is any token (RFC 9110, 9.1) that begins with a letter, as no type
-/// byte of the table does. A path, `*` or a URL must follow it, so that other text, such as a wrong preface of HTTP/2, gets no response.
-/// `None` while that is undecided.
+/// Returns whether these bytes are the start of an HTTP/1 request, or `None` if more bytes are needed.
+///
+/// The method may be any token (RFC 9110, section 9.1) that starts with a letter, which none of Consul's type bytes is. The method must
+/// be followed by a path, `*` or a URL. That keeps other text, such as a malformed HTTP/2 preface, from getting an HTTP/1 response.
 pub fn begins_http1(ahead: &[u8]) -> Option<bool> {
     if !ahead.first()?.is_ascii_alphabetic() {
         return Some(false);
@@ -134,7 +138,7 @@ fn joined(ahead: &Bytes, more: &Bytes) -> Bytes {
     all.freeze()
 }
 
-/// Returns the reason for a connection without a verdict at its deadline.
+/// Returns the close reason for a connection whose protocol was still unknown at the deadline.
 fn timed_out(ahead: &[u8], on: Posture) -> Failed {
     let reason = match ahead.first() {
         None if on.inside_tls => Reason::InnerByteTimeout,
@@ -145,7 +149,7 @@ fn timed_out(ahead: &[u8], on: Posture) -> Failed {
     Failed { reason, detail: first_bytes(ahead) }
 }
 
-/// Returns the reason for a connection that ended before a verdict.
+/// Returns the close reason for a connection that the client closed before its protocol was known.
 fn cut_off(ahead: &[u8], on: Posture) -> Failed {
     let reason = match ahead.first() {
         None => Reason::Empty,
@@ -164,10 +168,10 @@ pub(super) fn first_bytes(ahead: &[u8]) -> Option<String> {
     (!first.is_empty()).then(|| format!("it began with {hex}, in text {}", Printable(first)))
 }
 
-/// Reads the available bytes, at least one; none at the end of the stream.
+/// Waits for input, and returns the bytes of one read. The result is empty at the end of the stream.
 async fn read_ahead<IO: AsyncRead + Unpin>(io: &mut IO) -> io::Result<Bytes> {
     poll_fn(|cx| {
-        // On the stack only while it reads: a silent connection holds no buffer.
+        // The buffer is on the stack during each poll and not in the future, so a connection that sends nothing needs no buffer.
         let mut bytes = [0; READ_AHEAD_BYTES];
         let mut buffer = ReadBuf::new(&mut bytes);
         ready!(Pin::new(&mut *io).poll_read(cx, &mut buffer))?;

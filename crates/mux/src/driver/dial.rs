@@ -1,10 +1,10 @@
 //! Client side of the port: dials a route on a proconsul or Consul server.
 mod dialler; // dials a route of a `Port`
-mod happy_eyeballs; // races the addresses of a name
+mod happy_eyeballs; // connects to a name's addresses concurrently (RFC 8305)
 #[cfg(feature = "tls")]
 pub(crate) mod reloads; // fails a connection that reloaded TLS settings would refuse
 pub(crate) mod tcp; // makes the TCP connection
-pub(crate) mod user_timeout; // limits the retransmissions of a connection in use
+pub(crate) mod user_timeout; // controls `TCP_USER_TIMEOUT` on an open connection
 
 use std::{
     fmt, io,
@@ -36,27 +36,29 @@ use super::{tls, tls_stream::ClientTlsStream};
 use crate::routes::{TLS_BYTE, row_of};
 use crate::{Route, preamble};
 
-/// Default time in which a client of a user's service connects and finishes its handshake. It is gRPC's minimum time
-/// for a connection attempt.
+/// Default timeout for an application's client to connect and finish its handshake. It equals gRPC's minimum connect timeout.
 pub const SERVICE_DIAL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Way to reach a route.
+/// How a client selects a route on the server port, and whether it uses TLS.
 #[derive(Clone, Debug)]
 pub enum Via {
-    /// Plain, by its type byte.
+    /// Send the route's type byte on a plaintext connection.
     Plain,
-    /// In TLS after byte 3, by its type byte inside. For [`Route::RpcInsecure`] after byte 7, and nothing inside.
+    /// Send type byte 3, perform a TLS handshake, and then send the route's type byte inside TLS.
+    ///
+    /// For [`Route::RpcInsecure`], the first byte is 7, and no type byte follows the handshake.
     #[cfg(feature = "tls")]
     TypeByte(Dial),
-    /// In TLS from the first byte; the configuration offers the route's ALPN name.
+    /// Start with a TLS handshake, and select the route by ALPN. The TLS configuration must offer the route's ALPN name.
     #[cfg(feature = "tls")]
     Native(Dial),
 }
 
-/// A connection that has chosen its route.
+/// An outgoing connection on which the route has been selected.
 ///
-/// Over TLS, bytes that a full socket has not taken leave only during a later read, write or `flush`. So call `flush`
-/// before you wait for something else, and `shutdown` before the drop. A [`Connection`](crate::Connection) needs neither.
+/// Over TLS, a write may leave bytes in a buffer if the socket is full. Those bytes are sent only during a later read, write or
+/// `flush`. So call `flush` before you wait for anything else, and `shutdown` before you drop the connection. A
+/// [`Connection`](crate::Connection) needs neither call.
 #[derive(Debug)]
 pub struct Dialled {
     io: Io,
@@ -77,7 +79,7 @@ enum Io {
 #[derive(Debug, thiserror::Error)]
 #[error("{} {server} failed{}", activity(*step, cause), advice(*step, cause))]
 pub struct DialError {
-    /// The server as it was asked for.
+    /// The server's address or name, as the caller passed it.
     pub server: String,
     /// Step that failed.
     pub step: Step,
@@ -93,11 +95,11 @@ pub enum Step {
     Resolve,
     /// Connecting.
     Connect,
-    /// Writing the first byte.
+    /// Writing the type byte at the start of the connection.
     Preamble,
     /// The TLS handshake.
     Handshake,
-    /// Writing the byte inside TLS.
+    /// Writing the route's type byte after the TLS handshake.
     InnerByte,
 }
 
@@ -118,7 +120,7 @@ pub enum Cause {
     /// The handshake succeeded without an agreed ALPN name.
     #[error("the server agreed on no ALPN name")]
     NoAlpn,
-    /// The route cannot be reached in this way; nothing was sent.
+    /// The route cannot be selected in the requested way, for example by ALPN if it has no ALPN name. Nothing was sent.
     #[error("the route has no {0}")]
     NoWay(&'static str),
 }
@@ -152,7 +154,8 @@ impl fmt::Display for Step {
     }
 }
 
-/// Returns what has failed. A dial that cannot reach its route fails before the first step.
+/// Returns the words with which the error message names the failed step. An unreachable route is detected before name resolution
+/// starts, so it is reported as "dialling".
 fn activity(step: Step, cause: &Cause) -> String {
     if matches!((step, cause), (Step::Resolve, Cause::NoWay(_))) { "dialling".into() } else { step.to_string() }
 }
@@ -185,8 +188,10 @@ pub async fn dial(server: &str, route: Route, via: &Via, limit: Duration) -> Res
     dial_from(None, server, route, via, limit).await
 }
 
-/// As [`dial`], from the local address `source`. The operating system chooses the address if `source` is `None` or unspecified, or if it
-/// cannot reach the server: it belongs to the other IP version, or it is a loopback address and the server's address is not.
+/// Like [`dial`], but binds the socket to the local address `source`.
+///
+/// The operating system chooses the local address instead if `source` is `None` or unspecified, if it belongs to another IP version
+/// than the server's address, or if it is a loopback address and the server's address is not.
 ///
 /// # Errors
 /// [`DialError`].
@@ -216,9 +221,9 @@ async fn follow(
     Err(DialError { server: server.to_owned(), step, cause })
 }
 
-/// Steps of a dial after connecting.
+/// What a dial does after the TCP connection is established.
 struct Plan {
-    /// The byte before any handshake.
+    /// The type byte to send first, before any TLS handshake.
     first: Option<u8>,
     #[cfg(feature = "tls")]
     handshake: Option<Handshake>,
@@ -227,9 +232,9 @@ struct Plan {
 #[cfg(feature = "tls")]
 struct Handshake {
     dial: Dial,
-    /// The byte inside TLS.
+    /// The type byte to send after the handshake.
     inner: Option<u8>,
-    /// An ALPN name has to be agreed on.
+    /// The dial fails unless the handshake negotiates an ALPN name.
     is_named: bool,
 }
 
@@ -313,7 +318,7 @@ impl Dialled {
         }
     }
 
-    /// Returns the address that answered.
+    /// Returns the server address to which the connection was established.
     pub fn peer(&self) -> SocketAddr {
         self.peer
     }

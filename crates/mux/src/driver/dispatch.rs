@@ -1,6 +1,6 @@
 //! Detects a connection's route and calls its handler.
 #[cfg(feature = "tls")]
-mod over_tls; // connections that begin a handshake
+mod over_tls; // detects the route of a connection that starts a TLS handshake
 
 use std::{future::Future, sync::Arc};
 
@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{Needs, Reason, Route, Row, Then};
 
-/// Response to HTTP/1 in clear on a port that requires TLS.
+/// The response to a plaintext HTTP/1 request on a port that requires TLS.
 const HTTPS_REQUIRED: &str = "HTTP/1.1 400 Bad Request\r\n\
     Content-Type: text/plain; charset=utf-8\r\n\
     Connection: close\r\n\
@@ -34,7 +34,7 @@ const HTTPS_REQUIRED: &str = "HTTP/1.1 400 Bad Request\r\n\
 pub(super) struct Dispatcher<R> {
     pub(super) rules: R,
     pub(super) registry: Arc<Registry>,
-    /// Set when the listener stops. Connections without a handler end then.
+    /// Set to true when the listener stops. That closes the connections that have not reached a handler.
     pub(super) stopping: watch::Sender<bool>,
     accepted_total: metrics::Counter,
     #[cfg(feature = "tls")]
@@ -43,17 +43,18 @@ pub(super) struct Dispatcher<R> {
 
 /// Resources that a connection holds until it ends.
 struct ConnectionGuard {
-    /// Slot in the limit of the client. It is released first, so it is free once the entry is gone.
+    /// The connection's slot in its client's connection limit. This field is dropped first, so the slot is already free when the
+    /// connection disappears from the registry.
     _slot: ClientSlot,
     /// Entry in the registry.
     registration: Registration,
-    /// Dropped with the connection. The listener waits until all are gone.
+    /// During shutdown, the accept loop waits until every connection has dropped this receiver.
     _alive: watch::Receiver<()>,
 }
 
 impl ConnectionGuard {
-    /// Releases the resources and records `reason`. A guard dropped without this belongs to a killed connection or a handler that
-    /// panicked.
+    /// Releases the resources, and records `reason` as the cause of the close. If the guard is dropped without this call, as after a
+    /// kill or a panic, the registry infers the reason.
     fn end(mut self, reason: Reason) {
         self.registration.reason = Some(reason);
     }
@@ -67,7 +68,7 @@ impl<R: PortRules> Dispatcher<R> {
             handshakes: HandshakeQueue::new(
                 &registry.reserve.as_ref().map_or_else(Handle::current, |reserve| reserve.calls.clone()),
             ),
-            // Consul's counter covers the server port only. The gRPC server counts the connections of its own ports.
+            // As in Consul, this counter covers only the server port. The gRPC server counts the connections on the gRPC ports.
             accepted_total: match rules.settings().only {
                 None => metrics::counter!(metric::RPC_ACCEPT_CONN.name),
                 Some(_) => metrics::Counter::noop(),
@@ -96,8 +97,9 @@ impl<R: PortRules> Dispatcher<R> {
 
     /// Serves one connection until it ends, then releases `guard`.
     ///
-    /// The state of route detection is boxed, and freed once the route is found. This is no `async fn`, because that would keep
-    /// its arguments twice. So an idle connection takes little more memory than its handler.
+    /// The future that detects the route is boxed, so its memory is freed once the route is known. This function is not an `async fn`,
+    /// because such a future would store the arguments twice. As a result, an idle connection needs little more memory than its
+    /// handler.
     fn serve_connection(self: Arc<Self>, transport: Transport, guard: ConnectionGuard) -> impl Future<Output = ()> {
         let arriving = Box::pin(Arc::clone(&self).find_route(transport, Arc::clone(&guard.registration.entry)));
         async move {
@@ -109,8 +111,11 @@ impl<R: PortRules> Dispatcher<R> {
         }
     }
 
-    /// Serves a connection from a server's address. Raft's stays on this runtime; any other moves to `calls`, or is refused if
-    /// that is `None` because the connection came in on the reserve.
+    /// Serves a connection that comes from another server's IP address.
+    ///
+    /// A Raft connection stays on the current runtime, which is dedicated to Raft. Any other connection moves to the runtime `calls`.
+    /// If `calls` is `None`, the connection was admitted on capacity reserved for Raft, and is rejected unless it selects the Raft
+    /// route.
     async fn serve_server(self: Arc<Self>, transport: Transport, guard: ConnectionGuard, calls: Option<Handle>) {
         let found = Arc::clone(&self).find_route(transport, Arc::clone(&guard.registration.entry)).await;
         match (found, calls) {
@@ -118,8 +123,10 @@ impl<R: PortRules> Dispatcher<R> {
             (Ok(accepted), _) if accepted.route == Route::Raft => guard.end(Box::pin(self.rules.serve(accepted)).await),
             (Ok(_), None) => guard.end(Reason::TooManyConnections),
             (Ok(mut accepted), Some(calls)) => {
+                // If the move fails, the socket stays registered with this runtime, and still works.
                 let _works_where_it_is = accepted.io.move_to(&calls);
-                // The set ends the task when an operator kills this one.
+                // Dropping a `JoinSet` aborts its tasks. So if an operator kills the current task, the task on the other runtime is
+                // aborted too.
                 let mut moved = JoinSet::new();
                 moved.spawn_on(async move { guard.end(self.rules.serve(accepted).await) }, &calls);
                 moved.join_next().await;
@@ -127,14 +134,18 @@ impl<R: PortRules> Dispatcher<R> {
         }
     }
 
-    /// Finds a connection's route. Returns the reason if it ends before the handler of a route has it.
+    /// Detects a connection's route, and returns the connection for that route's handler.
+    ///
+    /// `Err` holds the reason why the connection has ended instead. That includes connections of custom protocols and of routes without
+    /// a handler, which this function runs until they close.
     async fn find_route(self: Arc<Self>, transport: Transport, entry: Arc<Entry>) -> Result<Accepted, Reason> {
         let entry = &entry;
         #[cfg(feature = "tls")]
         let reloads = self.rules.settings().tls.as_ref().map(proconsul_tls::internal::TlsExt::connection_checks);
         let set_route = |row| {
             self.registry.set_route(entry, row);
-            // A reload checks only the connections that have a route, and this one has begun with the earlier settings.
+            // A reload of the TLS settings checks only connections that already have a route. If a reload happened during detection, it
+            // skipped this connection, so check the connection here.
             #[cfg(feature = "tls")]
             if reloads.as_ref().is_some_and(|reloads| reloads.has_changed().unwrap_or(true)) {
                 self.recheck(entry).map_err(|why| entry.note(why)).map_err(|()| Reason::TlsReloaded)?;
@@ -164,7 +175,7 @@ impl<R: PortRules> Dispatcher<R> {
                 set_route(&OWN_ROW)?;
                 return Err(self.rules.serve_own(index, io, Arc::clone(entry)).await);
             }
-            // The certificate was removed before the handshake.
+            // The client sent a ClientHello, but a reload removed the server's certificate before the handshake could start.
             Choice::ClientHello => return Err(Reason::NoCertificate),
             Choice::Refuse(reason) => return Err(Box::pin(refuse(io, reason)).await),
         };
@@ -172,7 +183,8 @@ impl<R: PortRules> Dispatcher<R> {
         if let Err(reason) = self.authorize(row, &io, entry) {
             return Err(Box::pin(refuse(io, reason)).await);
         }
-        // Byte 7 leads to its route only through a handshake, which a port without a certificate has not made.
+        // The route behind type byte 7 requires a TLS handshake. A port without a certificate skips the handshake, and must not serve
+        // that route in plaintext.
         let lacks_handshake = matches!(row.then, Then::StartTls(_)) && !io.is_tls();
         if let Some(route) = row.then.route().filter(|route| self.rules.serves(*route) && !lacks_handshake) {
             return Ok(Accepted { route, io, peer: entry.peer(), entry: Arc::clone(entry) });
@@ -185,7 +197,8 @@ impl<R: PortRules> Dispatcher<R> {
         }
     }
 
-    /// Checks that the client may use a row: some are for servers only, if the configuration says so.
+    /// Checks that the client may use this row. Retired rows are always rejected, some rows require TLS, and some require a server's
+    /// certificate if the configuration enables that check.
     #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS has a note"))]
     fn authorize(&self, row: &Row, io: &Stream, entry: &Entry) -> Result<(), Reason> {
         match (row.needs, &self.rules.settings().tls) {
@@ -208,7 +221,7 @@ impl<R: PortRules> Dispatcher<R> {
         let _gone = stopping.wait_for(|stopping| *stopping).await;
     }
 
-    /// Reads a connection's choice, and performs its TLS handshake if it begins one.
+    /// Reads which protocol the client selects, and performs the TLS handshake if the client starts one.
     async fn detect(&self, mut transport: Transport, entry: &Arc<Entry>) -> Result<(Choice, Stream), Failed> {
         let deadline = self.deadline();
         let (choice, ahead) = match self.rules.settings().only {
@@ -228,7 +241,7 @@ impl<R: PortRules> Dispatcher<R> {
     }
 }
 
-/// Refuses a connection: answers the client if it can read that, then closes.
+/// Rejects a connection. An HTTP/1 client gets an error response first, and a TLS client gets a clean TLS shutdown.
 async fn refuse(io: Stream, reason: Reason) -> Reason {
     let answer = if let Reason::Stray(stray) = reason { stray.answer() } else { None };
     if answer.is_some() || io.is_tls() {
@@ -268,7 +281,7 @@ mod tests {
         let slot = Clients::default().take(address.ip(), 0).expect("a slot");
         let guard = ConnectionGuard { registration, _slot: slot, _alive: watch::channel(()).1 };
         let (one, two) = (TcpStream::connect(address).await, TcpStream::connect(address).await);
-        // The handler in this test is its argument.
+        // The test handler's future holds only its `Accepted` argument, whose size is subtracted below.
         let at_rest = size_of_val(&Arc::clone(&dispatcher).serve_connection(one.expect("a connection").into(), guard));
         let arriving = size_of_val(&dispatcher.find_route(two.expect("a connection").into(), entry));
         let at_rest = at_rest - size_of::<Accepted>();

@@ -1,4 +1,4 @@
-//! Facts about one live connection.
+//! The registry's record of one open connection.
 use std::{
     net::SocketAddr,
     sync::{
@@ -22,17 +22,18 @@ use crate::{
     routes::{ROW_COUNT, rows},
 };
 
-/// Longest note that is kept for a connection, in bytes.
+/// Maximum length in bytes of the text that [`Entry::note`] stores for a connection.
 pub const NOTE_BYTES_MAX: usize = 256;
 
 /// Label of a connection whose route is not known yet.
 pub const DETECTING: &str = "detecting";
 
-/// Index that stands for no row.
+/// The value of `Entry::row` while the connection's route is unknown.
 const NO_ROW: u8 = u8::MAX;
 
-/// A connection of the port: its peer, route and byte counts. The registry holds the entries of live connections; an entry lasts
-/// as long as it is referenced.
+/// The record of one connection: its peer, route and byte counts.
+///
+/// The registry lists an entry only while the connection is open. An `Arc` of the entry remains usable after that.
 #[derive(Debug)]
 pub struct Entry {
     id: u64,
@@ -64,11 +65,11 @@ pub struct TlsFacts {
     pub certificate: Option<PeerCertificate>,
 }
 
-/// A finished handshake, with all that is needed to verify its client again.
+/// The result of a TLS handshake, with what is needed to verify the client again after the TLS settings are reloaded.
 #[derive(Debug)]
 pub(super) struct Handshaken {
     pub(super) facts: TlsFacts,
-    /// The kind of handshake whose policy has applied.
+    /// Identifies the client-certificate policy under which the handshake was accepted.
     #[cfg(feature = "tls")]
     pub(super) policy: Incoming,
     #[cfg(feature = "tls")]
@@ -93,7 +94,7 @@ impl Entry {
         }
     }
 
-    /// Returns the connection's number, unique within this process.
+    /// Returns the connection's id, which is unique within its registry.
     pub fn id(&self) -> u64 {
         self.id
     }
@@ -133,8 +134,9 @@ impl Entry {
         self.written.load(Relaxed)
     }
 
-    /// Sets the note that is kept and logged with the reason when the connection ends. A later note replaces it. It is cut to
-    /// [`NOTE_BYTES_MAX`].
+    /// Attaches a text to the connection. When the connection ends, the text is logged and recorded as the detail of the close reason.
+    ///
+    /// The text replaces any earlier note, and is truncated to [`NOTE_BYTES_MAX`].
     pub fn note(&self, text: impl Into<String>) {
         let mut text = text.into();
         let end = (0..=NOTE_BYTES_MAX.min(text.len())).rev().find(|at| text.is_char_boundary(*at));
@@ -148,14 +150,14 @@ impl Entry {
 
     pub(super) fn set_row(&self, row: &'static Row) -> usize {
         let index = rows().position(|one| one == row).unwrap_or(ROW_COUNT);
-        // The table has fewer rows than a byte has values; a test checks that.
+        // The index always fits in a `u8`, because the route table is small. A test checks that.
         self.row.store(u8::try_from(index).unwrap_or(NO_ROW), SeqCst);
         index
     }
 
     #[cfg(feature = "tls")]
     pub(super) fn set_tls(&self, handshaken: Handshaken) {
-        // A connection has one handshake.
+        // A connection has only one handshake, so this `set` cannot fail.
         let _again = self.tls.set(Box::new(handshaken));
     }
 
@@ -170,7 +172,7 @@ impl Entry {
 
     pub(super) fn set_task(&self, task: AbortHandle) {
         let _once = self.task.set(task);
-        // A kill before this point had no task to abort.
+        // If `kill` was called before the task's handle was stored, it had nothing to abort. Abort the task here instead.
         if self.is_killed() {
             self.kill();
         }
@@ -183,7 +185,7 @@ impl Entry {
         }
     }
 
-    /// Closes a silent connection, to make room for another.
+    /// Evicts this connection, which has sent no request, to make room for a new connection.
     pub(super) fn displace(&self) {
         self.set_displaced(true);
         self.kill();
@@ -203,13 +205,14 @@ impl Entry {
     }
 }
 
-/// The methods of an [`Entry`] for verifying its client again.
+/// The methods of [`Entry`] that are used to verify a client again after the TLS settings are reloaded.
 pub trait EntryExt {
-    /// Returns the client of the connection's TLS handshake, and the kind of handshake whose policy has accepted it.
+    /// Returns the client-certificate policy under which the TLS handshake was accepted, and what that handshake verified. Returns
+    /// `None` for a plaintext connection.
     #[cfg(feature = "tls")]
     fn verified_client(&self) -> Option<(Incoming, &VerifiedPeer)>;
 
-    /// Records that a new handshake would refuse the client.
+    /// Records that the current TLS settings would reject this client if it connected again.
     fn distrust(&self);
 
     /// Returns true after [`distrust`](Self::distrust).

@@ -1,15 +1,16 @@
 //! Keeps a flood of TLS handshakes from delaying the calls of established connections.
 //!
-//! A handshake takes a few hundred microseconds, and the runtime runs ready tasks in order. If 10,000 agents connect at once, a call
-//! would wait for all of their handshakes. So a handshake begins only with a place, and keeps it until the other ready tasks have run.
-//! The rest wait here, in order of arrival. A place is never held while the client is awaited.
+//! A handshake takes a few hundred microseconds of CPU time, and the runtime runs ready tasks in order. If 10,000 agents connect at
+//! once, a call would wait for all of their handshakes. So a handshake must acquire a semaphore permit before it starts, and holds the
+//! permit until the other ready tasks have run. Further handshakes wait for a permit in order of arrival. A permit is never held while
+//! waiting for the client.
 use std::time::Duration;
 
 use tokio::{runtime::Handle, sync::Semaphore, time::Instant};
 
 use super::brief_yield::yield_briefly;
 
-/// Handshakes that one worker thread begins before the other ready tasks have their turn: about 10 ms of work.
+/// Number of handshakes that each worker thread may start before the other ready tasks get to run. That is about 10 ms of work.
 const HANDSHAKES_PER_ROUND: usize = 32;
 
 /// The queue of one port's handshakes.
@@ -25,15 +26,16 @@ impl HandshakeQueue {
         Self { places: Semaphore::new(places_total), places_total }
     }
 
-    /// Waits for a place, and runs `work`. Returns its result and the length of the wait.
+    /// Waits for a permit, and runs `work`. Returns the result of `work`, and how long the wait for the permit took.
     pub(super) async fn run<T>(&self, work: impl FnOnce() -> T) -> (T, Duration) {
         let arrived = Instant::now();
         // The semaphore is never closed.
         let _place = self.places.acquire().await;
         let waited = arrived.elapsed();
         let result = work();
-        // One yield lets the thread's own queue run. In a flood, ready tasks overflow into the runtime's shared queue, from which a busy
-        // thread takes only one task for every two local tasks. The places share the yields that let those tasks through.
+        // Hold the permit while other tasks run. One yield is enough for the tasks in this worker's local queue. Under load, however,
+        // ready tasks overflow into the runtime's global queue, from which a busy worker takes only one task for every two local tasks.
+        // Draining it needs two yields for each queued task, and those yields are divided among all permits.
         let overflow = Handle::current().metrics().global_queue_depth();
         for _ in 0..=2 * overflow / self.places_total {
             yield_briefly().await;
@@ -78,7 +80,8 @@ mod tests {
     #[test]
     fn a_call_in_the_shared_queue_of_the_runtime_is_not_overtaken_by_the_flood() {
         const FLOOD: usize = 3000;
-        // The binary uses the same intervals. Tasks that are spawned from outside enter the shared queue.
+        // These scheduler intervals match the `proconsul` binary's. Tasks that are spawned from outside the runtime go to its global
+        // queue.
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_time().event_interval(7).global_queue_interval(3).build().expect("a runtime");
         let (queue, begun) = (Arc::new(HandshakeQueue::new(runtime.handle())), Arc::new(AtomicUsize::new(0)));

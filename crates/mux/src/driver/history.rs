@@ -1,4 +1,4 @@
-//! Last closed connections of each peer, with reasons.
+//! A bounded history of each peer's recently closed connections, with the reasons why they closed.
 use std::{
     collections::{BTreeMap, HashMap},
     net::{IpAddr, SocketAddr},
@@ -7,34 +7,34 @@ use std::{
 
 use crate::Reason;
 
-/// Number of pairs of route and reason that are kept for one peer.
+/// Maximum number of records in one peer's history of closed connections. Each record covers one combination of route and reason.
 pub const CLOSES_PER_PEER_MAX: usize = 16;
 
-/// Number of peers that are remembered; beyond it, the peer with the oldest last close is dropped.
+/// Maximum number of peers in the history of closed connections. When it is full, the peer whose latest close is the oldest is evicted.
 pub const PEERS_REMEMBERED_MAX: usize = 512;
 
-/// Closed connections of one peer, for one reason on one route.
+/// A summary of the connections from one IP address that closed on the same route for the same reason.
 #[derive(Clone, Debug)]
 pub struct Closed {
-    /// Address of the last of those connections; `None` where no connection was accepted.
+    /// The peer address of the most recent connection. It is `None` if this record counts failures of `accept`.
     pub peer: Option<SocketAddr>,
-    /// Label of the route, [`DETECTING`](super::DETECTING) if it never was known.
+    /// The route's label, or [`DETECTING`](super::DETECTING) if the connections closed before they selected a route.
     pub route: &'static str,
     /// Reason for closing.
     pub reason: Reason,
-    /// Further details of the last one.
+    /// Details of why the most recent connection closed.
     pub detail: Option<Box<str>>,
-    /// Time when the last one ended.
+    /// The time at which the most recent connection closed.
     pub at: Instant,
     /// Number of connections.
     pub count: u64,
 }
 
-/// Last closed connections by peer.
+/// Recently closed connections, grouped by the peer's IP address.
 #[derive(Debug, Default)]
 pub(super) struct History {
     peers: HashMap<Option<IpAddr>, Peer>,
-    /// The peers by the sequence number of their last close.
+    /// The peers, ordered by when each last closed a connection. The first peer is the next to be evicted.
     by_last_close: BTreeMap<u64, Option<IpAddr>>,
     sequence: u64,
 }
@@ -69,7 +69,7 @@ impl History {
         peer.closes.push(closed);
     }
 
-    /// Returns all closed connections that are kept, the newest first.
+    /// Returns all records in the history, the newest first.
     pub(super) fn closes(&self) -> Vec<Closed> {
         let mut closes: Vec<Closed> = self.peers.values().flat_map(|peer| &peer.closes).cloned().collect();
         closes.sort_by_key(|closed| std::cmp::Reverse(closed.at));

@@ -1,4 +1,4 @@
-//! Keeps a connection on a route without a handler for as long as its peer cannot notice.
+//! Keeps a connection open although its route has no handler, until the peer does something that would need the handler.
 use std::time::Duration;
 
 use proconsul_types::internal::metric;
@@ -7,8 +7,9 @@ use tokio::{io::AsyncReadExt, time::timeout};
 use super::{Entry, Stream};
 use crate::{Reason, Row, unserved::Unserved};
 
-/// Keeps the connection until the peer makes a request, is silent for longer than its route allows, or closes. `limit` is the
-/// handshake timeout, which still runs for a peer that wants TLS from a server without a certificate.
+/// Reads and discards input until the peer makes a request, exceeds its route's idle timeout, or closes the connection.
+///
+/// `limit` is the handshake timeout. It applies only to a peer that has asked for TLS from a server without a certificate.
 pub(super) async fn hold(row: &'static Row, mut io: Stream, limit: Duration, entry: &Entry) -> Reason {
     metrics::counter!(metric::RPC_ROUTE_UNSERVED.name, "route" => row.label).increment(1);
     tracing::debug!(peer = %entry.peer(), route = row.label, "this route is not served");
@@ -36,7 +37,7 @@ pub(super) async fn hold(row: &'static Row, mut io: Stream, limit: Duration, ent
         }
     };
     if handshake {
-        // After the timeout, the connection is closed in any case.
+        // No handshake can succeed without a certificate, so close the connection at the handshake timeout at the latest.
         timeout(limit, wait).await.unwrap_or(Reason::TlsTimeout)
     } else {
         wait.await

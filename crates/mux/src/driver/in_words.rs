@@ -1,4 +1,4 @@
-//! TLS errors with cause and remedy as text.
+//! Rewrites TLS errors so that their text states the cause and how to fix it.
 use std::{
     io,
     pin::Pin,
@@ -10,7 +10,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::peer_alert::{PeerAlert, is_peer_alert};
 
-/// A connection whose TLS errors have their cause and remedy as text, for layers above that report only the text.
+/// Wraps a connection, and rewrites its TLS errors so that their text states the cause and how to fix it. This helps higher layers that
+/// report only an error's text.
 #[derive(Debug)]
 pub struct InWords<IO>(pub IO);
 

@@ -1,4 +1,4 @@
-//! Lingering close: ends a refused connection so that the client can read why.
+//! Lingering close: closes a rejected connection in such a way that the client can still read the error response.
 use std::time::Duration;
 
 use tokio::{
@@ -6,24 +6,29 @@ use tokio::{
     time::timeout,
 };
 
-/// Time in which a client has to read its refusal and close its side.
+/// How long a rejected client is given to read the error response and close its side of the connection.
 pub const LINGERING_CLOSE_MAX: Duration = Duration::from_secs(1);
 
-/// Bytes that are still read from a refused client.
+/// Maximum number of bytes that are read and discarded from a rejected client before its connection is closed.
 pub(crate) const LINGERING_CLOSE_BYTES_MAX: usize = 64 * 1024;
 
-/// Time and bytes for a client whose certificate is refused. In TLS 1.3 its handshake is complete by then, and it sends its first
+/// The larger time and byte limits for a client whose certificate is rejected.
+///
+/// In TLS 1.3, the client considers its handshake complete before the server checks the certificate. So the client sends its first
 /// requests before it reads the alert.
 #[cfg(feature = "tls")]
 const AFTER_CERTIFICATE_ALERT: (Duration, usize) = (Duration::from_secs(5), 1 << 20);
 
-/// Writes `answer`, shuts down writing, then reads and drops bytes until the client closes its side. TCP resets a connection that
-/// is closed with unread bytes, and the client could lose the answer. All within [`LINGERING_CLOSE_MAX`].
+/// Writes `answer`, shuts down the write side, and discards input until the client closes. The whole exchange is limited to
+/// [`LINGERING_CLOSE_MAX`].
+///
+/// Closing a socket with unread data would send a TCP reset, which could make the client lose `answer`.
 pub async fn close<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, answer: &[u8]) {
     close_within(io, answer, (LINGERING_CLOSE_MAX, LINGERING_CLOSE_BYTES_MAX)).await;
 }
 
-/// Writes what remains of the `alert` that refuses a client's certificate, and closes so that the client reads it and not a reset.
+/// Like `close`, but with larger limits, for a client whose certificate was rejected. `alert` is the part of the TLS alert that has not
+/// been sent yet.
 #[cfg(feature = "tls")]
 pub(super) async fn close_after_certificate_alert<IO: AsyncRead + AsyncWrite + Unpin>(io: IO, alert: &[u8]) {
     close_within(io, alert, AFTER_CERTIFICATE_ALERT).await;

@@ -7,10 +7,10 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Number of keys that are remembered; beyond it, all are forgotten and their counts restart.
+/// Maximum number of keys that are tracked. When a new key would exceed it, all keys and their counts are cleared.
 const REMEMBERED_MAX: usize = 1024;
 
-/// Lets through the first event of each key, then one a minute with the number of suppressed ones.
+/// A rate limiter for log lines. For each key, it allows at most one line a minute, and counts the lines that it suppresses.
 #[derive(Debug)]
 pub struct Quiet<K> {
     seen: Mutex<HashMap<K, (Instant, u64)>>,
@@ -24,7 +24,8 @@ impl<K> Default for Quiet<K> {
 }
 
 impl<K: Hash + Eq> Quiet<K> {
-    /// Returns `Some(number suppressed since the last line)` if `key` is to be logged at `now`.
+    /// Returns `None` if this event should be suppressed. Otherwise returns how many events with this key were suppressed since the
+    /// last one that was logged.
     pub fn pass(&self, key: K, now: Instant) -> Option<u64> {
         let mut seen = self.seen.lock();
         if seen.len() >= REMEMBERED_MAX && !seen.contains_key(&key) {

@@ -1,4 +1,4 @@
-//! Protocols of the program that embeds the port, beside the routes of the table.
+//! Custom protocols that an application serves in addition to Consul's routes.
 use super::{Serve, Settings};
 use crate::{
     Needs, Route, Row, Then,
@@ -6,13 +6,17 @@ use crate::{
     verdict::CLIENT_HELLO,
 };
 
-/// The way in which a client chooses a protocol of the embedder. [`Serve::own_protocols`](super::Serve::own_protocols) lists them.
+/// The type byte or ALPN name with which a client selects one of the application's custom protocols.
 ///
-/// The port's policy holds for them as for every route: with `verify_incoming`, the type byte is accepted only inside TLS.
+/// A handler lists its protocols in [`Serve::own_protocols`](super::Serve::own_protocols).
 ///
-/// A protocol may take the byte or name of any route that [`Serve::serves`] declines, and the bytes 3 and 22 on a port
-/// without TLS. Otherwise the route or TLS keeps it, and the port logs an error when it starts. A [`Port`](crate::Port)
-/// reserves nothing.
+/// The port's TLS policy applies to a custom protocol as it does to every route: with `verify_incoming`, the type byte is accepted only
+/// inside TLS.
+///
+/// A custom protocol may reuse the byte or name of any route for which [`Serve::serves`] returns false. On a port without TLS, it may
+/// also use the bytes 3 and 22, which otherwise start a TLS handshake. If the byte or name is already in use, the custom protocol is
+/// never served, and the port logs an error at startup. These restrictions do not apply to a [`Port`](crate::Port), which has no
+/// built-in routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OwnProtocol {
@@ -22,12 +26,13 @@ pub enum OwnProtocol {
     Alpn(&'static str),
 }
 
-/// Stands for all protocols of the embedder in the registry. It is in no table, so nothing follows its `then`.
+/// The row under which the registry lists the connections of all custom protocols. It is not in the route table, so its `then` is never
+/// used.
 pub(super) const OWN_ROW: Row =
     Row { byte: None, alpn: None, label: "own", needs: Needs::Nothing, then: Then::Retired };
 
 impl OwnProtocol {
-    /// Returns true if neither a route of the table nor TLS has this byte or name, so that every port can serve it.
+    /// Returns true if neither Consul's route table nor TLS uses this byte or name, so that it is available on any port.
     pub fn is_free(self) -> bool {
         match self {
             Self::TypeByte(byte) => byte > LAST_TYPE_BYTE && byte != CLIENT_HELLO && byte != HTTP2_PREFACE[0],
@@ -35,7 +40,8 @@ impl OwnProtocol {
         }
     }
 
-    /// Returns true if a port with this handler and these settings does not need the byte or name itself.
+    /// Returns true if this byte or name is available, because neither TLS nor a route that `handler` serves needs it under these
+    /// settings.
     pub(super) fn is_available(self, handler: &impl Serve, settings: &Settings) -> bool {
         let row = match self {
             Self::TypeByte(TLS_BYTE | CLIENT_HELLO) => return settings.tls.is_none(),

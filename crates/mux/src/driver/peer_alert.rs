@@ -1,10 +1,10 @@
-//! Recognizes a peer's TLS alert among I/O errors.
+//! Recognizes an I/O error that was caused by a TLS alert from the peer.
 //!
-//! Under TLS 1.3, a server rejects a client's certificate after the client's side of the handshake is done. So the alert is not an error
-//! of the dial, but of the first read.
+//! In TLS 1.3, a server rejects a client's certificate after the client has finished its side of the handshake. So the dial succeeds,
+//! and the first read fails with the alert.
 use std::io;
 
-/// A peer's TLS alert, described with its remedy. It is the payload of an [`io::Error`].
+/// The payload of an [`io::Error`] that reports a TLS alert from the peer. Its text describes the alert and how to fix the cause.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct PeerAlert(pub String);

@@ -1,10 +1,12 @@
 //! Puts a client's verified certificates into the type that tonic's `Request::peer_certs` looks for.
 //!
-//! That type has no constructor: tonic makes it only from a finished session of tokio-rustls. The port's sessions are of another kind,
-//! which holds no buffer while it is idle. So the chain is passed once through a handshake in memory, between two ends in this module.
-//! Neither end signs or verifies anything, and the session is dropped without having carried a byte. The port's own handshake has
-//! verified the chain before. tonic looks the value up without any hook, so it cannot be made on demand. Its key exchange is
-//! paid once for each chain.
+//! That type has no constructor: tonic creates it only from an established tokio-rustls session. The port does not use tokio-rustls
+//! sessions, because its own TLS stream needs no buffer while idle. So this module runs a dummy tokio-rustls handshake over an
+//! in-memory pipe, in which the client presents the real client's chain. Neither side signs or verifies anything, and the session
+//! carries no data. That is safe because the port's real handshake has already verified the chain.
+//!
+//! tonic has no hook for computing the value on demand, so it must be created in advance. The result is cached, so each distinct chain
+//! costs one key exchange.
 use std::{
     collections::HashMap,
     io,
@@ -39,21 +41,23 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 const PIPE_BYTES: usize = 16 * 1024;
 
-/// Chains that the process remembers. Beyond it, all are forgotten.
+/// Maximum number of certificate chains in the cache. When the cache is full, it is cleared.
 const REMEMBERED_CHAINS_MAX: usize = 256;
 
 type Chain = Vec<CertificateDer<'static>>;
 
-/// Polls after which a handshake in memory is given up. Each moves a flight or a full pipe, so a few are enough.
+/// Number of polls after which the in-memory handshake is abandoned.
+///
+/// Each poll transfers a flight of handshake messages or fills the pipe, so a few polls are enough.
 const POLLS_MAX: usize = 64;
 
-/// The values that have been made, by their chains.
+/// Cache of the results of the in-memory handshake, keyed by certificate chain.
 static REMEMBERED: LazyLock<Mutex<HashMap<Chain, TlsConnectInfo<TcpConnectInfo>>>> = LazyLock::new(Mutex::default);
 
 /// Returns the extension from which tonic's `Request` takes `remote_addr`, `local_addr` and `peer_certs`.
 ///
-/// `chain` is the result of [`Stream::peer_certificates`](super::Stream::peer_certificates), and is not verified again.
-/// Each new chain costs one key exchange. If it is empty, `peer_certs` returns `None`.
+/// `chain` is the result of [`Stream::peer_certificates`](super::Stream::peer_certificates), and is not verified again. A chain that is
+/// not cached yet costs one key exchange. If `chain` is empty, `peer_certs` returns `None`.
 pub fn tls_connect_info(
     addresses: TcpConnectInfo,
     chain: &[CertificateDer<'static>],
@@ -71,7 +75,7 @@ fn of_chain(chain: &[CertificateDer<'static>]) -> Result<TlsConnectInfo<TcpConne
     if let Some(info) = REMEMBERED.lock().get(chain) {
         return Ok(info.clone());
     }
-    // The two ends wait only for each other, so they need no waker.
+    // The client and the server wait only for each other, so polling in a loop completes the handshake without a real waker.
     let mut handshake = pin!(tokio::task::coop::unconstrained(handshake(chain.to_vec())));
     let poll = |_| match handshake.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(result) => Some(result),
@@ -87,7 +91,7 @@ fn of_chain(chain: &[CertificateDer<'static>]) -> Result<TlsConnectInfo<TcpConne
 }
 
 async fn handshake(chain: Chain) -> Result<TlsConnectInfo<TcpConnectInfo>, BoxError> {
-    // The server's end needs a certificate in any case, which nobody parses.
+    // The server side needs a certificate even if the client has none. Nothing parses that certificate, so one dummy byte is enough.
     let (chain, verifier): (_, Arc<dyn ClientCertVerifier>) = if chain.is_empty() {
         (vec![CertificateDer::from(vec![0])], Arc::new(NoClientAuth))
     } else {
@@ -115,7 +119,7 @@ async fn handshake(chain: Chain) -> Result<TlsConnectInfo<TcpConnectInfo>, BoxEr
     Ok(session.connect_info())
 }
 
-/// The key and the verifier of the handshake in memory. It must never meet a peer.
+/// A dummy signing key and an accept-all verifier for the in-memory handshake. Never use this type on a real connection.
 #[derive(Debug)]
 struct AlreadyVerified;
 
@@ -176,7 +180,8 @@ impl ClientCertVerifier for AlreadyVerified {
     }
 }
 
-/// The server's end of the pipe, with room for the addresses of the real connection.
+/// The server's end of the in-memory pipe. It implements `Connected` so that the result contains a `TcpConnectInfo`, which the caller
+/// overwrites with the real connection's addresses.
 struct AddressedPipe {
     pipe: DuplexStream,
 }

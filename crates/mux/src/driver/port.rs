@@ -1,4 +1,4 @@
-//! A port with the user's routes, on the accept loop and the handshakes of Consul's server port.
+//! A port whose routes the application defines. It shares its accept loop and TLS handshakes with Consul's server port.
 #[cfg(feature = "tls")]
 mod certificates; // the TLS configuration: fixed, or one that follows reloads
 mod connection; // a connection of a route
@@ -6,7 +6,7 @@ mod flusher; // makes a TLS session behave like a socket
 mod hand_over; // passes each connection to its route's queue
 mod incoming; // the connections of one route
 mod source; // the user's listener
-mod table; // the routes, and the decisions that follow from them
+mod table; // matches a new connection to a route
 
 use std::{pin::pin, time::Duration};
 
@@ -31,7 +31,8 @@ use crate::driver::registry::RegistryExt as _;
 /// Default of [`Port::grace_period`].
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// Connections in a route's queue. Further ones wait in their tasks, up to the process's limit of open files.
+/// Capacity of each route's queue of accepted connections. When the queue is full, further connections wait in their tasks, limited
+/// only by the process's file descriptors.
 const QUEUED_CONNECTIONS_MAX: usize = 128;
 
 /// Serves several protocols on one listener. Add a [`route`](Self::route) for each, and then [`run`](Self::run) it.
@@ -83,11 +84,13 @@ impl Port {
         Self { source: listener.into(), handler, queues: Vec::new(), grace_period: GRACE_PERIOD, stop }
     }
 
-    /// Requires TLS of every connection. `config` decides whether clients need certificates. It is a `ServerConfig` of
-    /// rustls, whose early data is turned off, or a `Tls` whose [reloads the port follows](PortTls).
+    /// Requires TLS on every connection. `config` decides whether clients need certificates.
     ///
-    /// The port appends the ALPN names of its routes to the list in `config`, from which it first removes HTTP's names.
-    /// If a handshake agrees on no route's name, the first bytes inside TLS choose the route.
+    /// `config` is either a rustls `ServerConfig` or a [reloadable `Tls`](PortTls). For a `ServerConfig`, the port disables early data
+    /// (0-RTT) and session resumption.
+    ///
+    /// The port removes the HTTP names from the ALPN list in `config`, and then appends the ALPN names of its routes. If a handshake
+    /// does not negotiate any route's name, the first bytes inside TLS select the route.
     #[cfg(feature = "tls")]
     pub fn tls(mut self, config: impl Into<PortTls>) -> Self {
         self.handler.settings.tls = self.handler.tls.insert(config.into()).reloadable();
@@ -96,8 +99,8 @@ impl Port {
         self
     }
 
-    /// As [`tls`](Self::tls), but also serves connections in clear. Their clients are not authenticated, even if `config`
-    /// requires certificates.
+    /// Like [`tls`](Self::tls), but also serves plaintext connections. Plaintext clients are not authenticated, even if `config`
+    /// requires client certificates.
     #[cfg(feature = "tls")]
     pub fn optional_tls(mut self, config: impl Into<PortTls>) -> Self {
         self.handler.table.has_tls_conflict |= self.handler.requires_tls;
@@ -117,8 +120,8 @@ impl Port {
     /// Sets the time in which a client has to finish its handshake and choose a route. The default is 120 s, as in
     /// grpc-go; 0 is no limit.
     ///
-    /// A new connection closes the oldest unfinished handshake earlier if there are
-    /// [10,000](super::UNFINISHED_HANDSHAKES_MAX), or if the process is near its limit of open files.
+    /// To make room for a new connection, the port closes the oldest unfinished handshake before its timeout if
+    /// [10,000](super::UNFINISHED_HANDSHAKES_MAX) handshakes are unfinished, or if the process is near its limit of open files.
     pub fn handshake_timeout(mut self, limit: Duration) -> Self {
         self.handler.settings.handshake_timeout = limit;
         self
@@ -130,12 +133,12 @@ impl Port {
         self
     }
 
-    /// Sets how long a stop waits for open connections before it closes them. The default is 10 s.
+    /// Sets how long a graceful shutdown waits for open connections before it closes them. The default is 10 s.
     pub fn grace_period(self, grace_period: Duration) -> Self {
         Self { grace_period, ..self }
     }
 
-    /// Adds a route, and returns the connections that choose it by any of `matches`. `name` is for logs and errors.
+    /// Adds a route, and returns the stream of connections that match any of `matches`. `name` appears in logs and errors.
     pub fn route(&mut self, name: impl Into<String>, matches: impl IntoIterator<Item = Match>) -> Incoming {
         let (queue, incoming) = mpsc::channel(QUEUED_CONNECTIONS_MAX);
         self.handler.table.routes.push((name.into(), matches.into_iter().collect()));
@@ -144,7 +147,7 @@ impl Port {
         Incoming(incoming)
     }
 
-    /// Returns a future that is ready when the port begins to stop, as tonic's `serve_with_incoming_shutdown` takes it.
+    /// Returns a future that completes when the port begins to shut down. You can pass it to tonic's `serve_with_incoming_shutdown`.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         reached(self.stop.subscribe(), Stop::Drain)
     }
@@ -159,7 +162,7 @@ impl Port {
     /// Two routes overlap, a route cannot be reached, or the TLS settings conflict. The port then fails at once, and accepts nothing.
     pub async fn run(self, stop: impl Future) -> Result<(), RouteError> {
         let (stopping, table) = (self.stopping(), &self.handler.table);
-        // A program that spawns this future would not see the error.
+        // Log the error too, because a program that spawns this future may never look at its result.
         table.check().inspect_err(|error| tracing::error!(%error, "a port cannot start"))?;
         let mut serving = pin!(serve_from(self.source.0, self.handler, Registry::without_advice(), stopping));
         tokio::select! {
@@ -177,7 +180,7 @@ impl Port {
     }
 }
 
-/// Waits until the port stops at least this urgently, or is gone.
+/// Waits until the port's shutdown has reached the stage `urgency` or a later one, or until the port is dropped.
 async fn reached(mut stop: watch::Receiver<Stop>, urgency: Stop) {
     let _gone = stop.wait_for(|stop| *stop as u8 >= urgency as u8).await;
 }

@@ -20,23 +20,23 @@ use crate::{
     routes::{ROW_COUNT, rows},
 };
 
-/// Registry of the port: live connections, the last closed ones with their reasons, and totals by route and reason.
+/// Tracks a port's open connections, its recently closed connections with their reasons, and totals by route and by reason.
 #[derive(Debug)]
 pub struct Registry {
-    /// Raft's share of all ports that register here.
+    /// The capacity that is reserved for Raft. It applies to all listeners that share this registry.
     pub(super) reserve: Option<Reserve>,
     live: Mutex<HashMap<u64, Arc<Entry>>>,
-    /// Numbers of the live connections that have no route yet.
+    /// The ids of the open connections that have not selected a route yet.
     handshakes: Mutex<BTreeSet<u64>>,
     next: AtomicU64,
-    /// Limit of connections for each client of the server port, if it has changed since the start.
+    /// Overrides the server port's configured limit of connections per client, once `set_server_port_limit` has been called.
     pub(super) server_port_limit: Mutex<Option<usize>>,
     /// Number of connections accepted for each row, in the order of [`rows`].
     accepted: [AtomicU64; ROW_COUNT],
     left: [AtomicU64; ROW_COUNT],
     past: Mutex<Past>,
     log_limit: Quiet<(Option<IpAddr>, &'static str)>,
-    /// Log lines have the advice of their reasons, which is about Consul's routes and configuration.
+    /// Whether log lines include each reason's advice. The advice refers to Consul's routes and settings, so applications turn it off.
     logs_advice: bool,
 }
 
@@ -51,7 +51,7 @@ struct Past {
 pub struct RouteCounts {
     /// Row of the route.
     pub row: &'static Row,
-    /// Connections since the start.
+    /// Connections that have selected this route since the registry was created.
     pub accepted: u64,
     /// Connections that are open now.
     pub live: u64,
@@ -80,14 +80,14 @@ impl Registry {
         Arc::default()
     }
 
-    /// Returns every live connection, ordered by number, the oldest first.
+    /// Returns every open connection, the oldest first.
     pub fn entries(&self) -> Vec<Arc<Entry>> {
         let mut entries: Vec<_> = self.live.lock().values().cloned().collect();
         entries.sort_unstable_by_key(|entry| entry.id());
         entries
     }
 
-    /// Returns the live connection with this number.
+    /// Returns the open connection with this id.
     pub fn get(&self, id: u64) -> Option<Arc<Entry>> {
         self.live.lock().get(&id).cloned()
     }
@@ -102,8 +102,8 @@ impl Registry {
         self.len() == 0
     }
 
-    /// Ends a connection at once, for `Reason::Killed`; its pending calls are dropped. Returns false if there is none with this
-    /// number.
+    /// Closes a connection immediately with `Reason::Killed`, and cancels its calls in flight. Returns false if no open connection has
+    /// this id.
     pub fn kill(&self, id: u64) -> bool {
         let entry = self.get(id);
         if let Some(entry) = &entry {
@@ -112,8 +112,8 @@ impl Registry {
         entry.is_some()
     }
 
-    /// Returns the last closed connections of the last peers, the newest first. Those with the same peer, route and reason are
-    /// one item, with their count.
+    /// Returns the history of recently closed connections, the newest first. Connections with the same IP address, route and reason are
+    /// merged into one item with a count.
     pub fn closed(&self) -> Vec<Closed> {
         self.past.lock().history.closes()
     }
@@ -144,7 +144,8 @@ impl Registry {
         Registration { registry: Arc::clone(self), entry, reason: None }
     }
 
-    /// Returns the oldest connection without a route if there are more than `max`. It no longer counts as one of them.
+    /// If more than `max` connections have not selected a route yet, removes the oldest from that set and returns it for the caller to
+    /// close.
     pub(super) fn oldest_handshake_beyond(&self, max: usize) -> Option<Arc<Entry>> {
         let mut handshakes = self.handshakes.lock();
         if handshakes.len() > max { self.get(handshakes.pop_first()?) } else { None }
@@ -163,7 +164,7 @@ impl Registry {
         self.record(Closed { peer: Some(peer), route: DETECTING, reason, detail, at: Instant::now(), count: 1 });
     }
 
-    /// Records that connections cannot be accepted.
+    /// Records that `accept` has failed because file descriptors or memory have run out.
     pub(super) fn exhausted(&self, error: &io::Error) {
         let (reason, detail) = (Reason::OutOfDescriptors, Some(error.to_string().into()));
         self.record(Closed { peer: None, route: DETECTING, reason, detail, at: Instant::now(), count: 1 });
@@ -180,10 +181,10 @@ impl Registry {
         self.record(Closed { peer, route, reason, detail, at: Instant::now(), count: 1 });
     }
 
-    /// Counts, logs and keeps a closed connection.
+    /// Counts a closed connection in the metrics, logs it, and adds it to the history.
     fn record(&self, closed: Closed) {
         let reason = closed.reason;
-        // Without a peer, no connection was accepted, so none was closed.
+        // A record without a peer describes a failed `accept`, which must not count as a closed connection.
         if closed.peer.is_some() {
             metrics::counter!(metric::RPC_CONN_CLOSED.name, "reason" => reason.label()).increment(1);
         }
@@ -214,13 +215,13 @@ impl Registry {
 
 /// The methods of a [`Registry`] for proconsul's own servers.
 pub trait RegistryExt {
-    /// Creates the registry of an application's port, whose log has no advice on the agent's settings.
+    /// Creates a registry for an application's port. Its log lines omit the advice, which refers to the Consul agent's settings.
     fn without_advice() -> Arc<Self>;
 
-    /// Creates an empty registry whose ports keep a reserve for Raft.
+    /// Creates an empty registry whose listeners reserve capacity for Raft.
     fn with_reserve(reserve: Reserve) -> Arc<Self>;
 
-    /// Replaces `max_conns_per_client` of the server port, for new connections; 0: no limit.
+    /// Changes the server port's `max_conns_per_client`. The limit applies to new connections only, and 0 means no limit.
     fn set_server_port_limit(&self, max_conns_per_client: usize);
 }
 
@@ -238,7 +239,7 @@ impl RegistryExt for Registry {
     }
 }
 
-/// Guard of a connection's entry in the registry; removes it on drop.
+/// Keeps a connection in the registry. Dropping this guard removes the entry and records why the connection closed.
 pub(super) struct Registration {
     registry: Arc<Registry>,
     pub(super) entry: Arc<Entry>,
@@ -253,7 +254,7 @@ impl Drop for Registration {
             None if self.entry.is_killed() && self.entry.is_distrusted() => Reason::TlsReloaded,
             None if self.entry.is_killed() => Reason::Killed,
             None if std::thread::panicking() => Reason::Internal,
-            // The runtime shuts down.
+            // The task was dropped without a reason, a kill or a panic, which means that the runtime is shutting down.
             None => Reason::Stopped,
         };
         self.registry.unregister(&self.entry, reason);

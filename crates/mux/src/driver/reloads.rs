@@ -1,7 +1,8 @@
-//! Closes the connections of a listener that its reloaded TLS settings would refuse.
+//! After a reload of the TLS settings, closes the incoming connections that the new settings would reject.
 //!
-//! Only a reload that was asked for closes connections, and not the watch of the files. An expiry alone closes none, even at a reload.
-//! A cluster whose certificates have expired keeps running on its open connections, as Consul's does.
+//! Only an explicit reload closes connections. A change that the file watcher detects does not. An expired certificate alone never
+//! closes a connection, even at a reload. So a cluster whose certificates have expired keeps running on its open connections, as a
+//! Consul cluster does.
 use std::sync::Arc;
 
 use proconsul_tls::{
@@ -14,8 +15,9 @@ use super::{Entry, dispatch::Dispatcher, rules::PortRules};
 use crate::{Needs, PORTS, driver::entry::EntryExt as _};
 
 impl<R: PortRules> Dispatcher<R> {
-    /// Checks the listener's connections after each reload. One that has no route yet is checked when it gets its route.
-    /// The task ends when the returned set is dropped.
+    /// Spawns a task that checks the listener's connections after each reload. Dropping the returned set aborts the task.
+    ///
+    /// A connection that has no route yet is skipped, and is checked when its route is detected.
     pub(super) fn follow_reloads(self: &Arc<Self>) -> JoinSet<()> {
         let mut task = JoinSet::new();
         if let Some(tls) = &self.rules.settings().tls {
@@ -24,7 +26,8 @@ impl<R: PortRules> Dispatcher<R> {
                 while reloads.changed().await.is_ok()
                     && let Some(dispatcher) = dispatcher.upgrade()
                 {
-                    // Each chain costs the check of a signature, and the accept loop may share its thread with Raft.
+                    // Use a blocking thread, because each certificate chain needs a signature verification, and this runtime may also
+                    // be serving Raft.
                     let _runtime_is_gone = spawn_blocking(move || dispatcher.close_refused()).await;
                 }
             });
@@ -33,7 +36,7 @@ impl<R: PortRules> Dispatcher<R> {
     }
 
     fn close_refused(&self) {
-        // The server port and the gRPC ports share a registry.
+        // The server port and the gRPC ports share a registry, so select only the connections of this listener.
         let is_own = |row| self.rules.settings().only.map_or(!PORTS.contains(row), |only| only == row);
         for entry in self.registry.entries().into_iter().filter(|entry| entry.row().is_some_and(is_own)) {
             if let Err(why) = self.recheck(&entry) {
@@ -44,7 +47,7 @@ impl<R: PortRules> Dispatcher<R> {
         }
     }
 
-    /// Checks a connection that has its route against the current settings. The error says why they would refuse it.
+    /// Checks an established connection against the current TLS settings. The error says why those settings would reject it.
     pub(super) fn recheck(&self, entry: &Entry) -> Result<(), String> {
         let settings = self.rules.settings();
         let Some(tls) = &settings.tls else { return Ok(()) };

@@ -1,15 +1,17 @@
-//! Raft's share of the port, which a flood of clients cannot take.
+//! Reserves capacity on the server port for Raft, so that a flood of client connections cannot keep servers from reaching each other.
 use std::{fmt, net::IpAddr};
 
 use tokio::{net::TcpStream, runtime::Handle};
 
-/// Connections that a server's address may have beyond every other limit, for Raft alone.
+/// Number of extra connections that another server's IP address may open after the ordinary limits are reached. Only Raft may use them.
 pub(crate) const RESERVED_CONNECTIONS_PER_SERVER: usize = 16;
 
-/// Accepts, connections and file descriptors that are kept for the servers of a cluster.
+/// Capacity that is reserved for Raft between the servers of a cluster: a separate runtime for accepting, extra connections, and file
+/// descriptors.
 ///
-/// With a reserve in its [`Registry`](super::Registry), [`serve`](super::serve) of the server port is meant to run on a dedicated
-/// runtime. It detects the routes of servers there, and leaves all else to the runtime of calls.
+/// If the [`Registry`](super::Registry) has a reserve, run the server port's [`serve`](super::serve) on a dedicated runtime. That
+/// runtime accepts connections, detects the routes of connections from other servers, and serves the Raft connections. All other work
+/// goes to `calls`, the runtime that serves RPCs.
 pub struct Reserve {
     pub(super) calls: Handle,
     descriptors_max: u64,
@@ -17,7 +19,9 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// Creates a reserve. Clients of every port are refused while the process has `descriptors_max` files open.
+    /// Creates a reserve. `calls` is the runtime that serves RPCs, and `is_server` recognizes the addresses of the cluster's servers.
+    ///
+    /// While the process has `descriptors_max` files open, every port rejects new connections from clients.
     pub fn new(
         calls: Handle,
         descriptors_max: u64,
@@ -30,7 +34,9 @@ impl Reserve {
         (self.is_server)(peer.to_canonical())
     }
 
-    /// True if a new connection has taken a reserved descriptor. The kernel hands out the lowest free number.
+    /// Returns true if a new connection uses one of the file descriptors that are reserved for Raft.
+    ///
+    /// The kernel assigns the lowest free descriptor, so a high number means that all lower ones are in use.
     pub(super) fn is_touched_by(&self, tcp: &TcpStream) -> bool {
         descriptor(tcp) >= self.descriptors_max
     }

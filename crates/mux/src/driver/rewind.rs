@@ -8,7 +8,7 @@ use std::{
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A byte stream that returns bytes read ahead once more, then continues.
+/// A stream that first replays the bytes that protocol detection has already read, and then reads from the inner stream.
 #[derive(Debug)]
 pub(crate) struct Rewind<IO> {
     ahead: Bytes,
@@ -41,7 +41,7 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Rewind<IO> {
     }
 }
 
-/// Forwards all methods, vectored writes included: TLS writes a flight of records, or its final ones, in one call.
+/// Forwards all methods, including vectored writes, so that several TLS records can be sent in one system call.
 impl<IO: AsyncWrite + Unpin> AsyncWrite for Rewind<IO> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.io).poll_write(cx, buf)

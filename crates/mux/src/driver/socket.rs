@@ -1,9 +1,9 @@
-//! An accepted socket that can save the acknowledgement of a request.
+//! An accepted socket that can avoid sending a separate TCP ACK packet for each request.
 //!
-//! HashiCorp's yamux writes the header and the body of a frame as two small TCP segments. When a read takes two small segments and
-//! empties the socket, Linux acknowledges them at once, in a packet that costs as much as the response a moment later. So this socket
-//! only peeks at small requests, and takes their bytes at the beginning of the next read. By then the response has carried the
-//! acknowledgement.
+//! HashiCorp's yamux writes the header and the body of a frame as two small TCP segments. When a read consumes two small segments and
+//! empties the receive queue, Linux sends an ACK at once. That packet costs as much as the response that follows a moment later. So
+//! this socket reads small requests with `MSG_PEEK`, and removes their bytes from the queue only at the start of the next read. By then
+//! the response has carried the ACK.
 use std::{
     io::{self, Read},
     mem::MaybeUninit,
@@ -16,16 +16,17 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::transport::Transport;
 
-/// Size of a read above which the next read does not peek. Larger transfers are acknowledged anyway, and would be copied twice.
+/// After a read of more than this many bytes, the next read does not peek. Linux acknowledges large transfers anyway, and peeking would
+/// copy their data twice.
 const SMALL_READ_BYTES: usize = 2048;
 
-/// Least number of peeked bytes that one system call may discard.
+/// Size of the stack buffer into which peeked bytes are discarded when the caller's buffer is too small.
 const DISCARD_BYTES: usize = 2048;
 
 #[derive(Debug)]
 pub(super) struct Socket {
     pub(super) transport: Transport,
-    /// Bytes that the reader has got, and that are still in the kernel's queue.
+    /// Number of bytes that were returned to the caller by a peek, and are still in the kernel's receive queue.
     peeked: usize,
     defers_acks: bool,
     last_read_was_small: bool,
@@ -36,17 +37,19 @@ impl Socket {
         Self { transport, peeked: 0, defers_acks: false, last_read_was_small: true }
     }
 
-    /// Lets responses carry the acknowledgements from now on. It costs one more system call for each small read.
+    /// Starts peeking at small requests, so that their TCP ACKs piggyback on the responses. This costs one extra system call for each
+    /// small read.
     pub(super) fn defer_acks(&mut self) {
         self.defers_acks = self.transport.tcp().is_some();
     }
 
-    /// Takes the peeked bytes out of the kernel's queue, with the unfilled part of `into` as scratch space.
+    /// Removes the bytes that were already peeked from the kernel's receive queue, using the unfilled part of `into` as scratch space.
     ///
-    /// It asks for one byte more. If there is none, the short read tells the runtime that the queue is empty, which saves a system call.
-    /// Otherwise that byte is appended to `into`.
+    /// The read asks for one byte more than was peeked. If no new data has arrived, the short read tells tokio that the queue is empty,
+    /// which saves a system call. Otherwise the extra byte is new data, and is appended to `into`.
     fn poll_discard(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        // A read of a frame's header may follow a peek of a whole window, and has room for only a few bytes.
+        // The caller's buffer may be tiny, as for a frame header, although the previous read peeked a whole flow-control window. The
+        // spare buffer avoids discarding that data a few bytes at a time.
         let mut spare = [MaybeUninit::uninit(); DISCARD_BYTES];
         while self.peeked > 0 {
             let wanted = self.peeked + 1;
@@ -77,7 +80,8 @@ impl AsyncRead for Socket {
             Some(tcp) => tcp.poll_peek(cx, into).map_ok(drop),
             None => Pin::new(&mut self.transport).poll_read(cx, into),
         };
-        // A byte that has left the kernel's queue is returned in any case. After an error, the next read finds the end.
+        // If `poll_discard` has put a new byte into `into`, that byte must be returned even if this poll is pending or has failed. An
+        // error that is dropped here shows up as end of stream on the next read.
         if before == start {
             ready!(polled)?;
         }
@@ -115,11 +119,12 @@ impl AsyncWrite for Socket {
     }
 }
 
-/// TCP resets a connection that is closed with bytes in its queue, and the peer could lose the last response.
+/// Discards the peeked bytes before closing. Closing a socket with unread data sends a TCP reset, which could make the peer lose the
+/// last response.
 impl Drop for Socket {
     fn drop(&mut self) {
         if let Some(tcp) = self.transport.tcp().filter(|_| self.peeked > 0) {
-            // The socket does not block, and is closed whatever happens.
+            // This read cannot block. Errors are ignored, because the socket is about to be closed.
             let _ = io::copy(&mut (&*SockRef::from(&*tcp)).take(self.peeked as u64), &mut io::sink());
         }
     }

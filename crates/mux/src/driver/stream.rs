@@ -26,19 +26,20 @@ use super::{Entry, rewind::Rewind, socket::Socket, transport::Transport};
 #[cfg(feature = "tls")]
 pub(super) type TlsIo = Box<TlsStream<Socket>>;
 
-/// A connection of the port. Bytes read and written are counted in its [`Entry`], without TLS overhead.
+/// An accepted connection, plaintext or TLS. Its [`Entry`] counts the bytes read and written, without TLS overhead.
 ///
-/// Over TLS, bytes that a full socket has not taken leave only during a later read, write or `flush`. So call `flush`
-/// before you wait for something else, and `shutdown` before the drop. A [`Connection`](crate::Connection) needs neither.
+/// Over TLS, a write may leave bytes in a buffer if the socket is full. Those bytes are sent only during a later read, write or
+/// `flush`. So call `flush` before you wait for anything else, and `shutdown` before you drop the stream. A
+/// [`Connection`](crate::Connection) needs neither call.
 ///
-/// After the peer of a plain connection has closed its side, `shutdown` does nothing, and the drop that has to follow closes the
-/// socket. The peer sees the same, and each connection saves a system call.
+/// On a plaintext TCP connection whose peer has already closed its side, `shutdown` does nothing, and you must drop the stream to close
+/// the socket. The peer sees no difference, and this saves one system call for each connection.
 #[derive(Debug)]
 pub struct Stream {
     io: Io,
     /// The peer has closed its side.
     ended: bool,
-    /// The owner may keep the stream after `shutdown`, which must then not be left to the drop.
+    /// The stream may stay alive after `shutdown`, so `shutdown` must really close the write side and cannot rely on the drop.
     pub(super) outlives_shutdown: bool,
     entry: Arc<Entry>,
 }
@@ -76,7 +77,8 @@ impl Stream {
         }
     }
 
-    /// Has `runtime` watch the socket from now on, so that a task there waits for no other runtime.
+    /// Registers the socket with the I/O driver of `runtime`, so that a task on that runtime does not depend on another runtime for
+    /// wakeups.
     ///
     /// # Errors
     /// An error of the operating system. The connection stays where it is.

@@ -41,7 +41,8 @@ use crate::{
 /// Size of a read while the ClientHello is incomplete.
 const HELLO_READ_BYTES: usize = 4096;
 
-/// Smallest records for which the buffer of a write has room, with the overhead of each.
+/// Lower limit for a configuration's `max_fragment_size`. With smaller records, the per-record overhead would not fit into the buffer
+/// that a write encrypts into.
 const FRAGMENT_BYTES_MIN: usize = 64;
 
 const TIMED_OUT: Failed = Failed { reason: Reason::TlsTimeout, detail: None };
@@ -52,7 +53,7 @@ pub(super) struct Handshake<'q> {
     /// The bytes that were read so far.
     ahead: BytesMut,
     deadline: Deadline,
-    /// `None`: the handshake begins at once.
+    /// The queue that throttles handshakes. With `None`, this handshake starts without waiting.
     queue: Option<&'q HandshakeQueue>,
 }
 
@@ -61,7 +62,7 @@ pub(super) struct Established {
     pub(super) io: TlsIo,
     pub(super) facts: TlsFacts,
     pub(super) client: VerifiedPeer,
-    /// The handshake's deadline, extended by the time in the queue, for which the client is not to blame.
+    /// The handshake's deadline, extended by the time spent in the handshake queue, because the server caused that delay.
     pub(super) deadline: Deadline,
 }
 
@@ -81,14 +82,17 @@ impl<'q> Handshake<'q> {
     /// Performs the handshake.
     pub(super) async fn accept(self, config: Arc<ServerConfig>) -> Result<Established, Failed> {
         let mut this = self.until_tls().await?;
-        // The server name is only reported here. If the first message is no ClientHello, the session gives the error.
+        // The SNI name is only recorded here, and does not affect the configuration. If the first message is not a valid ClientHello,
+        // `finish` reports the error.
         let sni = this.first_message().await?.ok().and_then(|hello| server_name(&hello));
         this.finish(config, sni).await
     }
 
-    /// As [`accept`](Self::accept), on a port that speaks one protocol. A client that offers only other ALPN names is served without
-    /// one, because Consul agrees on no name there and such clients connect to it. A client that dials the peering name gets that name's
-    /// configuration.
+    /// Like [`accept`](Self::accept), for a gRPC port, which serves a single protocol.
+    ///
+    /// If the client offers only unknown ALPN names, the handshake succeeds without ALPN. Consul negotiates no ALPN name on this port,
+    /// so such clients can connect to Consul. A client whose SNI is the server name for cluster peering gets the TLS configuration for
+    /// peering.
     pub(super) async fn accept_any_name(
         self,
         config: Arc<ServerConfig>,
@@ -111,7 +115,8 @@ impl<'q> Handshake<'q> {
         }
     }
 
-    /// Reads until a handshake has begun. Other input is refused here, as in Go's TLS.
+    /// Reads until the input is recognizable as a TLS handshake. Input that is not TLS, or whose version is too old, is rejected as
+    /// Go's `crypto/tls` rejects it.
     async fn until_tls(mut self) -> Result<Self, Failed> {
         loop {
             let (reason, alert) = match hello::classify(&self.ahead) {
@@ -131,8 +136,10 @@ impl<'q> Handshake<'q> {
         }
     }
 
-    /// Reads until the first message is complete. Its bytes stay in `ahead`, because the session parses them again: rustls's
-    /// unbuffered interface neither reports the server name, nor lets the configuration depend on it. The acceptor limits their length.
+    /// Reads until the ClientHello is complete, and parses it with rustls's `Acceptor`, which also limits its length.
+    ///
+    /// The bytes stay in `ahead`, and the session parses them a second time. That is necessary because rustls's unbuffered API neither
+    /// reports the SNI name nor lets the configuration depend on it.
     async fn first_message(&mut self) -> Result<FirstMessage, Failed> {
         let (mut acceptor, mut passed) = (Box::<Acceptor>::default(), 0);
         loop {
@@ -156,7 +163,8 @@ impl<'q> Handshake<'q> {
         }
     }
 
-    /// Appends at least one byte to `ahead`. A silent client holds no buffer.
+    /// Reads from the socket, and appends at least one byte to `ahead`. The read buffer is on the stack, so a client that sends nothing
+    /// needs no buffer.
     fn poll_read_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut space = [MaybeUninit::uninit(); HELLO_READ_BYTES];
         let mut buffer = ReadBuf::uninit(&mut space);
@@ -174,7 +182,7 @@ impl<'q> Handshake<'q> {
         let mut io = Box::new(TlsStream::new(config, Socket::new(transport)).map_err(|error| failed(&error))?);
         let mut respond = || {
             io.receive_first(&mut std::mem::take(&mut ahead))?;
-            // What the socket does not take now is sent by `poll_handshake`.
+            // Send as much as the socket accepts without blocking. `poll_handshake` sends the rest.
             let _may_be_pending = io.poll_send(&mut Context::from_waker(Waker::noop()))?;
             io::Result::Ok(())
         };
@@ -202,9 +210,11 @@ impl<'q> Handshake<'q> {
     }
 }
 
-/// Returns a user's configuration without what a port cannot serve: early data, tiny records, and resumed sessions.
+/// Adapts an application's rustls configuration for a port: disables early data and session resumption, and raises a tiny
+/// `max_fragment_size`.
 ///
-/// rustls does not tell whether a configuration verifies clients, so resumption is off for all of them.
+/// rustls does not verify the client's certificate again when it resumes a session. It also does not reveal whether a configuration
+/// verifies clients, so resumption is disabled for every configuration.
 pub fn servable(mut config: ServerConfig) -> ServerConfig {
     config.max_early_data_size = 0;
     config.max_fragment_size = config.max_fragment_size.map(|bytes| bytes.max(FRAGMENT_BYTES_MIN));
@@ -240,7 +250,7 @@ pub(super) fn version(session: &CommonState) -> &'static str {
     }
 }
 
-/// Returns the agreed ALPN name from the table; no others are offered.
+/// Returns the negotiated ALPN name if it is in Consul's route table, and `None` otherwise.
 fn alpn(session: &CommonState) -> Option<&'static str> {
     let agreed = session.alpn_protocol()?;
     ROUTES.iter().filter_map(|row| row.alpn).find(|name| name.as_bytes() == agreed)

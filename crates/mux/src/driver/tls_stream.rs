@@ -1,4 +1,4 @@
-//! A TLS connection. Records are decrypted and encrypted in a buffer of the thread, so an idle connection holds none.
+//! A TLS connection that encrypts and decrypts records in a thread-local buffer, so that an idle connection needs no buffer.
 mod session; // the TLS session, without a socket
 #[cfg(test)]
 mod tests;
@@ -22,18 +22,19 @@ use tokio_rustls::rustls::{
 
 use self::session::{INCOMPLETE_BYTES_MAX, Session, Side};
 
-/// Smallest read from the socket: a full record with its overhead. Plaintext for which the reader has no room is kept until it reads
-/// again, so a read is no larger than this or the reader's buffer.
+/// Minimum size of a read from the socket: one full TLS record with its overhead.
+///
+/// A read is larger only if the caller's buffer is larger, because plaintext that does not fit there must be stored per connection.
 const READ_BYTES_MIN: usize = 17 * 1024;
 
-/// Largest read from the socket, and most plaintext that one write encrypts: a payload of 64 KiB with its headers.
+/// Maximum size of a read from the socket, and of the plaintext that one write encrypts. It fits a payload of 64 KiB with its headers.
 const TRANSFER_BYTES_MAX: usize = 65 * 1024;
 
 thread_local! {
     static RECORDS: Cell<Option<Box<[u8]>>> = const { Cell::new(None) };
 }
 
-/// Lends the thread's buffer for records. It has room for an incomplete message and a read behind it.
+/// Calls `work` with the thread-local buffer for TLS records. The buffer has room for an incomplete handshake message plus one read.
 fn with_records<T>(work: impl FnOnce(&mut [u8]) -> T) -> T {
     let mut records = RECORDS.take().unwrap_or_else(|| vec![0; INCOMPLETE_BYTES_MAX + TRANSFER_BYTES_MAX].into());
     let result = work(&mut records);
@@ -41,11 +42,12 @@ fn with_records<T>(work: impl FnOnce(&mut [u8]) -> T) -> T {
     result
 }
 
-/// A TLS connection. Records that the socket has not taken are sent during later reads, writes and flushes.
+/// A TLS connection. Records that do not fit into the socket are buffered, and are sent during later reads, writes and flushes.
 pub(super) struct TlsStream<IO, S = UnbufferedServerConnection> {
     io: IO,
     session: Session<S>,
-    /// The server of a client's finished handshake. It is dropped with the connection.
+    /// On the client side, what the handshake verified about the server. Others hold only weak references, which expire when the
+    /// connection is dropped.
     pub(super) server: Option<Arc<VerifiedPeer>>,
 }
 
@@ -60,14 +62,15 @@ impl<IO> TlsStream<IO> {
 pub(super) type ClientTlsStream<IO> = TlsStream<IO, UnbufferedClientConnection>;
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> ClientTlsStream<IO> {
-    /// Makes a client's handshake. Unlike tokio-rustls, which reads 4 KiB at a time, the stream takes one system call for a large message.
+    /// Performs the client side of the handshake. The resulting stream reads a large message in one system call, whereas tokio-rustls
+    /// reads 4 KiB at a time.
     pub(super) async fn connect(dial: Dial, io: IO) -> io::Result<Box<Self>> {
         let session = Session::new(UnbufferedClientConnection::new(dial.config, dial.name).map_err(io::Error::other)?);
         let mut stream = Box::new(Self { io, session, server: None });
-        // Queues the ClientHello.
+        // Processing empty input makes rustls queue the ClientHello.
         stream.receive_first(&mut [])?;
         poll_fn(|cx| {
-            // After a failure, the alert is sent if the socket takes it now.
+            // If the handshake fails, make one non-blocking attempt to send the alert.
             stream.poll_handshake(cx).map(|result| result.inspect_err(|_| drop(stream.poll_send(cx))))
         })
         .await?;
@@ -76,8 +79,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> ClientTlsStream<IO> {
     }
 }
 
-/// Starts TLS as a client. Written bytes need no flush while the caller goes on reading. The record of the server lasts as long
-/// as the connection.
+/// Performs a TLS handshake as a client. Returns the stream, and a weak reference to what the handshake verified about the server.
+///
+/// The reference is valid while the stream exists. Writes need no flush as long as the caller keeps reading, because reads also send
+/// buffered records.
 pub async fn connect_tls<IO: AsyncRead + AsyncWrite + Unpin>(
     dial: Dial,
     io: IO,
@@ -127,7 +132,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> TlsStream<IO, S> {
         }
     }
 
-    /// Writes the unsent records; ready when none is left, and the stream below has flushed them. That stream may be a user's tunnel.
+    /// Writes the buffered records, and then flushes the underlying stream. The flush is needed because that stream may be an
+    /// application's tunnel that buffers writes.
     pub(super) fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let unsent = &mut self.session.unsent;
         if !unsent.is_empty() {
@@ -137,7 +143,10 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> TlsStream<IO, S> {
         if unsent.is_empty() { Pin::new(&mut self.io).poll_flush(cx) } else { Poll::Pending }
     }
 
-    /// Writes the records that `encrypt` makes in a buffer. It returns the length of their plaintext, and their own length.
+    /// Calls `encrypt` to produce records in the thread-local buffer, and writes them. Whatever does not fit into the socket is
+    /// buffered.
+    ///
+    /// `encrypt` returns the number of plaintext bytes that it consumed, and the total length of the records that it produced.
     fn poll_encrypt(
         &mut self,
         cx: &mut Context<'_>,
@@ -155,7 +164,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> TlsStream<IO, S> {
     /// Reads from the socket once, and decrypts every complete record.
     fn poll_receive(&mut self, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         with_records(|records| {
-            // The session keeps fewer than `INCOMPLETE_BYTES_MAX` bytes, so both parts fit.
+            // The incomplete input left from earlier reads is shorter than `INCOMPLETE_BYTES_MAX`, so the buffer has room for that
+            // input followed by the new read.
             let kept = self.session.incomplete().len();
             let wanted = into.remaining().clamp(READ_BYTES_MIN, TRANSFER_BYTES_MAX);
             let mut space = ReadBuf::new(&mut records[kept..kept + wanted]);
@@ -174,7 +184,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> TlsStream<IO, S> {
     }
 }
 
-/// Writes as much as the socket takes, and returns that length. If it is not all, the task is woken when the socket takes more.
+/// Writes as many bytes as the socket accepts, and returns their number. After a partial write, the task is woken when the socket
+/// becomes writable.
 fn write_available<IO: AsyncWrite + Unpin>(io: &mut IO, bytes: &[u8], cx: &mut Context<'_>) -> io::Result<usize> {
     let mut written = 0;
     while written < bytes.len() {
@@ -201,7 +212,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> AsyncRead for TlsStream<IO, S>
         let before = into.filled().len();
         loop {
             this.session.check()?;
-            // A waiting reader is also woken when the socket takes more bytes, so that sending goes on.
+            // Send any buffered records. This also registers the reader to be woken when the socket becomes writable, so sending makes
+            // progress while the caller only reads.
             let _may_be_pending = this.poll_send(cx)?;
             let unread = &mut this.session.unread;
             if !unread.is_empty() {
@@ -213,7 +225,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> AsyncRead for TlsStream<IO, S>
                 return Poll::Ready(Ok(()));
             }
             if let Err(error) = ready!(this.poll_receive(cx, into)) {
-                // The alert is sent if the socket takes it now. The first error is what the caller needs.
+                // Make one non-blocking attempt to send the alert. Ignore its result, because the caller needs the original error.
                 let _alert = this.poll_send(cx);
                 into.set_filled(before);
                 return Poll::Ready(Err(error));

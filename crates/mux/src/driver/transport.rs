@@ -18,7 +18,7 @@ pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<IO: AsyncRead + AsyncWrite + Send + Unpin> Io for IO {}
 
-/// An accepted byte stream. Written bytes need no flush while its owner goes on reading.
+/// An accepted byte stream. Writes need no flush as long as the caller keeps reading, because reads also flush buffered bytes.
 #[derive(Debug)]
 pub struct Transport(Kind);
 
@@ -29,13 +29,14 @@ enum Kind {
 }
 
 struct Other {
-    /// It is never locked, and only keeps connections `Sync`.
+    /// The mutex is never locked. It exists only to make the stream `Sync`.
     io: Mutex<Box<dyn Io>>,
     attachment: Box<dyn Any + Send + Sync>,
 }
 
 impl Transport {
-    /// Takes any stream. Its handler gets `attachment` from [`attachment`](super::stream::AttachmentExt::attachment).
+    /// Wraps any byte stream. The connection's handler can retrieve `attachment` by calling
+    /// [`attachment`](super::stream::AttachmentExt::attachment).
     pub fn other(io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, attachment: impl Any + Send + Sync) -> Self {
         Self(Kind::Other(Box::new(Other {
             io: Mutex::new(Box::new(AutoFlush::new(io))),
@@ -57,7 +58,7 @@ impl Transport {
         }
     }
 
-    /// Has the current runtime watch a TCP socket from now on.
+    /// Registers a TCP socket with the current runtime's I/O driver. Any other stream is returned unchanged.
     pub(super) fn register_again(self) -> io::Result<Self> {
         match self.0 {
             Kind::Tcp(tcp) => TcpStream::from_std(tcp.into_std()?).map(Self::from),

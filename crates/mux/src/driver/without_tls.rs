@@ -1,10 +1,11 @@
-//! Stand-ins for the types of `proconsul-tls` in a build without the feature `tls`. No value has such a type, so `tls: None` compiles with
-//! and without the feature.
+//! Placeholders for the types of `proconsul-tls` in a build without the feature `tls`.
+//!
+//! These enums have no values. They exist so that code such as `tls: None` compiles both with and without the feature.
 
-/// The certificates of a port. There are none without the feature `tls`.
+/// A placeholder for a port's TLS settings. Without the feature `tls`, no value of this type exists.
 #[derive(Clone, Debug)]
 pub enum Tls {}
 
-/// The certificate of a client. There is none without the feature `tls`.
+/// A placeholder for a client's certificate. Without the feature `tls`, no value of this type exists.
 #[derive(Clone, Debug)]
 pub enum PeerCertificate {}

@@ -1,9 +1,9 @@
-//! Binds the sockets of every port of a node.
+//! Binds the listening sockets for all ports of an agent.
 //!
-//! As in Go, `0.0.0.0` and `::` both mean every address of both families. Such a socket is an IPv6 socket that also takes IPv4, and
-//! reports an IPv4 peer as `::ffff:a.b.c.d`. Pass every peer's address through [`canonical`] before it is counted, compared or logged.
+//! As in Go, `0.0.0.0` and `::` both mean every IPv4 and IPv6 address. Such a dual-stack socket reports an IPv4 peer as
+//! `::ffff:a.b.c.d`, so pass every peer's address through [`canonical`] before it is counted, compared or logged.
 //!
-//! The ports of other programs use [`tcp_exactly`], for which `0.0.0.0` is IPv4 alone.
+//! Applications built on these crates use [`tcp_exactly`] instead, for which `0.0.0.0` means IPv4 only.
 use std::{
     io,
     net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket},
@@ -46,7 +46,7 @@ pub fn udp(address: SocketAddr) -> io::Result<UdpSocket> {
     bind(address, |domain| Socket::new(domain, Type::DGRAM, None)).map(Into::into)
 }
 
-/// Returns a peer's address, as an IPv4 address if it is one that is mapped into IPv6.
+/// Converts an IPv4-mapped IPv6 address (`::ffff:a.b.c.d`) to plain IPv4. Any other address is returned unchanged.
 pub fn canonical(peer: SocketAddr) -> SocketAddr {
     match peer.ip().to_canonical() {
         ip if ip.is_ipv4() => SocketAddr::new(ip, peer.port()),
@@ -54,7 +54,8 @@ pub fn canonical(peer: SocketAddr) -> SocketAddr {
     }
 }
 
-/// Returns `to` in the form that a UDP socket with the address `local` can send to.
+/// Converts the destination `to` for a UDP socket that is bound to `local`. An IPv6 socket needs an IPv4 destination in IPv4-mapped
+/// form.
 pub fn destination(local: SocketAddr, to: SocketAddr) -> SocketAddr {
     match to {
         SocketAddr::V4(to) if local.is_ipv6() => (to.ip().to_ipv6_mapped(), to.port()).into(),
@@ -62,7 +63,8 @@ pub fn destination(local: SocketAddr, to: SocketAddr) -> SocketAddr {
     }
 }
 
-/// Binds a socket that `open` creates. An unspecified address gets both families, or only its own if the machine has no IPv6.
+/// Binds a socket that `open` creates. An unspecified address is bound dual-stack. If that fails, as on a machine without IPv6, the
+/// address is bound as given.
 fn bind(address: SocketAddr, open: impl Fn(Domain) -> io::Result<Socket>) -> io::Result<Socket> {
     if address.ip().is_unspecified() {
         match bind_exactly((Ipv6Addr::UNSPECIFIED, address.port()).into(), &open) {
@@ -73,7 +75,7 @@ fn bind(address: SocketAddr, open: impl Fn(Domain) -> io::Result<Socket>) -> io:
     bind_exactly(address, open)
 }
 
-/// Binds a socket of the address's own family. `::` also takes IPv4, whatever the system's default is.
+/// Binds a socket in the IP family of `address`. `::` also accepts IPv4, regardless of the system's default for `IPV6_V6ONLY`.
 fn bind_exactly(address: SocketAddr, open: impl Fn(Domain) -> io::Result<Socket>) -> io::Result<Socket> {
     let socket = open(Domain::for_address(address))?;
     if address.is_ipv6() {

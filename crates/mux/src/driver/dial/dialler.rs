@@ -35,7 +35,7 @@ pub struct Dialler {
 }
 
 impl Dialler {
-    /// Creates a dialler that chooses its route in this way, in clear.
+    /// Creates a dialler that selects the server's route by `route`. It connects in plaintext unless you also call `tls`.
     pub fn new(route: Match) -> Self {
         Self {
             route,
@@ -63,13 +63,13 @@ impl Dialler {
         Self { tls_byte: Some(byte), ..self }
     }
 
-    /// Limits the time for resolving, connecting and the handshake together. The default is 20 s.
+    /// Sets the total timeout for resolving the name, connecting, and the TLS handshake. The default is 20 s.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
-    /// Connects to `server`, which is a socket address or `host:port`. The addresses of a name race, as
-    /// [`dial`](super::dial) describes.
+    /// Connects to `server`, which is a socket address or `host:port`. If the name has several addresses, they are tried with Happy
+    /// Eyeballs, as [`dial`](super::dial) describes.
     ///
     /// # Errors
     /// The step that has failed, with its cause. If the server refuses the type byte, or with TLS 1.3 the client's

@@ -1,4 +1,5 @@
-//! Races the addresses of a name, so that a silent address does not hide the others (RFC 8305, "Happy Eyeballs").
+//! Connects to a name's addresses concurrently, with staggered starts, so that an unresponsive address does not block the others (RFC
+//! 8305, "Happy Eyeballs").
 use std::{
     collections::VecDeque,
     future::poll_fn,
@@ -11,11 +12,13 @@ use std::{
 
 use tokio::time::sleep;
 
-/// Time without a result after which the next address is dialled beside the earlier ones (RFC 8305, section 5).
+/// How long to wait for the attempts in flight before also dialling the next address (RFC 8305, section 5).
 const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Returns the first connection that succeeds, and cancels the other attempts. If several addresses all fail, it returns
-/// the error of the first one, with that address. The resolver lists unreachable addresses last, and their errors say little.
+/// Returns the first connection that succeeds, and cancels the other attempts.
+///
+/// If all attempts fail, it returns the first address's error, prefixed with that address if there were several. The first error is the
+/// most useful, because the resolver sorts unreachable addresses last.
 pub(super) async fn race<T, F: Future<Output = io::Result<T>>>(
     addresses: Vec<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
@@ -25,7 +28,7 @@ pub(super) async fn race<T, F: Future<Output = io::Result<T>>>(
     let first = waiting.front().copied();
     let mut attempts = Vec::new();
     let mut first_error = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
-    // Each turn starts the next address: at first, after the delay, and at once after a failure.
+    // Each iteration dials the next address. The loop iterates when the delay expires, or immediately when an attempt fails.
     loop {
         if let Some(address) = waiting.pop_front() {
             let attempt = connect(address);

@@ -1,4 +1,5 @@
-//! Fails a dialled connection once reloaded TLS settings would refuse its server, or would no longer dial it in clear.
+//! Fails an outgoing connection if reloaded TLS settings would reject its server, or if the connection is plaintext and the new
+//! settings require TLS.
 use std::{
     fmt, io,
     pin::Pin,
@@ -15,13 +16,15 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::{Dialled, Io, Via};
 
-/// Checks one connection after each reload that was asked for. As on a listener, an expiry alone fails nothing.
+/// Checks one outgoing connection again after each explicit reload of the TLS settings. As for incoming connections, an expired
+/// certificate alone does not fail the check.
 pub(super) struct ReloadCheck {
     tls: Tls,
-    /// `None`: the connection is in clear.
+    /// The server as the handshake verified it, or `None` for a plaintext connection.
     server: Option<DialledServer>,
     reloads: watch::Receiver<()>,
-    /// Wakes a waiting reader. A writer only looks at `reloads`, so that it takes no lock and does not replace the reader's waker.
+    /// A future that wakes a blocked reader at the next reload. Writers check only `reloads`, so that they take no lock and do not
+    /// replace the reader's waker.
     next_reload: NextReload,
     refusal: Option<String>,
 }
@@ -34,13 +37,15 @@ struct DialledServer {
     verified: Arc<VerifiedPeer>,
 }
 
-/// The methods of a [`Dialled`] for verifying its server again.
+/// The methods of [`Dialled`] that are used to verify the server again after the TLS settings are reloaded.
 pub trait DialledExt {
-    /// Makes reads and writes fail once a reload of `tls` would refuse this connection, which was dialled by `via`.
+    /// Makes reads and writes fail once `tls` is reloaded with settings that would reject this connection. `via` says how the
+    /// connection was dialled.
     #[must_use]
     fn following_reloads(self, tls: &Tls, via: &Via) -> Self;
 
-    /// Returns the record of the server's handshake, which lasts as long as the connection. A connection in clear has none.
+    /// Returns what the TLS handshake verified about the server. The weak reference is valid while the connection exists, and is empty
+    /// for a plaintext connection.
     fn verified_server(&self) -> Weak<VerifiedPeer>;
 }
 
@@ -55,7 +60,7 @@ impl DialledExt for Dialled {
             };
         let mut reloads = tls.connection_checks();
         let next_reload = next_reload(tls);
-        // The settings may have changed during the dial.
+        // The settings may have been reloaded during the dial, so force a check at the first read or write.
         reloads.mark_changed();
         self.reload_check =
             Some(Box::new(ReloadCheck { tls: tls.clone(), server, reloads, next_reload, refusal: None }));
@@ -76,7 +81,7 @@ fn next_reload(tls: &Tls) -> NextReload {
 }
 
 impl ReloadCheck {
-    /// Fails if a reload has refused the connection.
+    /// Returns an error if reloaded TLS settings reject the connection. Once it has failed, it always fails.
     pub(super) fn check(&mut self) -> io::Result<()> {
         if self.refusal.is_none() && self.reloads.has_changed().unwrap_or(false) {
             self.reloads.mark_unchanged();
@@ -87,7 +92,7 @@ impl ReloadCheck {
         Err(io::Error::new(io::ErrorKind::ConnectionAborted, text))
     }
 
-    /// As [`check`](Self::check), and wakes the task at the next reload.
+    /// Like [`check`](Self::check), but also registers the task to be woken at the next reload.
     pub(super) fn check_and_register(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         while self.next_reload.as_mut().poll(cx).is_ready() {
             self.next_reload = next_reload(&self.tls);

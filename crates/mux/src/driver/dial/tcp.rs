@@ -1,4 +1,4 @@
-//! Makes the TCP connection of a dial.
+//! Opens the TCP connection for a dial.
 use std::{
     io,
     net::{IpAddr, SocketAddr},
@@ -22,8 +22,10 @@ pub async fn connect_from(source: Option<IpAddr>, server: impl ToSocketAddrs) ->
     Ok(tcp)
 }
 
-/// TCP doubles the pause between its SYNs, so a dial would notice the end of an outage seconds late. A second attempt therefore starts
-/// afresh every second, while the first one goes on for the sake of a slow link.
+/// Runs `connect`, and races it against a new attempt every second if it has not finished after 1.5 s.
+///
+/// TCP retransmits a SYN with exponential backoff, so a single attempt would notice the end of an outage seconds late. Each extra
+/// attempt is abandoned after one second. The first attempt keeps running, so that a link with a longer round trip can still connect.
 async fn with_fresh_attempts<T, F: Future<Output = io::Result<T>>>(connect: impl Fn() -> F) -> io::Result<T> {
     const FIRST_AFTER: Duration = Duration::from_millis(1500);
     const INTERVAL: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! TCP's user timeout of a connection that another task reads and writes.
+//! Controls `TCP_USER_TIMEOUT` on a connection that another task owns.
 use std::{
     io,
     ops::Range,
@@ -11,17 +11,20 @@ use tokio::net::TcpStream;
 
 use super::{Dialled, Io};
 
-/// Sets the time for which sent data may stay unacknowledged. After it the kernel drops the connection, with its
-/// undelivered bytes.
+/// A handle that sets how long a connection's sent data may stay unacknowledged. After that time, the kernel drops the connection and
+/// discards its undelivered bytes.
 ///
-/// This is Linux's `TCP_USER_TIMEOUT`, which gRPC sets too (gRFC A18). It has no effect on other systems.
-/// It does not keep the connection open.
+/// This is Linux's `TCP_USER_TIMEOUT`, which gRPC also sets (gRFC A18). It has no effect on other systems. Holding this handle does not
+/// keep the connection open.
 #[derive(Clone, Debug)]
 pub struct UserTimeout(Weak<SecondDescriptor>);
 
 impl UserTimeout {
-    /// Returns a handle that limits the retransmissions of a connection, also after it was moved to its task. The
-    /// first call takes a second file descriptor, and its `after_close` is the limit once the connection is dropped.
+    /// Returns a handle for setting the connection's user timeout. The handle still works after the connection has moved to another
+    /// task.
+    ///
+    /// The first call for a connection duplicates its file descriptor. That call's `after_close` becomes the timeout when the
+    /// connection is dropped. Later calls ignore `after_close`.
     ///
     /// # Errors
     /// The process has no file descriptor left.
@@ -35,7 +38,7 @@ impl UserTimeout {
         Ok(dialled.second_descriptor.insert(descriptor).user_timeout())
     }
 
-    /// Sets the limit, also for data that is already on its way. `None` restores the system's default.
+    /// Sets the timeout, which also applies to data that is already in flight. `None` restores the system's default.
     ///
     /// # Errors
     /// The kernel has rejected the option.
@@ -43,8 +46,10 @@ impl UserTimeout {
         self.0.upgrade().map_or(Ok(()), |descriptor| set(&descriptor.socket, limit))
     }
 
-    /// Returns the offsets of the written bytes that are unsent or unacknowledged, which are all that a limit can
-    /// withhold. Returns `None` if they are not known, as on other systems than Linux.
+    /// Returns the range of stream offsets that have been written but not yet acknowledged, or `None` if it is unknown, as outside
+    /// Linux.
+    ///
+    /// These are the only bytes that the timeout can still keep from reaching the peer.
     pub fn undelivered(&self) -> Option<Range<u64>> {
         undelivered(&self.0.upgrade()?.socket)
     }
@@ -74,7 +79,8 @@ impl SecondDescriptor {
 
 impl Drop for SecondDescriptor {
     fn drop(&mut self) {
-        // The kernel goes on retransmitting for a closed socket, and nobody could stop it later.
+        // The kernel keeps retransmitting unacknowledged data after a socket is closed. This is the last chance to limit how long it
+        // does so.
         if let Err(error) = set(&self.socket, Some(self.after_close)) {
             tracing::debug!(%error, "TCP_USER_TIMEOUT could not be set");
         }
@@ -92,7 +98,8 @@ fn set(_socket: &Socket, _limit: Option<Duration>) -> io::Result<()> {
     Ok(())
 }
 
-/// Asks the kernel as `ss` does, by the messages of sock_diag(7). The socket's own ioctl would need `unsafe`.
+/// Queries the socket's acknowledged and queued byte counts over netlink, as `ss` does (see `sock_diag(7)`). An ioctl on the socket
+/// would need `unsafe`.
 #[cfg(target_os = "linux")]
 fn undelivered(socket: &Socket) -> Option<Range<u64>> {
     use std::{io::Read, net::IpAddr};
@@ -123,7 +130,7 @@ fn undelivered(socket: &Socket) -> Option<Range<u64>> {
     }
     request.extend([0; 4].into_iter().chain([0xff; 8]));
 
-    // The kernel has responded when `send` returns.
+    // The kernel queues its response before `send` returns, so a non-blocking read finds the response.
     let kind = socket2::Type::DGRAM.nonblocking();
     let mut kernel = Socket::new(AF_NETLINK.into(), kind, Some(NETLINK_SOCK_DIAG.into())).ok()?;
     let mut buffer = [0; 1024];

@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// Returns the kind of handshake that a choice in clear begins.
+/// Returns the kind of TLS handshake that the client's first bytes call for, or `None` if the connection stays plaintext.
 pub(super) fn handshake_of(choice: Choice) -> Option<Incoming> {
     match choice {
         Choice::ClientHello => Some(Incoming::Alpn),
@@ -30,8 +30,9 @@ pub(super) fn handshake_of(choice: Choice) -> Option<Incoming> {
 }
 
 impl<R: PortRules> Dispatcher<R> {
-    /// Performs the handshake that `choice` begins, and returns the choice inside TLS. Without a certificate, the
-    /// connection stays in clear and keeps its choice.
+    /// Performs the TLS handshake, and returns the protocol that the client selects inside TLS.
+    ///
+    /// If the server has no certificate, this returns the plaintext connection and the original `choice`.
     pub(super) async fn start_tls(
         &self,
         (choice, ahead): (Choice, Bytes),
@@ -44,10 +45,10 @@ impl<R: PortRules> Dispatcher<R> {
         let Some(config) = self.rules.tls_config(how) else {
             return Ok((choice, Stream::plain(ahead, transport, Arc::clone(entry))));
         };
-        // The timeouts are Consul's: `deadline` covers the first byte and a ClientHello that begins with it. After a
-        // type byte, a new one covers the handshake and the byte inside.
+        // The timeouts match Consul's. If the client starts directly with a ClientHello, the original deadline also covers the
+        // handshake. Otherwise a new deadline starts, which covers the handshake and the type byte inside TLS.
         let deadline = if how == Incoming::Alpn { deadline } else { self.deadline() };
-        // Servers never wait behind clients, so that a flood of handshakes cannot delay Raft.
+        // Other servers bypass the handshake queue, so that a flood of client handshakes cannot delay Raft.
         let is_server = self.registry.reserve.as_ref().is_some_and(|reserve| reserve.is_server(entry.peer().ip()));
         let handshake = Handshake::new(transport, ahead, deadline, (!is_server).then_some(&self.handshakes));
         let Established { mut io, facts, client, deadline } = match how {

@@ -9,8 +9,8 @@ use crate::driver::tls::servable;
 
 /// What [`Port::tls`](super::Port::tls) takes: a [`ServerConfig`], also in an `Arc`, or a [`Tls`].
 ///
-/// With a `Tls`, each handshake uses the current certificates and policy of `internal_rpc`, where `verify_incoming` decides whether
-/// clients need certificates. A reload also closes the connections that its settings would refuse.
+/// With a `Tls`, each handshake uses the current certificates and policy of `internal_rpc`, whose `verify_incoming` decides whether
+/// clients need certificates. An explicit reload also closes the open connections that the new settings would reject.
 ///
 /// ```no_run
 /// use proconsul_mux::{Port, tls::{Policy, Settings, Tls, watch}};
@@ -54,7 +54,8 @@ impl PortTls {
         if let Source::Reloadable(tls) = &self.0 { Some(tls.clone()) } else { None }
     }
 
-    /// Returns the configuration for a handshake, which offers the ALPN names of these routes. `None`: there is no certificate.
+    /// Returns the rustls configuration for a handshake, with the ALPN names of `routes` added. Returns `None` if the server has no
+    /// certificate.
     pub(super) fn config(&self, routes: &RouteTable) -> Option<Arc<ServerConfig>> {
         let mut config = match &self.0 {
             Source::Fixed(config) => Arc::clone(config),

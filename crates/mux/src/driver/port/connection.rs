@@ -24,8 +24,9 @@ use crate::driver::{Stream, dial::Dialled};
 /// A connection of a route, after its type byte and its TLS handshake. It comes from an [`Incoming`](super::Incoming)
 /// or a [`Dialler`](crate::Dialler).
 ///
-/// It behaves like a socket, also over TLS: written bytes need no flush, and a drop closes it in good order. A task
-/// sends the last bytes after the drop, for up to a minute. So call `shutdown` if the runtime is about to end.
+/// It behaves like a socket, even over TLS: writes need no flush, and dropping it closes the connection gracefully. After the drop, a
+/// background task sends any remaining bytes for up to a minute. If the runtime is about to shut down, call `shutdown` first so that
+/// those bytes are not lost.
 pub struct Connection {
     io: Handle,
     peer: SocketAddr,
@@ -105,7 +106,7 @@ impl Connection {
     }
 }
 
-/// A request has `remote_addr`, `local_addr` and `peer_certs`, as on tonic's own listener.
+/// Makes `remote_addr`, `local_addr` and `peer_certs` available on tonic's requests, as tonic's built-in listener does.
 #[cfg(feature = "tonic")]
 impl Connected for Connection {
     #[cfg(feature = "tls")]
@@ -142,7 +143,7 @@ impl AsyncWrite for Connection {
         self.io.poll(Role::Writer, cx, |io, cx| io.poll_write_vectored(cx, parts))
     }
 
-    /// True for TCP in clear.
+    /// Returns true only for a plaintext TCP connection.
     fn is_write_vectored(&self) -> bool {
         self.local.is_some() && !self.is_tls
     }

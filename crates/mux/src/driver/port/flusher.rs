@@ -1,8 +1,8 @@
 //! Makes a buffering stream, such as a TLS session, behave like a socket.
 //!
-//! The kernel sends what a socket has accepted, whatever its owner does next. A TLS session keeps the records that a
-//! full socket has not taken, until it is polled again. So the owner's [`Handle`] shares the stream with a [`Flusher`]
-//! in another task, which sends those records, and closes the stream in good order after the handle is dropped.
+//! Once a socket has accepted a write, the kernel sends the data without further help. A TLS session is different: if the socket is
+//! full, the session buffers its records until it is polled again. So the application's [`Handle`] shares the stream with a [`Flusher`]
+//! in another task. The flusher sends the buffered records, and closes the stream gracefully after the handle is dropped.
 use std::{
     future::poll_fn,
     io,
@@ -20,7 +20,7 @@ use crate::{
     driver::{lingering_close, transport::Io},
 };
 
-/// Time in which the peer has to take the last bytes of a dropped connection.
+/// How long the flusher tries to send the remaining bytes after the application has dropped the connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The tasks that can wait for a stream at the same time.
@@ -31,7 +31,9 @@ pub(super) enum Role {
     Flusher,
 }
 
-/// A socket remembers one waker for writing, and over TLS all three roles write. So that waker wakes all who wait.
+/// The wakers of the reader, the writer and the flusher, combined into one waker that wakes all of them.
+///
+/// A socket stores only one waker for writability, but over TLS all three tasks may need to write.
 #[derive(Default)]
 struct Waiters(Mutex<[Option<Waker>; 3]>);
 
@@ -48,7 +50,7 @@ struct State {
     waiters: Arc<Waiters>,
     /// Wakes the `waiters`.
     waker: Waker,
-    /// The flusher, while it has nothing to send.
+    /// The flusher's waker, stored here while the flusher has nothing to send.
     idle_flusher: Option<Waker>,
     is_dropped: bool,
 }
@@ -70,16 +72,16 @@ impl State {
         polled
     }
 
-    /// Sends what is buffered. If some of it remains, the flusher is woken when the socket has room.
+    /// Sends the buffered records. If some remain, the flusher is woken when the socket becomes writable.
     fn flush(&mut self, flusher: Waker) {
-        // A failure also shows in the owner's next operation.
+        // A flush error can be ignored here, because the application's next read or write also fails.
         if self.poll(Role::Flusher, &flusher, |io, cx| io.poll_flush(cx)).is_ready() {
             self.idle_flusher = Some(flusher);
         }
     }
 }
 
-/// Shares a stream between its owner and a flusher.
+/// Splits a stream into a handle, through which the application reads and writes, and a flusher, which must run in another task.
 pub(super) fn split(io: impl Io + 'static, is_tls: bool) -> (Handle, Flusher) {
     let waiters = Arc::<Waiters>::default();
     let waker = Arc::clone(&waiters).into();
@@ -88,7 +90,7 @@ pub(super) fn split(io: impl Io + 'static, is_tls: bool) -> (Handle, Flusher) {
     (Handle(Arc::clone(&state)), Flusher { state, is_tls })
 }
 
-/// The owner's access to the stream.
+/// The handle through which the application reads and writes the shared stream.
 pub(super) struct Handle(Arc<Mutex<State>>);
 
 impl Handle {
@@ -117,7 +119,8 @@ impl Drop for Handle {
     }
 }
 
-/// Sends what the owner has written. Dropping it closes the stream at once, and fails the owner's operations.
+/// Sends the application's buffered writes in the background. Dropping the flusher closes the stream immediately, after which the
+/// application's reads and writes fail.
 pub(in crate::driver) struct Flusher {
     state: Arc<Mutex<State>>,
     is_tls: bool,
@@ -136,7 +139,8 @@ impl Flusher {
         });
         let Some(mut io) = dropped.await else { return Reason::Stopped };
         match timeout(CLOSE_TIMEOUT, io.shutdown()).await {
-            // Records that the owner never sees, such as session tickets, would turn the close into a reset.
+            // The socket may hold unread TLS records that the application never sees, such as session tickets. Drain them, because
+            // closing a socket with unread data sends a TCP reset.
             Ok(Ok(())) if self.is_tls => Box::pin(lingering_close::close(io, &[])).await,
             Ok(_) => {}
             Err(_) => return Reason::SlowReader,

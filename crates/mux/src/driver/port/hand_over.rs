@@ -23,7 +23,8 @@ use crate::{
 pub(super) struct HandOver {
     pub(super) settings: Settings,
     pub(super) table: RouteTable,
-    /// By route. They are weak, so that a route's stream ends when the port stops.
+    /// The queue of accepted connections for each route, by route index. The senders are weak, so that each route's `Incoming` ends
+    /// when the port stops and drops the strong senders.
     pub(super) queues: Vec<mpsc::WeakSender<Connection>>,
     #[cfg(feature = "tls")]
     pub(super) tls: Option<PortTls>,
@@ -62,7 +63,8 @@ impl PortRules for HandOver {
         self.tls.as_ref()?.config(&self.table)
     }
 
-    /// Lasts as long as the connection, which so counts towards the limits and delays a graceful stop.
+    /// Passes the connection to its route's queue. The future runs until the connection closes, so the connection keeps counting
+    /// against the limits, and a graceful shutdown waits for it.
     fn serve_own(&self, route: usize, io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         let name = &self.table.routes[route].0;
         tracing::debug!(peer = %entry.peer(), route = name, tls = io.is_tls(), "connection routed");

@@ -12,7 +12,8 @@ use super::Connection;
 
 /// The connections of one route. It is a `Stream`, which ends when the port stops, and never yields an error.
 ///
-/// Connections wait until they are accepted, without delaying other routes. If this is dropped, they are closed.
+/// Connections are queued until you accept them, and a full queue does not delay other routes. If you drop the `Incoming`, its queued
+/// and future connections are closed.
 #[derive(Debug)]
 #[must_use = "the route's connections are closed unless they are accepted"]
 pub struct Incoming(pub(super) mpsc::Receiver<Connection>);
@@ -23,7 +24,8 @@ impl Incoming {
         self.0.recv().await
     }
 
-    /// Spawns a clone of `handler` for each connection, until the port stops. Its errors are logged at the level debug.
+    /// Runs a clone of `handler` in a new task for each connection, until the port stops. Errors that the handler returns are logged at
+    /// debug level.
     ///
     /// ```
     /// # fn example(mut port: proconsul_mux::Port) {
@@ -72,7 +74,7 @@ impl axum::serve::Listener for Incoming {
     type Addr = std::net::SocketAddr;
 
     async fn accept(&mut self) -> (Connection, Self::Addr) {
-        // axum's listeners have no end.
+        // axum's `Listener` cannot signal that it has closed, so stay pending after the port has stopped.
         let Some(connection) = self.0.recv().await else { return std::future::pending().await };
         let peer = connection.peer_addr();
         (connection, peer)

@@ -14,7 +14,7 @@ use tokio::{
 
 use crate::driver::{accept::configure_tcp, transport::Transport};
 
-/// Stands for the address of a peer that has none.
+/// The placeholder address for a peer that has no IP address.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 type PollAccept = dyn FnMut(&mut Context<'_>) -> Poll<io::Result<(Transport, SocketAddr)>> + Send;
@@ -23,10 +23,11 @@ type PollAccept = dyn FnMut(&mut Context<'_>) -> Poll<io::Result<(Transport, Soc
 pub struct Source(pub(super) Box<PollAccept>);
 
 impl Source {
-    /// Takes connections from any stream. Only a `TcpStream` has the address of its peer.
+    /// Takes connections from any stream. The peer's address is known only if the connections are of the type `TcpStream`.
     ///
-    /// An error delays no other connection, unless it says that the system is out of descriptors or memory: then the port
-    /// pauses accepting for up to a second. If the stream ends, the port keeps serving the open connections until it is stopped.
+    /// If the stream yields an error, the port skips it and keeps accepting. If the error says that file descriptors or memory have run
+    /// out, the port first pauses for up to a second. If the stream ends, the port keeps serving the open connections until it is
+    /// stopped.
     ///
     /// ```
     /// use proconsul_mux::{Port, Source};
@@ -44,10 +45,11 @@ impl Source {
         })
     }
 
-    /// As [`from_stream`](Self::from_stream), with the address of each connection's peer. Behind a load balancer, that
-    /// is the address in the header of the PROXY protocol. Limits, logs and `Connection::peer_addr` all use it.
+    /// Like [`from_stream`](Self::from_stream), but the stream also supplies each peer's address. Connection limits, logs and
+    /// `Connection::peer_addr` use that address.
     ///
-    /// Read such headers concurrently and with a timeout, so that a silent peer does not hold up the stream.
+    /// Behind a load balancer, supply the address from the PROXY protocol header. Read those headers concurrently and with a timeout,
+    /// so that a peer that sends nothing does not block the stream.
     ///
     /// ```
     /// use proconsul_mux::{Port, Source};
@@ -88,7 +90,7 @@ impl From<TcpListener> for Source {
     fn from(listener: TcpListener) -> Self {
         Self(Box::new(move |cx| {
             listener.poll_accept(cx).map_ok(|(tcp, peer)| {
-                // If the socket has failed, its first read says so.
+                // Ignore the error: if the socket is broken, its first read reports that.
                 let _ = configure_tcp(&tcp);
                 (tcp.into(), peer)
             })

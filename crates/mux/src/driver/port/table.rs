@@ -1,4 +1,4 @@
-//! The routes of a [`Port`](super::Port), and the decisions that follow from them.
+//! The routes of a [`Port`](super::Port), and the matching of a new connection to one of them.
 use crate::{
     ForeignProtocol, Posture, Reason,
     driver::detect::{Choice, begins_http1},
@@ -20,9 +20,10 @@ const HTTP1_FIRST_BYTES: &[u8] = b"CDGHOPT";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Match {
-    /// A type byte: the first byte of the connection, in clear or inside TLS. The port removes it.
+    /// A type byte, which the client sends first, either in plaintext or inside TLS. The port consumes this byte, so the handler does
+    /// not see it.
     Byte(u8),
-    /// A protocol name that the TLS handshake agrees on. The server may speak first.
+    /// An ALPN protocol name that the TLS handshake negotiates. The client need not send anything, so the server may write first.
     Alpn(&'static str),
     /// An HTTP/1 request line, or the ALPN name `http/1.1` or `http/1.0`.
     Http1,
@@ -45,7 +46,7 @@ impl Match {
         self.alpn().is_none_or(|name| (1..=usize::from(u8::MAX)).contains(&name.len()))
     }
 
-    /// Returns true if a type byte would take this protocol's connections.
+    /// Returns true if this protocol's connections can start with `byte`, so that using `byte` as a type byte would conflict with it.
     fn begins_with(self, byte: u8) -> bool {
         match self {
             Self::Byte(own) => own == byte,
@@ -68,12 +69,12 @@ impl Match {
 #[error("{0}")]
 pub struct RouteError(String);
 
-/// The routes of a port, by their positions.
+/// The routes of a port. A route is identified by its index in `routes`.
 #[derive(Debug, Default)]
 pub(super) struct RouteTable {
     pub(super) routes: Vec<(String, Vec<Match>)>,
     pub(super) has_tls: bool,
-    /// `optional_tls` has followed `tls`.
+    /// `Port::optional_tls` was called after `Port::tls`, which `check` reports as an error.
     pub(super) has_tls_conflict: bool,
     pub(super) tls_byte: Option<u8>,
 }
@@ -118,7 +119,7 @@ impl RouteTable {
         Ok(())
     }
 
-    /// Decides by the bytes that have arrived; `None` when more are needed.
+    /// Matches the bytes received so far against the routes. Returns `None` if more bytes are needed.
     pub(super) fn by_first_bytes(&self, ahead: &[u8], on: Posture) -> Option<Choice> {
         let first = *ahead.first()?;
         if let Some(route) = self.find(Match::Byte(first)) {
@@ -148,10 +149,10 @@ impl RouteTable {
         named.or_else(|| self.find(Match::Http1).filter(|_| agreed == HTTP1_0))
     }
 
-    /// Returns the names to offer, the preferred one first.
+    /// Returns the ALPN names that the port supports, in order of preference.
     ///
-    /// Browsers and curl offer both versions of HTTP, and gRPC clients only `h2`. So where the versions have separate
-    /// routes, preferring `http/1.1` keeps a browser away from the gRPC server.
+    /// Browsers and curl offer both HTTP versions, while gRPC clients offer only `h2`. So if HTTP/1 and HTTP/2 are separate routes, the
+    /// port prefers `http/1.1`, which keeps browsers away from the gRPC server.
     #[cfg(feature = "tls")]
     pub(super) fn alpn_names(&self) -> impl Iterator<Item = &'static str> {
         let last = if self.by_alpn(HTTP1) == self.by_alpn(H2) { HTTP1 } else { H2 };

@@ -1,4 +1,4 @@
-//! A TLS session on rustls's unbuffered interface. It keeps only bytes that somebody has not taken yet.
+//! A TLS session on rustls's unbuffered API. It stores only pending bytes: incomplete records, unread plaintext and unsent records.
 use std::io::{self, IoSlice};
 
 use bytes::BytesMut;
@@ -10,13 +10,13 @@ use tokio_rustls::rustls::{
     unbuffered::{ConnectionState, EncodeError, EncodeTlsData, EncryptError, UnbufferedStatus, WriteTraffic},
 };
 
-/// Limit on the records of an incomplete handshake message, with their overhead. rustls's buffered interface has the same.
+/// Maximum total size of the records of an incomplete handshake message. rustls's buffered API has the same limit.
 pub(super) const INCOMPLETE_BYTES_MAX: usize = 0xffff;
 
-/// Plaintext of a full record.
+/// Maximum number of plaintext bytes in one TLS record.
 const RECORD_BYTES: usize = 16 * 1024;
 
-/// A client's or a server's connection. rustls has no trait for the two.
+/// Abstracts over rustls's unbuffered client and server connections, which have no common trait.
 pub(in crate::driver) trait Side: Unpin {
     type Data;
 
@@ -50,14 +50,17 @@ impl Side for UnbufferedServerConnection {
 
 pub(super) struct Session<S> {
     tls: S,
-    /// Received bytes that rustls has not released: the beginning of a record, or the records of an incomplete handshake message.
-    /// rustls remembers positions in them, so every call to it passes them first. They contain no complete record that it has not seen.
+    /// Received bytes that rustls has not consumed yet: the start of a record, or the records of an incomplete handshake message.
+    ///
+    /// rustls stores offsets into these bytes, so the input of every call to rustls must start with them. rustls has already processed
+    /// every complete record among them.
     incomplete: Box<[u8]>,
-    /// Plaintext for which the reader had no room.
+    /// Decrypted bytes that did not fit into the reader's buffer.
     pub(super) unread: BytesMut,
-    /// Records that the socket has not taken.
+    /// Encrypted records that have not been written to the socket yet.
     pub(super) unsent: BytesMut,
-    /// The error that ended the session. rustls's unbuffered interface would go on after some errors, such as a forged record.
+    /// The error that ended the session. It is stored because rustls's unbuffered API would keep working after some fatal errors, such
+    /// as a forged record.
     failure: Option<Box<Error>>,
     is_closed_by_peer: bool,
     is_closed: bool,
@@ -80,7 +83,7 @@ impl<S: Side> Session<S> {
         self.tls.state()
     }
 
-    /// Returns the bytes with which the records of the next [`receive`](Self::receive) must begin.
+    /// Returns the leftover input. The caller must put these bytes at the start of the input to the next [`receive`](Self::receive).
     pub(super) fn incomplete(&self) -> &[u8] {
         &self.incomplete
     }
@@ -98,7 +101,9 @@ impl<S: Side> Session<S> {
         }
     }
 
-    /// Processes every complete record. Plaintext goes to `into` as far as it fits, and records for the peer to `unsent`.
+    /// Processes every complete record in `records`.
+    ///
+    /// Plaintext is copied to `into`, and any excess to `unread`. Records that must be sent to the peer are appended to `unsent`.
     pub(super) fn receive(&mut self, records: &mut [u8], into: &mut ReadBuf<'_>) -> io::Result<()> {
         self.check()?;
         self.incomplete = Box::default();
@@ -110,7 +115,7 @@ impl<S: Side> Session<S> {
         self.check()
     }
 
-    /// Returns the bytes that rustls needs again.
+    /// Runs rustls on `records` until it needs more input. Returns the unconsumed bytes, which must be passed to rustls again.
     fn process<'r>(&mut self, mut records: &'r mut [u8], into: &mut ReadBuf<'_>) -> Result<&'r [u8], Error> {
         loop {
             let UnbufferedStatus { mut discard, state } = self.tls.process(records);
@@ -146,7 +151,8 @@ impl<S: Side> Session<S> {
     fn fail(&mut self, error: Error) {
         self.failure = Some(Box::new(error));
         self.unread = BytesMut::new();
-        // While it has records to send, rustls returns those and does not look at its input.
+        // As long as rustls has records to send, `process` returns them without looking at its input. So empty input is enough to
+        // collect the alert.
         while self.state().wants_write()
             && let Ok(ConnectionState::EncodeTlsData(record)) = self.tls.process(&mut []).state
             && append(record, &mut self.unsent).is_ok()
@@ -158,10 +164,11 @@ impl<S: Side> Session<S> {
         self.write(|traffic| traffic.encrypt(plaintext, records))
     }
 
-    /// Encrypts up to `bytes_max` of the `parts` into `records`, whose end is scratch space. Returns the length of that plaintext, and the
-    /// length of the records.
+    /// Encrypts up to `bytes_max` bytes of `parts` into `records`, whose last 16 KiB serve as scratch space. Returns the number of
+    /// plaintext bytes consumed, and the total length of the records.
     ///
-    /// The records are as full as if the parts were one. So only the bytes of a record that spans several parts are copied together first.
+    /// Records are filled as if `parts` were one contiguous slice. Plaintext is copied to the scratch space only for a record that no
+    /// single part fills completely. All other records are encrypted directly from their part.
     pub(super) fn encrypt_parts(
         &mut self,
         parts: &[IoSlice<'_>],
@@ -217,7 +224,7 @@ impl<S: Side> Session<S> {
 /// Appends a record of the handshake, or an alert, to `unsent`.
 fn append<Data>(mut record: EncodeTlsData<'_, Data>, unsent: &mut BytesMut) -> Result<(), Error> {
     let start = unsent.len();
-    // rustls tells the length of a record only as this error.
+    // rustls reports a record's length only through this error, so encode into an empty buffer first to learn the length.
     if let Err(EncodeError::InsufficientSize(needed)) = record.encode(&mut []) {
         unsent.resize(start + needed.required_size, 0);
         record.encode(&mut unsent[start..]).map_err(|error| Error::General(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! A rustls client against [`TlsStream`], over a pipe that the test cuts, fills and damages.
+//! Tests [`TlsStream`] against a rustls client, over a pipe in which the tests split, block and corrupt the data.
 mod against_tokio_rustls; // the same client against tokio-rustls
 mod client; // `TlsStream` as a client of tokio-rustls
 

@@ -1,4 +1,4 @@
-//! [`TlsStream`] beside tokio-rustls, with the same client and the same pipe (decision 0036).
+//! Compares [`TlsStream`] with tokio-rustls, by running the same client over the same pipe against each (decision 0036).
 use tokio_rustls::{Accept, TlsAcceptor, server};
 
 use super::*;
