@@ -12,6 +12,7 @@ const YIELD_TIME_MAX: Duration = Duration::from_millis(10);
 /// handler that blocks, the task is stuck even though other workers are idle. Any worker can fire a timer, so the timeout bounds that
 /// delay.
 pub(super) async fn yield_briefly() {
+    // The result is ignored, because it does not matter whether the yield or the timer resumes the task.
     // The timer is boxed, so that it does not enlarge the future of every connection.
-    let _either_resumes = Box::pin(timeout(YIELD_TIME_MAX, yield_now())).await;
+    let _ = Box::pin(timeout(YIELD_TIME_MAX, yield_now())).await;
 }

@@ -124,7 +124,7 @@ impl<R: PortRules> Dispatcher<R> {
             (Ok(_), None) => guard.end(Reason::TooManyConnections),
             (Ok(mut accepted), Some(calls)) => {
                 // If the move fails, the socket stays registered with this runtime, and still works.
-                let _works_where_it_is = accepted.io.move_to(&calls);
+                let _ = accepted.io.move_to(&calls);
                 // Dropping a `JoinSet` aborts its tasks. So if an operator kills the current task, the task on the other runtime is
                 // aborted too.
                 let mut moved = JoinSet::new();

@@ -28,7 +28,8 @@ impl<R: PortRules> Dispatcher<R> {
                 {
                     // Use a blocking thread, because each certificate chain needs a signature verification, and this runtime may also
                     // be serving Raft.
-                    let _runtime_is_gone = spawn_blocking(move || dispatcher.close_refused()).await;
+                    // The join fails only if the check panics or the runtime is shutting down.
+                    let _ = spawn_blocking(move || dispatcher.close_refused()).await;
                 }
             });
         }

@@ -156,7 +156,8 @@ impl<'q> Handshake<'q> {
                 Ok(Some(hello)) => return Ok(Ok(hello)),
                 Err((error, mut alert)) => {
                     let mut record = Vec::new();
-                    let _cannot_fail = alert.write_all(&mut record);
+                    // Writing to a `Vec` cannot fail.
+                    let _ = alert.write_all(&mut record);
                     return Ok(Err((io::Error::new(io::ErrorKind::InvalidData, error), record)));
                 }
             }
@@ -183,7 +184,7 @@ impl<'q> Handshake<'q> {
         let mut respond = || {
             io.receive_first(&mut std::mem::take(&mut ahead))?;
             // Send as much as the socket accepts without blocking. `poll_handshake` sends the rest.
-            let _may_be_pending = io.poll_send(&mut Context::from_waker(Waker::noop()))?;
+            let _ = io.poll_send(&mut Context::from_waker(Waker::noop()))?;
             io::Result::Ok(())
         };
         let (mut result, waited) = match queue {

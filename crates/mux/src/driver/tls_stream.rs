@@ -214,7 +214,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin, S: Side> AsyncRead for TlsStream<IO, S>
             this.session.check()?;
             // Send any buffered records. This also registers the reader to be woken when the socket becomes writable, so sending makes
             // progress while the caller only reads.
-            let _may_be_pending = this.poll_send(cx)?;
+            let _ = this.poll_send(cx)?;
             let unread = &mut this.session.unread;
             if !unread.is_empty() {
                 let count = unread.len().min(into.remaining());
