@@ -160,7 +160,9 @@ impl<R: PortRules> Dispatcher<R> {
         let (choice, io) = match found {
             Ok(found) => found,
             Err(Failed { reason, detail }) => {
-                detail.into_iter().for_each(|detail| entry.note(detail));
+                if let Some(detail) = detail {
+                    entry.note(detail);
+                }
                 return Err(reason);
             }
         };
