@@ -20,7 +20,8 @@ pub struct Context {
     pub(crate) values: Vec<Arc<dyn Any + Send + Sync>>,
 }
 
-/// What the caller has sent before its argument. A token can have kilobytes, so it is shared with the connection instead of being copied.
+/// The method, token and metadata of a request. A token can be several kilobytes long, so it is shared with the connection instead of being
+/// copied.
 #[derive(Clone)]
 pub(crate) enum RequestHead {
     NetRpc {
@@ -28,7 +29,7 @@ pub(crate) enum RequestHead {
         token: Option<Arc<Secret>>,
         metadata: Metadata,
     },
-    /// The token is among the metadata. A value is checked for being text only when somebody reads it.
+    /// For gRPC, the token is one of the metadata entries. A value is validated as ASCII only when it is read.
     #[cfg(feature = "grpc")]
     Grpc {
         target: Option<http::uri::PathAndQuery>,
@@ -37,7 +38,7 @@ pub(crate) enum RequestHead {
 }
 
 impl RequestHead {
-    /// Most calls have no metadata of their own, and allocate nothing here.
+    /// Copies the path and the custom metadata of a gRPC request. Most calls have no custom metadata, and then this does not allocate.
     #[cfg(feature = "grpc")]
     pub(crate) fn of_grpc<B>(request: &http::Request<B>) -> Self {
         let own = request.headers().iter().filter(|(key, _)| !is_of_grpc(key.as_str()));
@@ -45,7 +46,7 @@ impl RequestHead {
         Self::Grpc { target: request.uri().path_and_query().cloned(), metadata }
     }
 
-    /// Returns the metadata of a net/rpc call, and nothing for gRPC.
+    /// Returns the metadata of a net/rpc call, or empty metadata for a gRPC call.
     pub(crate) fn netrpc_metadata(&self) -> &Metadata {
         match self {
             Self::NetRpc { metadata, .. } => metadata,
@@ -82,7 +83,7 @@ impl Context {
         self.caller.certificate()
     }
 
-    /// Returns the call's deadline, if the caller has sent one. The server drops the handler's future when it passes.
+    /// Returns the call's deadline, if the caller has sent one. The server drops the handler's future when the deadline passes.
     pub fn deadline(&self) -> Option<Instant> {
         self.deadline
     }
@@ -134,12 +135,14 @@ impl fmt::Debug for Context {
     }
 }
 
-/// Returns true for a key that gRPC itself sends.
+/// Returns true for a header that belongs to the gRPC protocol itself, rather than to the user's metadata.
 pub(crate) fn is_of_grpc(key: &str) -> bool {
     key.starts_with("grpc-") || matches!(key, "content-type" | "te" | "user-agent")
 }
 
-/// As `HeaderValue::to_str`, which takes several instructions for each byte of a token. No value has a control character but the tab.
+/// A faster equivalent of `HeaderValue::to_str`, which spends several instructions on each byte of a long token.
+///
+/// Checking for ASCII is enough, because a `HeaderValue` cannot contain any control character other than a tab.
 #[cfg(feature = "grpc")]
 fn text_of(value: &http::HeaderValue) -> Option<&str> {
     str::from_utf8(value.as_bytes()).ok().filter(|text| text.is_ascii())

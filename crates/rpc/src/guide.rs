@@ -1,6 +1,7 @@
 //! The guides of the manual. Begin with [`own_rpc_system`]. A path such as `docs/metrics.md` names a file of the repository.
 
-// The first definition of a link's label counts. So `links.md` leads to modules, where a page's own definitions lead to files.
+// In Markdown, the first definition of a link label wins. Including `links.md` first therefore makes links point to these modules, and
+// overrides each page's own definitions, which point to files.
 
 #[doc = include_str!("../guide/links.md")]
 #[doc = include_str!("../guide/own-rpc-system.md")]
@@ -30,13 +31,13 @@ pub mod reference {}
 #[doc = include_str!("../guide/from-tarpc.md")]
 pub mod from_tarpc {}
 
-// Its code is a part of the example `from_tonic`, whose test compares the two.
+// This page's code is not run as doctests. It is taken from the example `from_tonic`, whose test checks that the two match.
 #[cfg(not(doctest))]
 #[doc = include_str!("../guide/links.md")]
 #[doc = include_str!("../guide/from-tonic.md")]
 pub mod from_tonic {}
 
-// Its code is a part of the example `prometheus`, whose test compares the two.
+// This page's code is not run as doctests. It is taken from the example `prometheus`, whose test checks that the two match.
 #[cfg(not(doctest))]
 #[doc = include_str!("../guide/links.md")]
 #[doc = include_str!("../guide/metrics.md")]

@@ -1,4 +1,4 @@
-//! The deadline and the end of the call whose handler is running, for the calls that this handler makes.
+//! Propagates the deadline and the cancellation of the call that is being served to the calls that its handler makes.
 use std::{
     cell::RefCell,
     future::{Future, poll_fn},
@@ -9,17 +9,18 @@ use futures_util::FutureExt;
 use tokio::{sync::watch, time::Instant};
 
 thread_local! {
-    /// Set only while a handler is polled. The handlers of a connection share a task, so a task-local value would not do.
+    /// The call whose handler this thread is polling, if any. A task-local would not work, because the inline handlers of a connection
+    /// share one task.
     static CURRENT: RefCell<Option<Inherited>> = const { RefCell::new(None) };
 }
 
 struct Inherited {
     deadline: Option<Instant>,
-    /// Dropped with the call. It is made when [`within_call`] first needs it.
+    /// Dropping this sender when the call ends cancels the futures of [`within_call`]. It is created when that function first needs it.
     ended: Option<watch::Sender<()>>,
 }
 
-/// Lives as long as the handler of one call, and its stream of replies.
+/// Holds what a call's handler propagates to its own calls. It lives as long as the handler and the call's reply stream.
 pub(crate) struct Scope(Option<Inherited>);
 
 impl Scope {
@@ -27,7 +28,7 @@ impl Scope {
         Self(Some(Inherited { deadline, ended: None }))
     }
 
-    /// Runs `work` as a part of the call.
+    /// Runs `work` with this call as the thread's current call, so that calls made by `work` inherit its deadline.
     pub(crate) fn enter<T>(&mut self, work: impl FnOnce() -> T) -> T {
         /// Restores the outer scope, also after a panic.
         struct Leave<'a>(&'a mut Scope);
@@ -41,7 +42,7 @@ impl Scope {
         work()
     }
 
-    /// Polls `future` as a part of the call.
+    /// Wraps `future` so that this call is the thread's current call during each poll.
     pub(crate) fn around<F: Future + Unpin>(&mut self, mut future: F) -> impl Future<Output = F::Output> {
         poll_fn(move |cx| self.enter(|| future.poll_unpin(cx)))
     }
@@ -87,20 +88,22 @@ pub fn within_call<F: Future>(future: F) -> impl Future<Output = Option<F::Outpu
     })
 }
 
-/// Header with the milliseconds for which a gRPC client waits for the head of the response. Unlike `grpc-timeout`, it ends no stream.
+/// The request header that says how many milliseconds a gRPC client waits for the response headers. Unlike `grpc-timeout`, it does not
+/// limit how long a response stream lasts.
 #[cfg(feature = "grpc")]
 pub(crate) const RESPONSE_TIMEOUT_KEY: &str = "proconsul-response-timeout";
 
-/// Removes that header from a request, and returns the deadline that it sets.
+/// Removes the header `proconsul-response-timeout` from a request, and returns the deadline that it specifies.
 #[cfg(feature = "grpc")]
 pub(crate) fn take_response_deadline(headers: &mut http::HeaderMap) -> Option<Instant> {
-    // Few requests have it, and hashing its name costs more than this search.
+    // Few requests have this header, and a linear search is cheaper than hashing its name for a lookup.
     headers.keys().find(|key| key.as_str() == RESPONSE_TIMEOUT_KEY)?;
     let millis = headers.remove(const { http::HeaderName::from_static(RESPONSE_TIMEOUT_KEY) })?;
     Instant::now().checked_add(std::time::Duration::from_millis(millis.to_str().ok()?.parse::<u32>().ok()?.into()))
 }
 
-/// Runs a gRPC handler, and then the body of its response, as a part of the call.
+/// Runs a gRPC handler so that the calls that it makes inherit `handler_deadline`. Calls that are made while the response body is polled
+/// inherit `body_deadline`.
 #[cfg(feature = "grpc")]
 pub(crate) async fn around_grpc<E>(
     handler_deadline: Option<Instant>,

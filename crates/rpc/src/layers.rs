@@ -1,4 +1,4 @@
-//! The user's tower layers, on a server or a client. One stack of them sees the calls of both RPC systems.
+//! The user's tower layers, on a server or a client. A single stack of layers handles both net/rpc and gRPC calls.
 #[cfg(feature = "grpc")]
 mod grpc_response; // the status and the metadata of a response
 
@@ -34,13 +34,13 @@ pub struct Response(pub(crate) Reply);
 pub(crate) enum Reply {
     NetRpc(Bytes),
     Watched(Subscription),
-    /// The lock only keeps a [`Response`] `Sync`.
+    /// The mutex is there only to make [`Response`] `Sync`.
     Items(Mutex<Box<crate::method::Items>>),
     #[cfg(feature = "grpc")]
     Grpc(Box<http::Response<tonic::body::Body>>),
 }
 
-/// The error for a layer that has responded with the [`Response`] of another kind of call.
+/// The error message for a layer that returns a [`Response`] of the wrong kind, such as a gRPC response to a net/rpc call.
 pub(crate) const FOREIGN_RESPONSE: &str = "a layer has returned the response of another kind of call";
 
 /// The inner service that a layer wraps. It runs the remaining layers, and then calls the handler (on a server) or sends the call (on a
@@ -50,11 +50,11 @@ pub struct Next<R>(Box<dyn Erased<R>>);
 trait Erased<R>: Service<R, Response = Response, Error = BoxError, Future = Calling> + Send + Sync {
     fn clone_boxed(&self) -> Box<dyn Erased<R>>;
 
-    /// Makes one call on a clone, once that is ready. The clone and its future share one allocation.
+    /// Clones the service, waits until the clone is ready, and calls it. The clone and its future share one allocation.
     fn oneshot(&self, request: R) -> Calling;
 }
 
-/// Gives a service the error and the future of [`Next`].
+/// Adapts a service to the types that [`Next`] uses, by boxing its error and its future.
 #[derive(Clone)]
 struct Boxed<S>(S);
 
@@ -93,7 +93,7 @@ where
     }
 }
 
-/// The service behind all layers, which is always ready.
+/// The innermost service, which all layers wrap. It calls a function, and is always ready.
 #[derive(Clone)]
 struct Innermost<F>(F);
 
@@ -141,21 +141,22 @@ impl<R> Service<R> for Next<R> {
     }
 }
 
-/// A call that has come out of the layers with an error.
+/// The error that the layers have returned for a call, together with how far the call got.
 pub(crate) struct Stopped {
     pub(crate) error: BoxError,
-    /// Number of times that the layers have passed the call on.
+    /// How many times the call has reached the innermost service. It is 0 if a layer rejected the call, and can exceed 1 if a layer retried
+    /// it.
     pub(crate) passes: usize,
 }
 
 impl<R> Next<R> {
-    /// Makes one call, once the layers are ready. `passes` is the counter that `request` carries.
+    /// Waits until the layers are ready, and sends `request` through them. `passes` must be a clone of the counter inside `request`.
     pub(crate) fn run(&self, request: R, passes: Passes) -> Passing {
         Passing { calling: self.0.oneshot(request), passes }
     }
 }
 
-/// A call within the layers.
+/// The future of a call that is passing through the layers.
 pub(crate) struct Passing {
     pub(crate) calling: Calling,
     pub(crate) passes: Passes,
@@ -168,14 +169,16 @@ impl Future for Passing {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let polled = self.calling.as_mut().poll(cx);
         if polled.is_pending() {
-            // Only the task that polls the layers reads this.
+            // `Relaxed` is enough, because only the task that polls the layers reads this flag.
             self.passes.0.has_waited.store(true, Relaxed);
         }
         polled.map_err(|error| Stopped { error, passes: self.passes.close() })
     }
 }
 
-/// Counts how often a call has passed all layers. That tells a layer's refusal from an error after which the handler may have run.
+/// Counts the *passes* of a call, which are the times that it has gone through all layers and reached the innermost service.
+///
+/// The count distinguishes a layer's rejection, where it is zero, from an error after which the handler may have run.
 #[derive(Clone, Default)]
 pub(crate) struct Passes(Arc<Progress>);
 
@@ -184,17 +187,19 @@ struct Progress {
     passes: AtomicUsize,
     is_read: AtomicBool,
     has_waited: AtomicBool,
-    /// The error with which a net/rpc handler has returned into the layers. Only this error passes them unchanged.
+    /// The failure that a net/rpc handler has returned. If the layers return that same error, the caller gets this failure unchanged. Any
+    /// other error is treated as a layer's error.
     failure: Mutex<Option<Box<Failure>>>,
 }
 
 impl Passes {
     const CLOSED: usize = usize::MAX;
 
-    /// Counts a pass.
+    /// Records that the call has reached the innermost service.
     ///
     /// # Errors
-    /// The caller has its error already. A layer with a queue may still deliver the call, which then must not run.
+    /// Fails if the counter is closed, because the caller has already been given an error. A layer with a queue may still deliver the call
+    /// afterwards, and the call must not run then.
     pub(crate) fn count(&self) -> Result<(), BoxError> {
         let counted = self.0.passes.try_update(SeqCst, SeqCst, |count| (count != Self::CLOSED).then(|| count + 1));
         counted.map(drop).map_err(|_| "the call has ended already".into())
@@ -206,12 +211,12 @@ impl Passes {
         self.0.passes.load(SeqCst)
     }
 
-    /// Returns the number of passes, and refuses later ones.
+    /// Returns how often the call has reached the innermost service, and makes every later `count` fail.
     pub(crate) fn close(&self) -> usize {
         self.0.passes.swap(Self::CLOSED, SeqCst)
     }
 
-    /// Notes that a layer has read the call's argument, with which it can forward the call.
+    /// Records that a layer has read the call's argument, and so could have forwarded the call to another server.
     pub(crate) fn note_read(&self) {
         self.0.is_read.store(true, SeqCst);
     }
@@ -220,13 +225,15 @@ impl Passes {
         self.0.is_read.load(SeqCst)
     }
 
-    /// Keeps the failure of a net/rpc handler, and returns the error that the layers see of it: a `Fault`.
+    /// Stores the failure of a net/rpc handler, and returns its `Fault` as the error that the layers see. `failure_behind` recovers the
+    /// complete failure afterwards.
     #[cold]
     pub(crate) fn fail(&self, failure: impl Into<Failure>) -> BoxError {
         self.0.failure.lock().insert(Box::new(failure.into())).fault.clone().into()
     }
 
-    /// Returns the handler's failure, if `error` is what the layers have seen of it.
+    /// Returns the stored failure of the handler if `error` is that failure's `Fault`, which means that the layers have not replaced the
+    /// error.
     pub(crate) fn failure_behind(&self, error: &BoxError) -> Option<Failure> {
         self.0.failure.lock().take().filter(|own| error.downcast_ref() == Some(&own.fault)).map(|own| *own)
     }
@@ -250,7 +257,7 @@ impl<R: Send + 'static> Layers<R> {
         self.0.push(Box::new(move |next| Next(Box::new(Boxed(layer.layer(next))))));
     }
 
-    /// Puts the layers around `innermost`. Without a layer it returns `None`, and calls take a shorter path.
+    /// Wraps `innermost` in the layers. Returns `None` if there are no layers, so that calls can take a faster path.
     pub(crate) fn around(self, innermost: impl Fn(R) -> Calling + Clone + Send + Sync + 'static) -> Option<Next<R>> {
         let innermost = Next(Box::new(Innermost(innermost)));
         (!self.0.is_empty()).then(|| self.0.into_iter().rev().fold(innermost, |next, wrap| wrap(next)))

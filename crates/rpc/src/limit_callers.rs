@@ -1,4 +1,4 @@
-//! A layer that gives each caller its own rates.
+//! A server layer that rate-limits each caller separately.
 use std::{
     future::{Ready, ready},
     sync::Arc,
@@ -62,7 +62,7 @@ impl LimitCallers {
         let (operation, limit_type) =
             if call.is_repeatable() { (Operation::Read, "caller/read") } else { (Operation::Write, "caller/write") };
         let Err(mode) = limits.take(&name_of(call), operation) else { return false };
-        // A gRPC caller chooses the name of its method, so that is no label.
+        // A gRPC caller can send any method name, so using that name as a label would allow unbounded cardinality.
         let op = if call.method().starts_with('/') { "grpc" } else { call.method() }.to_owned();
         metrics::counter!(metric::RPC_RATE_LIMIT_EXCEEDED.name, "limit_type" => limit_type, "op" => op, "mode" => mode.as_str())
             .increment(1);

@@ -2,19 +2,19 @@
 mod builder; // collects services and settings, and checks them
 mod caller; // what all calls of one connection share
 mod drain; // drains one connection
-mod given; // a connection that the program already has
+mod given; // serves a connection that the user passes in
 #[cfg(feature = "grpc")]
 mod grpc; // tonic's services, with health and reflection
-pub mod guard; // a permission check in front of every way in
+pub mod guard; // authorization that covers all protocols of a server
 #[cfg(not(feature = "grpc"))]
 mod health; // health statuses without tonic
 mod incoming; // a call as layers see it
-mod inline; // the calls that stay in their connection's task
+mod inline; // selects the calls that run in their connection's task
 mod keepalive; // the keepalive of net/rpc, on both sides
 mod listener; // sources of connections
 mod netrpc; // net/rpc calls, from the connection to the handler
-mod own_connection; // a connection of the user's own protocol
-mod port; // connections, once their route is known
+mod own_connection; // a connection of a custom protocol
+mod port; // hands each connection to the code for its protocol
 mod test_context; // contexts that tests construct
 
 use std::{fmt, future::Future, net::SocketAddr, sync::Arc, time::Duration};
@@ -48,7 +48,8 @@ pub(crate) use self::{
 };
 use crate::{BuildError, Client};
 
-/// Time for which a stop waits until cancelled handlers have been dropped. One that blocks cannot be cancelled.
+/// How long a shutdown waits for cancelled handlers to be dropped. The wait needs a limit, because a handler that blocks its thread cannot
+/// be cancelled.
 const CANCELLATION_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A handle to a running server, which serves in background tasks.
@@ -73,8 +74,10 @@ impl Server {
         ServerBuilder::default()
     }
 
-    /// Returns the local address of the main listener. If you have bound port 0, it has the port that the operating system chose. Without a
-    /// TCP listener, it is `0.0.0.0:0`.
+    /// Returns the local address of the main listener.
+    ///
+    /// If you have bound port 0, the address has the port that the operating system chose. If the server has no TCP listener, the address
+    /// is `0.0.0.0:0`.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -98,7 +101,8 @@ impl Server {
     }
 
     /// Returns a client with the default settings that is [connected to this server in memory](crate::ClientBuilder::in_memory), for tests.
-    /// It follows the server's [`standby_thread`](ServerBuilder::standby_thread).
+    ///
+    /// The client inherits the server's setting of [`standby_thread`](ServerBuilder::standby_thread).
     ///
     /// # Errors
     /// This method does not currently fail.
@@ -106,12 +110,13 @@ impl Server {
         Client::builder().in_memory(self).standby_thread(!self.without_standby).build()
     }
 
-    /// Shuts the server down gracefully. It stops accepting connections, tells clients to use other servers, and waits up to `grace` for
-    /// the calls and streams in flight. It then cancels the remaining calls, and waits up to one more second for their handlers to be
-    /// dropped.
+    /// Shuts the server down gracefully.
     ///
-    /// Watches do not delay the shutdown. An endless stream takes the whole grace period, unless it ends at
-    /// [`Context::stopping`](crate::Context::stopping).
+    /// The server stops accepting connections, tells clients to use other servers, and waits up to `grace` for the calls and streams in
+    /// flight. It then cancels the remaining calls, and waits up to one more second for their handlers to be dropped.
+    ///
+    /// Watches do not delay the shutdown. An endless stream uses up the whole grace period, unless its handler ends the stream in response
+    /// to [`Context::stopping`](crate::Context::stopping).
     pub async fn stop(self, grace: Duration) {
         self.port.stop(Stop::Drain);
         self.listeners.iter().for_each(listener::SharedArrivals::close);
@@ -128,12 +133,13 @@ impl Server {
     }
 }
 
-/// What this workspace's tests do with a [`Server`].
+/// Additional methods of [`Server`] for this workspace's tests.
 pub trait ServerExt {
-    /// Opens a connection in memory, for a simulated network between [`connect_with`](crate::ClientBuilder::connect_with) and this server.
+    /// Opens an in-memory connection to this server. Tests use it to put a simulated network between the server and a client that uses
+    /// [`connect_with`](crate::ClientBuilder::connect_with).
     ///
     /// # Errors
-    /// The server stops, or does not serve the route.
+    /// Fails if the server is stopping, or does not serve the protocol `route`.
     fn connect_in_memory(&self, route: crate::Route) -> std::io::Result<tokio::io::DuplexStream>;
 }
 

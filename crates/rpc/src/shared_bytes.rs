@@ -9,14 +9,16 @@
 //! }
 //! ```
 //!
-//! The field is encoded as it is without the adapter, in every format, so either side can add the adapter alone. From 16 KiB on:
+//! The adapter does not change the encoding in any format, so the client and the server can adopt it independently. It avoids these copies
+//! for fields of at least 16 KiB:
 //!
-//! - A generated client writes the field of an argument to the connection from where it is.
+//! - A generated client writes an argument's field directly to the connection, without copying it into the encoded message.
 //! - The receiver of an argument, a reply or an item gets a slice of the received message. **That slice keeps the whole message in
-//!   memory.** Use [`Bytes::copy_from_slice`] to store a small part of a large message for long.
+//!   memory.** Use [`Bytes::copy_from_slice`] if you keep a small part of a large message for a long time.
 //!
-//! The sender still copies the field of a reply, of an item, and of a call by name. It also copies if the server lacks the compact form, or
-//! if the message has a value with a readable and a binary form, such as an IP address.
+//! The sender still copies the field in a reply, in a stream's item, and in a call that is made by name instead of through a generated
+//! client. It also copies the field if the server does not support the compact encoding, or if the message contains a value that has both a
+//! human-readable and a binary serde representation, such as an IP address.
 use std::fmt;
 
 use bytes::Bytes;
@@ -29,15 +31,15 @@ use serde::{
 /// Writes the field as a byte string.
 ///
 /// # Errors
-/// The serializer's errors.
+/// Fails if the serializer fails.
 pub fn serialize<S: Serializer>(bytes: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
     lending(bytes, || serializer.serialize_bytes(bytes))
 }
 
-/// Reads the field from a byte string, a text or a list of bytes, as [`Bytes`] does.
+/// Reads the field from a byte string, a string or a list of bytes, as [`Bytes`] does.
 ///
 /// # Errors
-/// The value is none of those, or the deserializer fails.
+/// Fails if the value has any other type, or if the deserializer fails.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
     deserializer.deserialize_byte_buf(SharingVisitor)
 }

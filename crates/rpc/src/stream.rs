@@ -1,8 +1,8 @@
-//! Streams of requests and of replies, as users see them.
+//! The public types for streams of requests and replies.
 pub(crate) mod frames; // the items of a stream on the wire
 mod queue; // the items between a sender and its stream
 mod sender; // the sending half of a stream
-pub(crate) mod turns; // lets a connection write before the producer computes
+pub(crate) mod turns; // decides when a stream yields, so that the connection can write its items
 
 use std::{
     any::Any,
@@ -23,8 +23,8 @@ use self::sender::Pace;
 pub use self::sender::{ItemSender, Producer, SenderDropped};
 use crate::BoxError;
 
-/// A stream of requests or replies of a service trait. An error is always its last item, so a stream that ends without an error is
-/// complete.
+/// A stream of requests or replies of a service trait. An error is always its last item, so a stream that ends without an error is known to
+/// be complete.
 ///
 /// In a [`service`](crate::service), an argument `Streaming<T>` makes a method client-streaming, and a reply `Streaming<T>` makes it
 /// server-streaming. Flow control stops polling the sender's stream when the receiver falls behind.
@@ -33,7 +33,7 @@ use crate::BoxError;
 /// [the guide to streams](crate::guide::streams).
 #[must_use = "a stream does nothing until it is read"]
 pub struct Streaming<T, E = BoxError>(
-    /// `None` after the end. The lock is never taken: it only makes the type `Sync`.
+    /// `None` once the stream has ended. The mutex is never locked, and is there only to make the type `Sync`.
     Mutex<Option<BoxStream<'static, Result<T, E>>>>,
 );
 
@@ -58,7 +58,7 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
         Self::new(stream::iter(items).map(Ok))
     }
 
-    /// Creates a stream from an async closure that sends the items, like a generator. It runs only while the stream is polled.
+    /// Creates a stream from an async closure that sends the items, like a generator. The closure runs only while the stream is polled.
     ///
     /// The stream is complete when the closure has returned `Ok`. If it returns an error, that error is the stream's last item. The closure
     /// only borrows its sender. To send from a task or a thread, use [`channel`](Self::channel).
@@ -88,11 +88,12 @@ impl<T: Send + 'static, E: Send + 'static> Streaming<T, E> {
         }))
     }
 
-    /// Creates a stream and its sender, which may move into a task or a thread. The channel buffers one item, or one for each of
-    /// several concurrent sends.
+    /// Creates a stream and its sender, which may move into a task or a thread.
     ///
-    /// The sender ends the stream with [`finish`](ItemSender::finish) or [`fail`](ItemSender::fail). If it is dropped without either, as
-    /// when its task returns early, is aborted or panics, the stream ends with the error [`SenderDropped`].
+    /// The channel buffers one item. If several sends run concurrently, it buffers up to one item for each of them.
+    ///
+    /// The sender ends the stream with [`finish`](ItemSender::finish) or [`fail`](ItemSender::fail). If the sender is dropped without
+    /// either call, for example because its task returns early, is aborted or panics, the stream ends with the error [`SenderDropped`].
     ///
     /// ```
     /// # use proconsul_rpc::Streaming;
@@ -166,7 +167,9 @@ impl<T: Send + 'static> Streaming<T> {
 #[error("the server stops")]
 pub(crate) struct ServerStops;
 
-/// Converts the error of a handler's replies. Most streams have a [`BoxError`] already, and their items need not pass an adapter.
+/// Converts the error type of a handler's reply stream to [`BoxError`].
+///
+/// Most streams already have that error type. Such a stream is returned as it is, so that its items do not go through an extra adapter.
 pub fn boxed_errors<T: Send + 'static, E: Send + 'static>(
     mut replies: Streaming<T, E>,
     convert: impl FnMut(E) -> BoxError + Send + 'static,

@@ -1,4 +1,4 @@
-//! A task that belongs to its handle.
+//! A task that is aborted when its handle is dropped.
 use std::{
     panic::resume_unwind,
     pin::Pin,
@@ -7,8 +7,10 @@ use std::{
 
 use tokio::task::JoinHandle;
 
-/// Resolves to the output of a task, and resumes its panic. `None`: its runtime has shut down. Dropping this cancels the task, which is then
-/// dropped by its runtime, so that a panic there harms nobody else.
+/// A `JoinHandle` that aborts its task when it is dropped.
+///
+/// Awaiting it returns the task's output, or `None` if the runtime has shut down. If the task has panicked, the panic is resumed. An
+/// aborted task is dropped by the runtime, so a panic in the task's destructors does not affect the owner of this handle.
 pub(crate) struct OwnedTask<T>(pub(crate) JoinHandle<T>);
 
 impl<T> Future for OwnedTask<T> {

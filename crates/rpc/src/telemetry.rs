@@ -12,11 +12,11 @@ use proconsul_trace::{Context, TraceParent, internal::Bridge};
 ///
 /// Requires the feature `opentelemetry`, and works with `opentelemetry` 0.33 and `tracing-opentelemetry` 0.34.
 ///
-/// A span that a handler opens becomes a child of its call, and a call that is made inside a span becomes a child of that span. This
-/// holds for both RPC systems, and needs neither an interceptor nor a propagator.
+/// A span that a handler opens becomes a child of its call, and a call that is made inside a span becomes a child of that span. This works
+/// for both net/rpc and gRPC, and needs neither an interceptor nor a propagator.
 ///
-/// A caller's baggage is forwarded unread, and [`Context::baggage`] returns it. Baggage that you put into OpenTelemetry's
-/// context is added to it in the calls that you make inside a span, and replaces the caller's members of the same name.
+/// A caller's baggage is forwarded without being parsed, and [`Context::baggage`] returns it. If you put baggage into OpenTelemetry's
+/// context, calls that you make inside a span carry both. Where both have an entry with the same name, your entry replaces the caller's.
 ///
 /// ```
 /// proconsul_rpc::join_opentelemetry();
@@ -25,7 +25,7 @@ pub fn join_opentelemetry() {
     Bridge { enter, current }.install();
 }
 
-/// The value in OpenTelemetry's context by which a caller's baggage follows the spans of a handler into other tasks.
+/// The caller's baggage. It is stored in OpenTelemetry's context, so that it follows a handler's spans into other tasks.
 struct Inherited(Option<String>);
 
 fn enter(context: &Context) -> Box<dyn Any> {

@@ -1,4 +1,5 @@
-//! Values that blocking queries wait for, and the form of such a query on the wire.
+//! Values that clients can watch, and the wire format of a watch. A watch is a series of *blocking queries*, which is Consul's term for
+//! long polls.
 use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -13,32 +14,35 @@ use crate::{
     codec::{Codec, MESSAGE_BYTES},
 };
 
-/// A value that clients can watch, like a `tokio::sync::watch` channel across the network. Return a clone of it from a `#[rpc(watch)]`
-/// method. All clones share the same value.
+/// A value that clients can watch, like a `tokio::sync::watch` channel across the network.
 ///
-/// A client gets the latest value, and may skip intermediate values. Waiting clients share the work of encoding a change, and the value
-/// is not serialized while no client waits.
+/// Return a clone of it from a `#[rpc(watch)]` method. All clones share the same value.
+///
+/// A client gets the latest value, and may skip intermediate values. A change is encoded once for all waiting clients that use the same
+/// encoding, and is not encoded at all if no client is waiting.
 ///
 /// After a failover, a client gets the new server's value if that differs, even if it is older. If your servers replicate their state,
 /// publish it with [`set_at`](Self::set_at). A client then waits for a lagging server to catch up, and never sees an older version.
 pub struct Watched<T>(Arc<Shared<T>>);
 
 struct Shared<T> {
-    /// Locked while a change is published, so that changes are published in their order.
+    /// The lock is held while a change is published, so that changes are published in the order in which they were made.
     value: Mutex<T>,
-    /// Locked only briefly, and after `value`, so that a query does not wait for the encoding of a change.
+    /// This is a separate lock that is held only briefly, so that a query does not have to wait while a change is encoded. If both locks
+    /// are needed, lock `value` first.
     current: Mutex<Publication<T>>,
 }
 
 struct Publication<T> {
     index: u64,
-    /// The forms that clients have asked for. A change drops those for which no query waits.
+    /// The encoded value, once for each codec that clients have requested. When the value changes, the entries that have no waiting query
+    /// are removed instead of being encoded again.
     forms: Vec<Form<T>>,
 }
 
 struct Form<T> {
     codec: Codec,
-    /// Only a method knows that `T` is a [`Message`].
+    /// Encodes the value. It is stored as a function pointer because `publish` lacks the bound `T: Message`, which only `subscribe` has.
     encode: fn(Codec, Version, &T) -> Published,
     published: watch::Sender<Published>,
 }
@@ -49,12 +53,13 @@ struct Published {
     reply: Result<Bytes, Fault>,
 }
 
-/// Identifies a value across servers.
+/// Identifies a version of a watched value, in a way that is comparable between servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Version {
-    /// The user's number of the version, or 0.
+    /// The index that the user has passed to `Watched::set_at`, or 0 if there is none.
     pub(crate) index: u64,
-    /// A hash of all that the value serializes, in its order. It is 0 only before a client's first value.
+    /// A hash of the serialized value, which depends on the order of its elements. A real value never has the digest 0, so a client sends 0
+    /// to say that it has no value.
     pub(crate) digest: u64,
 }
 
@@ -73,7 +78,7 @@ pub(crate) struct Query<A> {
     pub(crate) index: u64,
     #[serde(default)]
     pub(crate) digest: u64,
-    /// Longest wait in nanoseconds; 0 is the default.
+    /// The longest time to wait for a change, in nanoseconds. 0 selects the server's default.
     #[serde(default)]
     pub(crate) max_query_time: u64,
 }
@@ -83,7 +88,8 @@ impl<A> Query<A> {
         Version { index: self.index, digest: self.digest }
     }
 
-    /// Returns the time to wait for a change. It has Consul's limit and jitter, so that queries which began together end apart.
+    /// Returns how long this query waits for a change. As in Consul, the requested time is capped, and random jitter is added so that
+    /// queries that began together do not all expire together.
     pub(crate) fn wait(&self) -> Duration {
         let limits = TimeLimits::default();
         let wait = match self.max_query_time {
@@ -94,7 +100,7 @@ impl<A> Query<A> {
     }
 }
 
-/// A server adds at most this part of the wait.
+/// The jitter that a server adds to a query's wait is at most the wait divided by this number.
 pub(crate) const JITTER_PART: u32 = 16;
 
 /// The reply of a blocking query.
@@ -107,7 +113,10 @@ pub(crate) struct Current<V> {
 }
 
 impl Version {
-    /// Servers that were built with different compilers may hash differently. A client then sees one value twice when it moves.
+    /// Computes the version of `value`.
+    ///
+    /// Servers that were built with different compilers may compute different digests. A client that moves between such servers then merely
+    /// gets the same value twice.
     fn of(index: u64, value: &impl Serialize) -> Self {
         Self { index, digest: proconsul_compact::digest(value).unwrap_or(u64::MAX).max(1) }
     }
@@ -140,7 +149,7 @@ impl<T: Serialize> Watched<T> {
 
     /// Replaces the value, and notifies the clients unless it serializes exactly as before.
     ///
-    /// A rebuilt `HashMap` with the same entries usually has another order, and so counts as a change.
+    /// A rebuilt `HashMap` with the same entries usually iterates in a different order, and so counts as a change.
     /// [`set_if_changed`](Self::set_if_changed) avoids that.
     pub fn set(&self, value: T) {
         self.update(|current| *current = value);
@@ -171,7 +180,7 @@ impl<T: Serialize> Watched<T> {
     }
 
     /// Modifies the value in place, notifies the clients as [`set`](Self::set) does, and returns the result of `change`. The value is
-    /// locked meanwhile, so using a clone of it inside `change` deadlocks.
+    /// locked meanwhile, so using this `Watched` or a clone of it inside `change` deadlocks.
     pub fn update<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
         let mut value = self.0.value.lock();
         let result = change(&mut value);
@@ -253,7 +262,7 @@ impl<T> fmt::Debug for Watched<T> {
     }
 }
 
-/// One blocking query of one value.
+/// The state of one blocking query: the version that the client has already seen, and a receiver for newer versions.
 pub(crate) struct Subscription {
     published: watch::Receiver<Published>,
     seen: Version,
@@ -265,7 +274,7 @@ impl Subscription {
         self.published.borrow().version.is_news_after(self.seen)
     }
 
-    /// Waits until there is news, the wait is over, or the value is dropped.
+    /// Waits until there is a version that the client has not seen, the query's wait time expires, or the `Watched` is dropped.
     pub(crate) async fn wait(mut self) {
         let news = self.published.wait_for(|published| published.version.is_news_after(self.seen));
         let _whichever = tokio::time::timeout(self.wait, news).await;

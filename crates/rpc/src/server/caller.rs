@@ -1,4 +1,4 @@
-//! What all calls of one connection share.
+//! Information about the caller that all calls on one connection share, such as its address and its certificate.
 use std::{any::Any, net::SocketAddr, sync::Arc};
 
 use proconsul_mux::{driver::Entry, internal::EntryExt as _};
@@ -8,20 +8,22 @@ use tokio::sync::watch;
 use super::guard::ConnectionGuard;
 use crate::Context;
 
-/// The connection of a call. `None`: the call has come through no server.
+/// Describes the connection on which a call has arrived. It holds `None` if the call did not come through a server, as with a `Context`
+/// that a test has created.
 #[derive(Clone)]
 pub(crate) struct Caller(pub(crate) Option<Arc<ConnectionFacts>>);
 
 pub(crate) struct ConnectionFacts {
-    /// A connection in memory has no entry in the port's registry.
+    /// The connection's entry in the server's registry, or `None` if the connection did not come from a listener.
     entry: Option<Arc<Entry>>,
     stop: watch::Receiver<Stop>,
     guard: Option<Arc<ConnectionGuard>>,
-    /// Most connections have none, and an idle one should be small.
+    /// Boxed to keep idle connections small, because most connections have no `Origin`.
     origin: Option<Box<Origin>>,
 }
 
-/// What is known about a peer beside its entry.
+/// Information about a peer that a registry entry does not provide: the address of a connection that has no entry, and the credentials of a
+/// Unix socket's peer.
 pub(super) struct Origin {
     pub(super) address: Option<SocketAddr>,
     pub(super) unix_peer: Option<UnixPeer>,
@@ -39,7 +41,7 @@ impl UnixPeer {
     #[cfg(unix)]
     pub(super) fn of(io: &dyn Any) -> Option<Self> {
         let credentials = io.downcast_ref::<tokio::net::UnixStream>()?.peer_cred().ok()?;
-        // The ID of a process in another PID namespace is 0.
+        // The kernel reports the process ID 0 for a process in another PID namespace.
         let process_id = credentials.pid().and_then(|id| id.try_into().ok()).filter(|id| *id != 0);
         Some(Self { user_id: credentials.uid(), process_id })
     }
@@ -64,7 +66,7 @@ impl Caller {
         self.0.as_ref()?.guard.as_ref()
     }
 
-    /// Fails once the connection has been drained for its certificate.
+    /// Fails if the connection is being drained because its client certificate has become invalid, so that new calls are rejected.
     pub(super) fn check_trusted(&self) -> Result<(), &'static str> {
         let text = "the certificate of this connection is no longer accepted: connect again with a valid one";
         if self.entry().is_some_and(Entry::is_distrusted) { Err(text) } else { Ok(()) }

@@ -9,16 +9,20 @@ use tokio::sync::Notify;
 #[cfg(feature = "tls")]
 use {super::Port, proconsul_mux::driver::Registry};
 
-/// Time after which a drained connection of the user's own protocol is closed. The server cannot tell its calls apart, so it waits as
-/// long as Envoy does for a TCP connection of a drained listener.
+/// How long a custom-protocol connection stays open after it is asked to drain.
+///
+/// The server cannot see where calls begin and end in a custom protocol, so it waits for a fixed time. The value is the time that Envoy
+/// gives the TCP connections of a drained listener.
 pub(super) const OWN_PROTOCOL_DRAIN_TIME: Duration = Duration::from_secs(600);
 
-/// Time in which calls that have crossed the `GoAway` of a drained net/rpc session are still served. yamux's `GoAway` stops only new
-/// streams, so later calls on the streams that are open have to be refused one by one.
+/// How long a draining net/rpc session still accepts calls, which the client may have sent before it received the `GoAway`.
+///
+/// After this time, each new call is rejected individually. That is necessary because yamux's `GoAway` prevents only new streams, and not
+/// new calls on streams that are already open.
 #[cfg(feature = "tls")]
 const CROSSING_TIME: Duration = Duration::from_secs(2);
 
-/// The handle of a connection with HTTP/1, or with the user's own protocol.
+/// Tells the task of an HTTP/1 or custom-protocol connection to drain that connection.
 #[derive(Default)]
 pub(super) struct DrainSignal(Notify);
 
@@ -40,7 +44,7 @@ impl Stoppable for DrainSignal {
 
 #[cfg(feature = "tls")]
 impl Port {
-    /// Drains the connections whose clients a new handshake would refuse.
+    /// Drains each connection whose client certificate a new handshake would reject, for example because the certificate has expired.
     pub(super) async fn drain_refused_clients(&self, registry: &Registry) {
         let Some(tls) = &self.tls else { return };
         let mut drained = Vec::new();
@@ -59,7 +63,7 @@ impl Port {
         }
     }
 
-    /// Lets the connection with this number take no new call, and closes it when its calls have finished.
+    /// Drains the connection with the ID `id`: it accepts no new calls, and closes when its calls in flight have finished.
     fn drain_connection(&self, id: u64, registry: &Registry) {
         #[cfg(feature = "grpc")]
         if let Some(connection) = self.grpc.open.get(id) {
@@ -70,7 +74,7 @@ impl Port {
         } else if let Some(signal) = self.drain_signals.get(id) {
             signal.stop(Stop::Drain);
         } else {
-            // It has not chosen its protocol yet, so it has no call.
+            // The connection has not selected a protocol yet, so it has no calls in flight and can be closed at once.
             registry.kill(id);
         }
     }

@@ -1,4 +1,4 @@
-//! Serves one connection that the program already has.
+//! Serves a *given* connection, which the user passes to `Server::serve_connection` instead of a listener accepting it.
 use std::{
     any::Any,
     io,
@@ -31,22 +31,23 @@ use super::{
 };
 use crate::Limits;
 
-/// Stands for no limit in a setting that must have one: 30 years, as in tokio.
+/// A duration that means "no timeout" for settings that cannot be disabled. It is 30 years, the value that tokio uses for the same purpose.
 pub(crate) const NEVER: Duration = Duration::from_secs(30 * 365 * 86_400);
 
-/// Returns these settings without the timers that close a connection.
+/// Returns a copy of the yamux settings with the keepalive and all timeouts disabled, so that no timer can close the connection.
 pub(crate) fn without_timers(config: &Config) -> Arc<Config> {
     Arc::new(Config { keepalive_interval: None, write_timeout: NEVER, stream_open_timeout: None, ..config.clone() })
 }
 
-/// Keeps small messages from waiting in the kernel, if the connection is a `TcpStream`.
+/// If `connection` is a `TcpStream`, sets `TCP_NODELAY` and `TCP_NOTSENT_LOWAT`, so that small messages are not delayed in the kernel.
 pub(crate) fn set_tcp_options(connection: &dyn Any) {
     if let Some(Err(error)) = connection.downcast_ref::<TcpStream>().map(send_promptly) {
         tracing::debug!(%error, "failed to set the TCP options of a given connection");
     }
 }
 
-/// Returns a server's limits for a given connection. Only a keepalive that the user has set can close it.
+/// Returns the limits for a connection that was passed to `serve_connection`. All timeouts are disabled, except for a keepalive that the
+/// user has configured explicitly.
 fn given_limits(limits: &Limits, has_explicit_keepalive: bool) -> Limits {
     let is_explicit = has_explicit_keepalive && limits.yamux.keepalive_interval.is_some();
     let yamux = if is_explicit { Arc::clone(&limits.yamux) } else { without_timers(&limits.yamux) };
@@ -54,16 +55,18 @@ fn given_limits(limits: &Limits, has_explicit_keepalive: bool) -> Limits {
 }
 
 impl Server {
-    /// Serves net/rpc on a connection that you already have, such as a plugin's standard input and output, or an outgoing socket. Pass the
-    /// other end to [`ClientBuilder::build_on`](crate::ClientBuilder::build_on). A server can have many such connections, and needs
-    /// [no listener](crate::ServerBuilder::in_memory) for them.
+    /// Serves net/rpc on a connection that you already have, such as a plugin's standard input and output, or an outgoing socket.
+    ///
+    /// Pass the other end to [`ClientBuilder::build_on`](crate::ClientBuilder::build_on). A server can have many such connections, and
+    /// needs [no listener](crate::ServerBuilder::in_memory) for them.
     ///
     /// Serving begins at once, in a task on the current runtime. The returned future only waits for the connection to
     /// close, so you may drop it. The connection stays open until the peer closes it, or the server stops. It has no
     /// idle timeout, and no keepalive unless you set [`netrpc_keepalive`](crate::ServerBuilder::netrpc_keepalive), or
     /// change `keepalive_interval` in the server's [`limits`](crate::ServerBuilder::limits).
     ///
-    /// A `TcpStream` gets `TCP_NODELAY` and `TCP_NOTSENT_LOWAT`; set those options yourself on a socket that you wrap.
+    /// If `connection` is a `TcpStream`, the server sets `TCP_NODELAY` and `TCP_NOTSENT_LOWAT` on it. If you wrap the socket in another
+    /// type, set those options yourself.
     ///
     /// ```no_run
     /// # use proconsul_rpc::{Method, Result, Server};
@@ -132,12 +135,13 @@ impl Port {
         let mut session = server.session(io, Arc::clone(&connection));
         let ended = (&mut session).await;
         if ended.is_err() {
-            // Dropping a standard output does not close it, so only a frame can tell the peer.
+            // Tell the peer with a yamux frame that the session has failed. Dropping the connection is not enough, because dropping a
+            // handle to standard output does not close it.
             let _peer_may_be_gone = timeout(LINGERING_CLOSE_MAX, abort_session(session)).await;
         }
         match ended {
             Ok(()) | Err(End::Stopped) => Ok(()),
-            // A peer that has closed a pipe does not read the server's last frame.
+            // This is a normal close: if the peer has closed its end of a pipe, writing the server's last frame fails.
             Err(End::Io(error))
                 if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) =>
             {
@@ -148,7 +152,8 @@ impl Port {
     }
 }
 
-/// Tells a peer whose session has not begun that the server has stopped, and has run none of its requests.
+/// Tells a peer that the server has stopped without running any of the peer's requests. It is used if the server stops before the peer's
+/// first byte has been read.
 async fn announce_stop(mut io: Transport) {
     let mut session = Session::<()>::new(Side::Server, Arc::default(), Instant::now().into_std());
     session.announce_drained();

@@ -1,12 +1,12 @@
 //! tonic's services on a server, behind the user's layers, with health and reflection.
-mod connect_info; // what tonic's `Request` tells about a connection
-mod descriptors; // the descriptors that one listener shows
+mod connect_info; // the connection info that tonic's `Request` exposes
+mod descriptors; // filters the reflection descriptors for each listener
 mod health; // the health service of one listener
 mod http1; // HTTP/1 connections
 mod http_facts; // the connection and the route of a plain HTTP request
-mod plain_http; // public paths, preflights, and the way through the layers
+mod plain_http; // public paths, CORS preflights, and plain HTTP in the layers
 mod routes; // layers that see HTTP
-mod services; // the choice of a service, behind the layers
+mod services; // routes a call to its service, after the layers
 mod unread; // whether a request was dropped unread
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
@@ -66,11 +66,12 @@ pub(super) struct Services {
     pub(super) public_http: Vec<(String, Arc<dyn Handler>)>,
     /// The label `server.address` in the metrics of plain HTTP.
     pub(super) http_service_name: Option<String>,
-    /// `None`: the default.
+    /// `None` selects the default timeout.
     pub(super) http1_idle_timeout: Option<Duration>,
     /// Gets the calls of unknown services.
     pub(super) fallback: Option<Arc<dyn Handler>>,
-    /// The fallback is a whole router: it also stands for the built-in services and, unless there is another service, for plain HTTP.
+    /// True if `fallback` was set by `grpc_routes`. It then also replaces the built-in health and reflection services, and gets plain HTTP
+    /// requests unless `plain_http` is set.
     pub(super) is_fallback_for_all: bool,
     pub(super) lacks_reflection: bool,
     #[cfg(feature = "tls")]
@@ -93,13 +94,13 @@ pub(crate) struct Grpc {
     pub(super) plain_http: Option<Arc<dyn Handler>>,
     http1_idle_timeout: Option<Duration>,
     pub(super) open: OpenConnections<Connection>,
-    /// The task of each call holds a receiver.
+    /// The task of each call holds a receiver of this channel, so a shutdown can wait for all tasks by waiting for the channel to close.
     pub(super) tasks: watch::Sender<()>,
     #[cfg(feature = "tls")]
     has_peer_certs: bool,
 }
 
-/// What the listeners of a server share while their surfaces are built.
+/// The inputs that are needed to build the service stacks of both the main and the external listener.
 struct Shared<'b> {
     services: &'b Services,
     health: &'b HealthReporter,
@@ -111,7 +112,8 @@ struct Shared<'b> {
 }
 
 impl Grpc {
-    /// `common` has the settings for both RPC systems.
+    /// Builds the gRPC service stacks of both listeners. `common` provides the settings that gRPC shares with net/rpc: the inline methods
+    /// and the memory limit.
     pub(super) async fn new(
         mut services: Services,
         health: &HealthReporter,
@@ -139,7 +141,7 @@ impl Grpc {
 }
 
 impl Shared<'_> {
-    /// Puts the guard and the layers in front of one listener's services.
+    /// Builds the service stack of one listener: the guards, then the layers, then the listener's services.
     fn application(&self, listener: GrpcListener) -> Result<Application, BuildError> {
         let all = self.services;
         let is_port = listener == GrpcListener::Internal;
@@ -173,7 +175,8 @@ impl Shared<'_> {
             let handler = guarded_if(all.is_guarded, handler, Protocol::PlainHttp);
             Arc::new(WithOrigin(with_http_semantics(handler, all.http_service_name.clone()))) as Arc<dyn Handler>
         };
-        // Health does not pass the layers, because the probes of load balancers have no token. Reflection shows the schema, and does.
+        // The built-in health service bypasses the layers, because load balancers' probes have no token. Reflection does pass through the
+        // layers, because it reveals the schema.
         let entrance_of = |name| health.as_ref().filter(|_| name == HEALTH).unwrap_or(&entrance).clone();
         let (inline, is_health_built_in) = (self.common.inline.clone(), health.is_some());
         let is_inline: IsInline = Arc::new(move |service, method| {
@@ -195,7 +198,8 @@ impl Shared<'_> {
         Arc::new(BehindLayers { handler: Arc::new(routed), layers: self.layers.clone() })
     }
 
-    /// Adds health and reflection, unless the user has services of their names. Returns the health service if it has added one.
+    /// Adds the built-in health and reflection services to `named`, except where the user has registered a service with the same name.
+    /// Returns the built-in health service if it was added.
     fn add_built_in(&self, named: &mut Vec<Named>) -> Result<Option<Arc<dyn Handler>>, BuildError> {
         let mut names = names_of(named)?;
         let health = (!names.contains(&HEALTH)).then(|| {
@@ -213,7 +217,7 @@ impl Shared<'_> {
     }
 }
 
-/// Returns the names of one listener's services, unless two are the same.
+/// Returns the names of one listener's services, or an error if two services have the same name.
 fn names_of(services: &[Named]) -> Result<Vec<&'static str>, BuildError> {
     let mut names = Vec::new();
     for &(name, _) in services {
@@ -261,7 +265,10 @@ impl Handler for BehindLayers {
     }
 }
 
-/// Starts a handler, which finds its context among the request's extensions.
+/// Calls a gRPC handler with `context` in the request's extensions, and lets the handler's own calls inherit the deadline.
+///
+/// If the client has sent a separate timeout for the response headers, that timeout shortens the handler's deadline, but not the deadline
+/// of the response body.
 fn start<F: ResponseFuture>(
     handler: &dyn Fn(http::Request<Body>) -> F,
     mut context: Context,
@@ -275,13 +282,13 @@ fn start<F: ResponseFuture>(
     crate::inherited::around_grpc(deadline, body_deadline, handler(request))
 }
 
-/// Starts a handler behind the last layer.
+/// Calls a gRPC handler for a request that has passed through all of the server's layers.
 pub(super) fn dispatch(handler: &dyn Handler, context: Context, request: http::Request<Body>) -> Calling {
     let responding = start(&|request| handler.call(request), context, request);
     Box::pin(responding.map(|Ok(response)| Ok(Response(Reply::Grpc(Box::new(response))))))
 }
 
-/// Returns the status for the error of a layer, and logs the sources, which the status lacks.
+/// Converts a layer's error to a gRPC status. The error's sources are logged, and are not sent to the caller.
 pub(crate) fn status_of(error: BoxError) -> Status {
     let error = match error.downcast::<Status>() {
         Ok(status) => {

@@ -1,7 +1,8 @@
 //! Authorization that covers all of a server's traffic, and closes open streams when their permission is revoked.
 //!
-//! A layer cannot do this. Public paths, health checks and custom protocols bypass the layers, and a layer sees a stream only when it opens.
-//! A guard checks everything except `Status.Ping` and the transport's own pings. `proconsul-mesh` uses a guard to enforce intentions.
+//! A layer cannot do this. Public paths, health checks and custom protocols bypass the layers, and a layer sees a stream only when the
+//! stream opens. A guard checks everything except `Status.Ping` and the transport's own pings. `proconsul-mesh` uses a guard to enforce
+//! intentions, Consul's rules for which services may call each other.
 //!
 //! Install a [`Guard`] with `ServerBuilder::guard`, which requires the features `grpc` and `tls`. A server with a guard also does the
 //! following:
@@ -64,7 +65,8 @@ pub trait Guard: Send + Sync {
     /// Authorizes a call from `service`, the name that [`identify`](Self::identify) has returned. For a custom protocol, `call` is `None`,
     /// and the decision covers the whole connection.
     ///
-    /// It is called before the layers, and again for open streams and watches after each [change](Self::changes).
+    /// The server calls this method before the layers. It calls the method again for open streams and watches whenever
+    /// [`changes`](Self::changes) signals a change.
     ///
     /// # Errors
     /// Return [`Denied`] to deny the call. The caller gets its text, with `NotRun`, `PERMISSION_DENIED` or the HTTP status 403.
@@ -87,12 +89,13 @@ pub trait CallHead: Sync {
     fn header(&self, name: &str) -> Vec<Cow<'_, [u8]>>;
 }
 
-/// A server's guards, each with its name for the service at the other end of one connection. If a guard has no name for the service,
-/// every call is denied.
+/// The server's guards as they apply to one connection. Each guard is paired with the service name that it has derived from the client's
+/// certificate. If any guard has not recognized the client, every call is denied.
 pub(super) struct ConnectionGuard(pub(super) Vec<(Arc<dyn Guard>, Option<String>)>);
 
 impl ConnectionGuard {
-    /// A connection in memory has no `io`.
+    /// Asks each guard to identify the client by its certificate. `io` is `None` for a connection that did not come from a listener, which
+    /// has no certificate.
     #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS has certificates"))]
     pub(super) fn new(guards: &[Arc<dyn Guard>], io: Option<&Stream>) -> Arc<Self> {
         #[cfg(feature = "tls")]
@@ -117,7 +120,7 @@ impl ConnectionGuard {
 
     /// Waits until [`check`](Self::check) fails.
     pub(super) async fn revoked(&self, call: Option<&dyn CallHead>) -> Denied {
-        // The subscription precedes the check, so that no change falls between them.
+        // Subscribe before the first check, so that a change between the check and the subscription cannot be missed.
         let mut changes = self.changes();
         loop {
             if let Err(denied) = self.check(call) {
@@ -152,7 +155,7 @@ impl Context {
         self.caller.guard()?.service()
     }
 
-    /// Asks the server's guard, if it has one, about a net/rpc call.
+    /// Checks this net/rpc call against the server's guards. It succeeds if the server has no guard.
     pub(super) fn authorize(&self) -> Result<(), Denied> {
         self.caller.guard().map_or(Ok(()), |guard| guard.check(Some(&NetRpcHead(self))))
     }

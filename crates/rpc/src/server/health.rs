@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 pub enum ServingStatus {
     /// The status is not known. Clients treat it as `Serving`.
     Unknown,
-    /// Clients may call.
+    /// The server or service is ready for calls.
     Serving,
     /// Clients prefer other servers.
     NotServing,
@@ -39,7 +39,8 @@ impl HealthReporter {
     }
 }
 
-/// Returns a function that is false while a service, or with "" the whole server, is `NOT_SERVING`.
+/// Returns a function that takes a service name, and returns false while that service is `NOT_SERVING`. The empty name stands for the whole
+/// server.
 pub(super) fn overall_health(reporter: &HealthReporter) -> impl Fn(&str) -> bool + Send + Sync + use<> {
     let not_serving = Arc::clone(&reporter.not_serving);
     move |service| !not_serving.read().contains(service)

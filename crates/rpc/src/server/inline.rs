@@ -1,4 +1,4 @@
-//! The services and methods whose calls stay in their connection's task.
+//! Selects the services and methods whose calls run *inline*, in their connection's task, instead of in a spawned task.
 use crate::BuildError;
 
 /// The name that stands for all services.
@@ -13,14 +13,15 @@ impl InlineNames {
         self.0.push(name);
     }
 
-    /// Returns true if the calls of a method of either RPC system stay in their connection's task.
+    /// Returns true if the calls of this net/rpc or gRPC method run inline, in their connection's task.
     pub(super) fn contains(&self, service: &str, method: &str) -> bool {
         self.0
             .iter()
             .any(|name| *name == ALL || method_in(name, service).is_some_and(|own| own.is_empty() || own == method))
     }
 
-    /// Checks that each name means something. A gRPC service does not list its methods, so it may have any.
+    /// Checks that each name matches a service or a method of the server. A gRPC service does not list its methods, so any method name is
+    /// accepted for a known gRPC service.
     pub(super) fn check(&self, netrpc_methods: &[&str], grpc_services: &[&str]) -> Result<(), BuildError> {
         let is_known = |name: &'static str| {
             let mut methods = netrpc_methods.iter().filter_map(|method| method.rsplit_once('.'));
@@ -32,7 +33,8 @@ impl InlineNames {
     }
 }
 
-/// Returns the method of `service` that `name` stands for, which is empty for the whole service.
+/// Returns the method part of `name` if `name` refers to `service`, and `None` otherwise. The result is empty if `name` refers to the whole
+/// service.
 fn method_in<'n>(name: &'n str, service: &str) -> Option<&'n str> {
     let rest = name.trim_start_matches('/').strip_prefix(service)?;
     if rest.is_empty() { Some(rest) } else { rest.strip_prefix(['.', '/']) }

@@ -26,7 +26,8 @@ use tokio::{
 use super::caller::UnixPeer;
 use crate::{BoxError, BuildError};
 
-/// Stands for the address of a listener or a peer that has no IP address. It is no loopback address, which a layer might trust.
+/// The placeholder address of a listener or a peer that has no IP address. It is deliberately not a loopback address, because a layer might
+/// trust loopback callers.
 pub(super) const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0);
 
 /// A connection, and the address of its peer.
@@ -36,18 +37,20 @@ type Arrival = (Transport, SocketAddr);
 /// `UnixListener` convert to it.
 ///
 /// The server's protocols, TLS settings and limits are the same on every kind of listener. Peers without an IP address appear as
-/// `0.0.0.0:0`. Together, they may open 100 times the limit of [`connections_per_client`](crate::ServerBuilder::connections_per_client).
+/// `0.0.0.0:0`. All such peers share one connection limit, which is 100 times
+/// [`connections_per_client`](crate::ServerBuilder::connections_per_client).
 pub struct Listener {
     pub(super) address: SocketAddr,
     arrivals: BoxStream<'static, io::Result<Arrival>>,
 }
 
 impl Listener {
-    /// Creates a listener from a stream of connections. The server can identify a peer only if the connection is a `TcpStream` or a
-    /// `UnixStream`.
+    /// Creates a listener from a stream of connections. The server knows a peer's address or credentials only if the connection is a
+    /// `TcpStream` or a `UnixStream`.
     ///
-    /// An error of the stream delays no other connection, unless it says that the system is out of descriptors or memory: then the server
-    /// pauses accepting for up to a second. If the stream ends, the server keeps serving the open connections.
+    /// If the stream yields an error, the server goes on to accept the next connection. If the error says that the system is out of file
+    /// descriptors or memory, the server first pauses for up to a second. If the stream ends, the server keeps serving the open
+    /// connections.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {
@@ -137,7 +140,8 @@ fn with_unix_peer(mut extensions: http::Extensions, io: &dyn Any) -> http::Exten
     extensions
 }
 
-/// Returns the peer that a listener has attached to a connection.
+/// Returns the credentials of a Unix socket's peer, which the listener has attached to the connection. Returns `None` for other kinds of
+/// connection.
 pub(super) fn unix_peer_of(io: &mut driver::Stream) -> Option<UnixPeer> {
     #[cfg(feature = "grpc")]
     return io.attachment::<http::Extensions>()?.get().copied();
@@ -145,7 +149,8 @@ pub(super) fn unix_peer_of(io: &mut driver::Stream) -> Option<UnixPeer> {
     *io.attachment()?
 }
 
-/// The connections of a listener. The server shares them with its accept loop, so that it can close the socket without waiting for that task.
+/// A listener's stream of incoming connections, shared between the `Server` handle and the accept loop. Sharing lets the handle close the
+/// listening socket at once, without waiting for the accept loop's task.
 #[derive(Clone)]
 pub(super) struct SharedArrivals(Arc<Mutex<BoxStream<'static, io::Result<Arrival>>>>);
 
@@ -154,7 +159,8 @@ impl SharedArrivals {
         Self(Arc::new(Mutex::new(listener.arrivals)))
     }
 
-    /// After the last connection of a stream, the open ones are served until the stop.
+    /// Polls for the next connection. Once the stream has ended, this stays pending forever, so that the server keeps serving its open
+    /// connections until it is stopped.
     pub(super) fn poll_next(&self, cx: &mut Context<'_>) -> Poll<io::Result<Arrival>> {
         std::task::ready!(self.0.lock().poll_next_unpin(cx)).map_or(Poll::Pending, Poll::Ready)
     }
@@ -173,7 +179,8 @@ impl From<TcpListener> for Listener {
         }
         let address = listener.local_addr().unwrap_or(NO_ADDRESS);
         let arrivals = stream::poll_fn(move |cx| listener.poll_accept(cx).map(Some)).map_ok(|(tcp, peer)| {
-            // A connection that was queued already has not inherited the option. If the socket has failed, its first read says so.
+            // A connection that was already in the accept queue has not inherited `TCP_NODELAY` from the listener. An error is ignored
+            // here, because the first read reports a broken socket.
             let _ = tcp.set_nodelay(true);
             (tcp.into(), peer)
         });
@@ -190,7 +197,7 @@ impl From<UnixListener> for Listener {
 
 /// Returns the path of `unix://PATH` or `unix:PATH`.
 pub(crate) fn unix_path(address: &str) -> Option<&str> {
-    // `unix:8300` is a host with its port.
+    // `unix:8300` is not a path: it means port 8300 of a host that is named `unix`.
     let path = address.strip_prefix("unix:").filter(|rest| rest.parse::<u16>().is_err())?;
     Some(path.strip_prefix("//").unwrap_or(path))
 }
@@ -204,7 +211,7 @@ async fn bind_unix(path: &str) -> io::Result<UnixListener> {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => error,
         result => return result,
     };
-    // Any other file refuses connections too.
+    // Check the file type first. Connecting to a file that is not a socket is refused too, and such a file must not be removed.
     if !std::fs::symlink_metadata(path)?.file_type().is_socket() {
         return Err(io::Error::new(io::ErrorKind::AddrInUse, "the path exists, and is not a socket"));
     }
@@ -217,7 +224,8 @@ async fn bind_unix(path: &str) -> io::Result<UnixListener> {
     }
 }
 
-/// The file of a socket that the server has created. A drop removes it, unless another server has replaced it.
+/// The file of a Unix socket that the server has created. Dropping this value removes the file, unless another server has replaced the file
+/// in the meantime.
 #[cfg(unix)]
 struct SocketFile {
     path: std::path::PathBuf,

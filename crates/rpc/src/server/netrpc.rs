@@ -5,13 +5,14 @@
 //! the call's task:                                                            └▶ layers ─▶ decode ─▶ handler ─▶ encode
 //! ```
 //!
-//! The second line is one future. An inline method leaves it to the connection to poll, and every other method spawns it. The deadline and
-//! the caller's cancellation act in the connection's task, so they do not wait for a handler that computes. The task of a lone call
-//! also takes the connection's next turn, in which its reply is written.
+//! Everything on the second line is a single future. For an inline method, the connection's task polls that future. For every other method,
+//! the future is spawned as a task. The deadline and the caller's cancellation are enforced in the connection's task, so they take effect
+//! even while a spawned handler is busy computing. If a connection has only one call in flight, the call's task also polls the connection
+//! once when it has finished, and so writes the reply itself.
 mod measured; // metrics by method and status
-mod memory; // charges calls to the server's bound on memory
+mod memory; // counts requests against the server's memory limit
 mod request; // a request on its way through the layers
-mod streams; // calls with streams
+mod streams; // streaming calls
 mod tasks; // the tasks of calls
 
 use std::{
@@ -58,7 +59,7 @@ use crate::{
 /// Default of [`ServerBuilder::netrpc_streams_max`](crate::ServerBuilder::netrpc_streams_max).
 const STREAMS_MAX: usize = 1024;
 
-/// The method by which a router tests a server.
+/// The method that clients call to check a server's health.
 const PING: &str = "Status.Ping";
 
 /// The builder's settings for net/rpc.
@@ -67,9 +68,9 @@ pub(super) struct Settings {
     pub(super) message_bytes_max: usize,
     pub(super) streams_max: usize,
     pub(super) has_schema: bool,
-    /// Shared with gRPC.
+    /// The methods that run in their connection's task. This setting applies to gRPC too.
     pub(super) inline: super::inline::InlineNames,
-    /// Shared with gRPC.
+    /// The server-wide budget for the memory of requests. gRPC uses the same budget.
     pub(super) memory: Arc<proconsul_layers::internal::RequestMemory>,
 }
 
@@ -93,11 +94,14 @@ pub(super) struct NetRpc {
 }
 
 struct Methods {
-    /// In the order of the rows. The built-in ping is the row after them, and does not pass the layers: a refused ping would make a server
-    /// look lost.
+    /// The methods, in the order of the method table that `rows` builds.
+    ///
+    /// The built-in ping has the index after the last handler. It bypasses the layers, because a client would consider the server down if a
+    /// layer rejected the ping.
     handlers: Vec<Arc<Method>>,
     settings: Settings,
-    /// The health of a service, or with "" of the server. The built-in ping reports it, so that clients prefer other servers.
+    /// Returns whether the named service is serving, where the empty name stands for the whole server. The built-in ping reports the
+    /// result, so that clients prefer other servers while this one is not serving.
     is_serving: Box<dyn Fn(&str) -> bool + Send + Sync>,
     layers: Option<Next<Incoming>>,
     stop: watch::Receiver<Stop>,
@@ -161,7 +165,7 @@ impl NetRpc {
         self.methods.tasks.ended().await;
     }
 
-    /// Returns the server for the connection of `caller`.
+    /// Creates the net/rpc server that serves one connection, whose peer is `caller`.
     pub(super) fn server_for(&self, caller: Caller) -> Server<Measured<Stack<Dispatch>>> {
         let memory = self.methods.settings.memory.connection();
         let account = memory::account(memory.clone(), self.methods.settings.message_bytes_max);
@@ -176,14 +180,17 @@ impl NetRpc {
     }
 }
 
-/// Returns the built-in method that describes `methods`. Their types are traced at its first call.
+/// Returns the built-in method `Rpc.Schema`, which describes `methods`. The schema is computed lazily, when that method is first called.
 fn schema_of(methods: &[Method]) -> Method {
     let signatures: Vec<_> = methods.iter().map(|method| method.signature).collect();
     let text = LazyLock::new(move || Schema::of_methods(&signatures).to_string());
     Method::repeatable(SCHEMA_METHOD, move |_, _: NoArgument| ready(Ok(String::clone(&text))))
 }
 
-/// Returns the table of these methods and the ping. A table must be `'static`, so each distinct one is allocated once and never freed.
+/// Returns the method table for `methods`, plus the built-in ping.
+///
+/// The table must be `'static`, so it is leaked. Tables are interned, so that starting the same server repeatedly does not leak more
+/// memory.
 fn rows(methods: &[Method]) -> &'static [MethodRow] {
     type Key = Vec<(&'static str, bool)>;
     static TABLES: Mutex<BTreeMap<Key, &[MethodRow]>> = Mutex::new(BTreeMap::new());
@@ -200,19 +207,22 @@ fn rows(methods: &[Method]) -> &'static [MethodRow] {
     })
 }
 
-/// The service of one connection, behind the layers that every server has.
+/// The tower service that dispatches the calls of one connection. It runs inside the built-in layers, and starts the user's layers and the
+/// handler.
 #[derive(Clone)]
 pub(super) struct Dispatch {
     methods: Arc<Methods>,
     caller: Caller,
-    /// Made at the connection's first stream.
+    /// Limits the connection's open streaming calls. It is created when the first streaming call arrives.
     allowance: Option<Arc<Allowance>>,
-    /// Made at the connection's first task.
+    /// Spawns the tasks of the connection's calls. It is created when the first task is needed.
     tasks: Option<ConnectionTasks>,
     memory: ConnectionMemory,
 }
 
-/// The response of a call, by who polls the call. Each built-in layer moves it, so it is small.
+/// The future of a call's response. The call either runs in its own task, or inline as a part of this future.
+///
+/// Keep this type small, because each built-in layer moves it.
 pub(super) enum Dispatched {
     InTask(RespondingTask),
     Inline(BoxFuture<'static, Result<Answer, Fault>>),
@@ -235,7 +245,8 @@ impl tower_service::Service<Call<'_>> for Dispatch {
     type Error = Fault;
     type Future = Dispatched;
 
-    /// Is always ready. Each call waits for the user's layers by itself, and the streams of a session bound the number of such calls.
+    /// Always returns ready. Each call waits separately until the user's layers are ready, and the limit on a yamux session's streams
+    /// bounds how many calls can wait.
     fn poll_ready(&mut self, _: &mut task::Context<'_>) -> Poll<Result<(), Fault>> {
         Poll::Ready(Ok(()))
     }
@@ -317,10 +328,11 @@ impl Methods {
         Ok(Answer::Now(proconsul_netrpc::Reply::value(NoArgument)))
     }
 
-    /// Returns the whole work of a call, whose result `finish` converts.
+    /// Returns a future that runs a whole call: it prepares the request, runs the layers and the handler, and converts the result with
+    /// `finish`.
     ///
-    /// The request and its context enter the task by value. So the task itself allocates what the layers need, and
-    /// usually frees it in the same poll. Memory that another thread frees costs the allocator a lock.
+    /// The request and its context are moved into the future unboxed. The call's task therefore makes the allocations that the layers need,
+    /// and usually frees them in the same poll. That is faster, because freeing memory on another thread takes a lock in the allocator.
     #[expect(
         clippy::manual_async_fn,
         reason = "an `async fn` would keep its arguments twice, and tokio moves it often"
@@ -343,8 +355,10 @@ impl Methods {
         }
     }
 
+    /// Serves one long poll of a watch. It runs the layers and the handler, waits for a change if the client is up to date, and then runs
+    /// them again for the reply.
     async fn watch(&self, mut request: NetRpcRequest, context: Context) -> Result<Reply, Failure> {
-        // Only the first run has the charge: a query that waits is not charged.
+        // Only the first run counts against the request memory limit, so that a query does not count while it waits for a change.
         let charge = request.charge.take();
         let run =
             |charge| outcome(NetRpcRequest { charge, ..request.again() }.run(self.layers.as_ref(), context.clone()));
@@ -352,7 +366,8 @@ impl Methods {
             Reply::Watched(subscription) if !subscription.has_news() => subscription,
             reply => return Ok(reply),
         };
-        // A blocking query waits outside the layers, so that it uses up neither their time nor their permits.
+        // Wait outside the layers, so that a long poll neither runs into their timeouts nor holds their concurrency permits. `permitted` is
+        // the unchanged value, which the caller has already been authorized to see.
         let permitted = subscription.reply();
         let mut stop = self.stop.clone();
         tokio::select! {
@@ -360,8 +375,8 @@ impl Methods {
             _ = stop.wait_for(|stop| *stop != Stop::No) => {}
             _ = context.revoked() => {}
         }
-        // The caller may have lost its permission meanwhile. A refusal would say that the handler has not run, so this query ends without
-        // the change, and the caller's next query gets the refusal.
+        // The caller may have lost its permission during the wait. Rejecting this query would wrongly claim that the handler has not run.
+        // So reply with the unchanged value instead, and let the caller's next query be rejected.
         if context.authorize().is_err() {
             return Ok(Reply::NetRpc(permitted?));
         }
@@ -372,7 +387,7 @@ impl Methods {
     }
 }
 
-/// Returns the refusal of a caller whose version of the method has other streams.
+/// Returns the error that rejects a call if the caller and the server disagree on whether the method streams its requests or its replies.
 fn other_streams(method: &Method, expected: u8) -> Fault {
     let in_words = |streams| match streams {
         0 => "no stream",
@@ -389,7 +404,7 @@ fn other_streams(method: &Method, expected: u8) -> Fault {
     ))
 }
 
-/// Returns the response of a call without streams.
+/// Converts the result of a unary call to its response.
 #[inline]
 fn answer(result: Result<Reply, Failure>) -> Result<Answer, Fault> {
     use proconsul_netrpc::Reply::Encoded;
@@ -402,7 +417,10 @@ fn answer(result: Result<Reply, Failure>) -> Result<Answer, Fault> {
     }
 }
 
-/// An error with its value. A [`Fault`] has only a text, so the call is parked, and responds at once.
+/// A typed error: the error's text together with its encoded value.
+///
+/// A [`Fault`] can carry only text. To send the value too, the call is *parked*, which is the mechanism for deferred responses, and then
+/// responds immediately.
 struct TypedFailure(Fault, Bytes);
 
 impl Park for TypedFailure {

@@ -10,10 +10,11 @@ use super::{
 };
 use crate::{Context, Denied, context::RequestHead};
 
-/// The stop of a server that never stops.
+/// A stop signal that never fires, for test contexts.
 static NO_STOP: LazyLock<watch::Sender<Stop>> = LazyLock::new(|| watch::Sender::new(Stop::No));
 
-/// The guard of a calling service that a test has named.
+/// A guard that allows every call. `with_calling_service` needs it, because a context stores the calling service's name together with a
+/// guard.
 struct AllowAll;
 
 impl Guard for AllowAll {
@@ -68,7 +69,7 @@ impl Context {
     /// ```
     #[must_use]
     pub fn with_metadata(mut self, key: &str, value: &str) -> Self {
-        // The first value of a key is the one that is read.
+        // Put the new value first, because `Context::metadata` returns the first value of a key.
         match &mut self.head {
             RequestHead::NetRpc { metadata, .. } => {
                 *metadata = [(key, value)].into_iter().chain(metadata.entries()).collect()
@@ -83,7 +84,8 @@ impl Context {
         self
     }
 
-    /// Replaces the caller of a context [for a test](Self::for_test) by this [service](Self::calling_service).
+    /// Sets the [calling service](Self::calling_service) of a context [for a test](Self::for_test). This replaces all other information
+    /// about the caller.
     ///
     /// ```
     /// let context = proconsul_rpc::Context::for_test("Billing.Charge").with_calling_service("shop");

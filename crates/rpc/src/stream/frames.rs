@@ -1,7 +1,7 @@
-//! The items of a stream on the wire. `docs/develop/reference.md` has the table.
+//! The wire format of a stream's items. `docs/develop/reference.md` lists the kinds of frame.
 //!
-//! A frame is one byte for its kind, four bytes for the length of its payload (big-endian), and the payload. Only a frame ends a stream:
-//! the end of the bytes is a cut.
+//! A frame is one byte for its kind, four bytes for the length of its payload (big-endian), and the payload. A stream must end with an
+//! `End` or an `Error` frame. If the bytes end before such a frame, the stream was cut off, which is an error.
 use std::io;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -13,10 +13,10 @@ pub const OPENED: &[u8] = b"\x81\xa6Stream\x01";
 
 const HEAD_BYTES: usize = 5;
 
-/// Length to which the text of an error is cut.
+/// Error messages are truncated to this length.
 const TEXT_BYTES_MAX: usize = 64 * 1024;
 
-/// Least room for one read.
+/// The minimum free space in the buffer before each read.
 const READ_BYTES: usize = 4 * 1024;
 
 /// One frame of a stream.
@@ -28,11 +28,11 @@ pub enum Frame {
     End,
     /// The stream has failed with this text.
     Error(Bytes),
-    /// The body of a typed error. Its [`Frame::Error`] follows.
+    /// The encoded value of a typed error. A [`Frame::Error`] with the error's text follows it.
     ErrorValue(Bytes),
 }
 
-/// A stream cannot go on.
+/// An error in a stream's framing, which ends the stream.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the texts say it")]
 pub enum FrameError {
@@ -47,17 +47,17 @@ pub enum FrameError {
 }
 
 impl Frame {
-    /// Makes the frame of an error's text.
+    /// Creates an error frame. A text of more than 64 KiB is truncated.
     pub fn error(text: &[u8]) -> Self {
         Self::Error(Bytes::copy_from_slice(&text[..text.len().min(TEXT_BYTES_MAX)]))
     }
 
-    /// Makes the frame of an item, if the item has at most `max` bytes.
+    /// Creates the frame for an encoded item, or fails if the item is larger than `max` bytes.
     pub fn item(item: Bytes, max: usize) -> Result<Self, FrameError> {
         if item.len() > max { Err(FrameError::TooLarge { bytes: item.len(), max }) } else { Ok(Self::Item(item)) }
     }
 
-    /// Writes the frame. If the future is dropped, a part of it may have been written.
+    /// Writes the frame. This is not cancel safe: if the future is dropped, the frame may have been written partly.
     pub async fn write(&self, io: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         let (kind, payload): (u8, &[u8]) = match self {
             Self::Item(item) => (0, item),
@@ -71,13 +71,14 @@ impl Frame {
     }
 }
 
-/// Appends the head of an item's frame. Append the item next, and then pass the frame to [`end_item`].
+/// Appends a placeholder for the header of an item frame. The caller appends the encoded item, and then calls [`end_item`] to fill in the
+/// length.
 #[inline]
 pub(crate) fn begin_item(out: &mut Vec<u8>) {
     out.extend_from_slice(&[0; HEAD_BYTES]);
 }
 
-/// Completes the frame of an item, if the item has at most `max` bytes.
+/// Writes the item's length into the frame's header, or fails if the item is larger than `max` bytes.
 #[inline]
 pub(crate) fn end_item(frame: &mut [u8], max: usize) -> Result<(), FrameError> {
     let bytes = frame.len() - HEAD_BYTES;
@@ -88,23 +89,26 @@ pub(crate) fn end_item(frame: &mut [u8], max: usize) -> Result<(), FrameError> {
     Ok(())
 }
 
-/// Reads frames. It allocates for the bytes that have arrived, and never for a declared length.
+/// Reads frames from a byte stream. The buffer grows only as bytes arrive, so a peer cannot cause a large allocation merely by declaring a
+/// large length.
 #[derive(Debug)]
 pub struct Frames<R> {
     io: R,
     buffer: BytesMut,
-    /// Size of the allocation of `buffer`, whose own capacity leaves out the frames that were taken from it.
+    /// The size of the allocation behind `buffer`. `BytesMut::capacity` cannot be used for this, because it excludes the bytes that have
+    /// already been consumed.
     allocated: usize,
     item_bytes_max: usize,
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
-    /// Reads `buffer`, and then `io`.
+    /// Creates a reader that first consumes the bytes in `buffer`, and then reads from `io`.
     pub fn new(io: R, buffer: BytesMut, item_bytes_max: usize) -> Self {
         Self { io, allocated: buffer.capacity(), buffer, item_bytes_max }
     }
 
-    /// Passes the next item to `read`, if it is small and has arrived already. Every other frame needs [`next`](Self::next).
+    /// A fast path that avoids a copy: if the next frame is a small item that is completely buffered, passes the item to `read`. Otherwise
+    /// returns `None`, and the caller must use [`next`](Self::next).
     #[inline]
     pub(crate) fn buffered_item<T>(&mut self, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
         let (&[0, length @ ..], rest) = self.buffer.split_first_chunk::<HEAD_BYTES>()? else { return None };
@@ -114,7 +118,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         Some(item)
     }
 
-    /// Waits for the head of the next frame, checks it, and returns the length of the payload.
+    /// Waits for the header of the next frame, validates it, and returns the length of the payload. The header is not consumed.
     pub(crate) async fn announced(&mut self) -> Result<usize, FrameError> {
         self.fill(HEAD_BYTES).await?;
         let mut head = &self.buffer[..];
@@ -127,30 +131,31 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         }
     }
 
-    /// Returns the bytes that have arrived behind the [announced](Self::announced) head.
+    /// Returns how many bytes are buffered after the frame header that [`announced`](Self::announced) has read.
     pub(crate) fn arrived(&self) -> usize {
         self.buffer.len().saturating_sub(HEAD_BYTES)
     }
 
-    /// Returns what the frames are read from.
+    /// Returns the underlying byte stream.
     pub(crate) fn source(&self) -> &R {
         &self.io
     }
 
-    /// Makes room for bytes that the source is known to have, so that they are read at once.
+    /// Reserves buffer space for `bytes` that the source is known to have ready, so that a single read can take them all.
     pub(crate) fn reserve(&mut self, bytes: usize) {
         self.buffer.reserve(bytes);
         self.allocated = self.allocated.max(self.buffer.capacity());
     }
 
-    /// Waits for the next frame. Dropping the future loses nothing.
+    /// Waits for the next frame. This method is cancel safe.
     pub async fn next(&mut self) -> Result<Frame, FrameError> {
         let bytes = self.announced().await?;
         self.fill(HEAD_BYTES + bytes).await?;
         let kind = self.buffer[0];
         self.buffer.advance(HEAD_BYTES);
-        // A shared field of an item keeps its whole allocation alive. So the item takes the buffer only if that is no larger than growth
-        // by doubling has to make it for this item alone.
+        // A large payload is split off the buffer instead of being copied. But a `shared_bytes` field of the decoded item then keeps the
+        // whole allocation alive. So split only if the allocation is no larger than this item alone could have made it, given that the
+        // buffer grows by doubling.
         let takes_buffer = bytes >= SHARED_BYTES_MIN && self.allocated <= 2 * (HEAD_BYTES + bytes + READ_BYTES);
         let payload = if takes_buffer {
             self.buffer.split_to(bytes).freeze()
@@ -159,7 +164,8 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         };
         self.buffer.advance(if takes_buffer { 0 } else { bytes });
         if takes_buffer || bytes > READ_BYTES && self.buffer.len() < bytes {
-            // The rest would keep the allocation of a large item while the stream is idle.
+            // Move the remaining bytes to a new, small buffer. Otherwise they would keep the large allocation alive while the stream is
+            // idle.
             self.buffer = BytesMut::from(&self.buffer[..]);
             self.allocated = self.buffer.capacity();
         }

@@ -1,8 +1,9 @@
-//! The items between a stream's sender and its reader.
+//! The queue between an `ItemSender` and the stream that yields its items.
 //!
-//! A `send` may stop being polled at any time, as it does in a branch of `select!`. So a waiting `send` holds neither a permit nor a place
-//! in a line, which would block the others. When the reader has emptied the queue, it releases all waiting sends at once, and each of them
-//! adds its item when it is polled next. The queue is thus limited to one item, and one more for each `send` that runs concurrently.
+//! A `send` may stop being polled at any time without being dropped, for example in a `select!`. A waiting `send` therefore holds neither a
+//! permit nor a position in a wait queue, because either would block the other sends. When the reader has emptied the queue, it wakes all
+//! waiting sends at once, and each of them adds its item when it is next polled. The queue thus holds at most one item, plus one more for
+//! each `send` that runs concurrently.
 use std::{
     collections::VecDeque,
     sync::Arc,
@@ -14,7 +15,7 @@ use tokio::sync::Notify;
 
 pub(super) struct ItemQueue<T, E> {
     state: Mutex<State<T, E>>,
-    /// The reader has taken the last item, or was dropped.
+    /// Notified when the reader takes the last queued item, and when the reader is dropped.
     emptied: Notify,
 }
 
@@ -27,7 +28,7 @@ struct State<T, E> {
     reader: Option<Waker>,
 }
 
-/// The reading half of a queue. Dropping it discards the items, and releases the sends.
+/// The reading half of a queue. Dropping it discards the queued items, and wakes all waiting sends.
 pub(super) struct ItemReader<T, E>(Arc<ItemQueue<T, E>>);
 
 impl<T, E> ItemQueue<T, E> {
@@ -73,7 +74,7 @@ impl<T, E> ItemQueue<T, E> {
         }
     }
 
-    /// Changes the state, and wakes the reader once the lock is free.
+    /// Applies `change` to the state, and wakes the reader after releasing the lock.
     fn update(&self, change: impl FnOnce(&mut State<T, E>)) {
         let mut state = self.state.lock();
         change(&mut state);
@@ -106,7 +107,8 @@ impl<T, E> ItemReader<T, E> {
         Poll::Ready(item)
     }
 
-    /// Takes the result with which the sender has ended the stream. `None`: the sender was dropped without one.
+    /// Takes the result with which the sender has ended the stream. Returns `None` if the sender was dropped without calling `finish` or
+    /// `fail`.
     pub(super) fn take_end(&self) -> Option<Result<(), E>> {
         self.0.state.lock().end.take()
     }
@@ -116,7 +118,7 @@ impl<T, E> Drop for ItemReader<T, E> {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         state.has_reader = false;
-        // An item's `Drop` is the user's code, so it runs without the lock.
+        // Drop the items only after releasing the lock, because their destructors are user code.
         let unread = std::mem::take(&mut state.items);
         drop(state);
         self.0.emptied.notify_waiters();

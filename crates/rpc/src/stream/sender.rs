@@ -11,11 +11,15 @@ pub struct ItemSender<T, E = BoxError> {
     pace: Pace,
 }
 
-/// When [`ItemSender::send`] returns.
+/// Selects the point at which [`ItemSender::send`] returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pace {
+    /// `send` returns as soon as the item is in the queue.
     AfterBuffering,
-    /// For a producer that the stream itself polls. If it went on to compute, or panicked, it would hold back or lose the buffered item.
+    /// `send` returns only after the stream has yielded the item.
+    ///
+    /// This is for `Streaming::produce`, where the stream itself polls the producer. If that producer continued right after buffering, a
+    /// long computation would delay the item, and a panic would lose it.
     AfterYield,
 }
 
@@ -25,15 +29,17 @@ impl<T, E> ItemSender<T, E> {
         (Self { queue, pace }, reader)
     }
 
-    /// Sends an item, and waits while the stream's reader is behind. The peer has not necessarily received the item when this returns. If
-    /// the stream [is closed](Self::is_closed), the item is discarded.
+    /// Sends an item, waiting if the stream's reader has not taken the previous item yet.
     ///
-    /// Several sends may run concurrently, for example rows and a heartbeat in `select!`. A send that is no longer polled blocks no other.
+    /// The peer has not necessarily received the item when this returns. If the stream [is closed](Self::is_closed), the item is discarded.
+    ///
+    /// Several sends may run concurrently, for example rows and a heartbeat in `select!`. A send that is not being polled does not block
+    /// the other sends.
     ///
     /// If you drop the future of a [channel](super::Streaming::channel)'s send before it completes, its item is not sent. In
-    /// [`produce`](super::Streaming::produce), the item may be sent all the same.
+    /// [`produce`](super::Streaming::produce), the item may still be sent.
     pub async fn send(&self, item: T) {
-        // A loop that sends to a closed stream never waits, and must still let other tasks run.
+        // Sending to a closed stream never waits, so a loop of such sends would starve other tasks without this yield point.
         tokio::task::consume_budget().await;
         self.queue.until_emptied().await;
         self.queue.push(item);
@@ -42,12 +48,12 @@ impl<T, E> ItemSender<T, E> {
         }
     }
 
-    /// Ends the stream as complete, after the items that were sent.
+    /// Ends the stream successfully. The reader still gets the items that were already sent.
     pub fn finish(self) {
         self.queue.set_end(Ok(()));
     }
 
-    /// Ends the stream with an error, after the items that were sent.
+    /// Ends the stream with an error. The reader gets the items that were already sent, and then the error.
     ///
     /// ```
     /// let (sender, rows) = proconsul_rpc::Streaming::<u8>::channel();
@@ -58,7 +64,7 @@ impl<T, E> ItemSender<T, E> {
     }
 
     /// Returns true if the stream was dropped. A task or a thread that holds the sender is not cancelled with the call, so it should check
-    /// this.
+    /// this method to know when to stop.
     ///
     /// ```
     /// # fn example(ones: proconsul_rpc::ItemSender<u8>) {

@@ -1,27 +1,30 @@
-//! Lets a connection write a stream's items before the producer is asked for more.
+//! Decides when the task that produces a stream's items yields to the scheduler, so that the connection's task can write those items.
 //!
-//! The next poll of a producer may compute for a long time, and the connection that an item has woken waits for the
-//! same thread. A turn after every item would cost a system call each, so a long burst gets fewer. It gets the fewest
-//! where the standby thread can move the connection to another worker.
+//! Handing an item to the connection wakes the connection's task, which usually has to wait for the same worker thread. If the producer's
+//! next poll computes for a long time, the item is delayed. Yielding after every item prevents that, but costs one system call for each
+//! item. So the stream yields after its first items and after each pause of the producer, and otherwise only at intervals. It yields least
+//! often if the standby thread is running, because that thread can move a waiting connection to another worker.
 use std::time::Duration;
 
 use proconsul_budget::standby;
 use tokio::time::Instant;
 
-/// Time after which the stream lets other tasks run.
+/// How long a stream may keep producing items before it yields to other tasks.
 const TURN_TIME: Duration = Duration::from_micros(200);
 
-/// Without the standby thread, this many first items are each followed by a turn of the other tasks.
+/// Without the standby thread, a stream yields after each of its first `PROMPT_ITEMS` items.
 const PROMPT_ITEMS: usize = 8;
 
-/// With the standby thread, a burst that has this many items reads the clock only once for that many.
+/// With the standby thread, once a stream has produced this many items without yielding, it reads the clock only once for every this many
+/// items.
 const ITEMS_PER_CLOCK_READ: usize = 16;
 
+/// Tracks when a stream should yield, and so give other tasks a *turn* on its thread.
 pub(crate) struct Turns {
     has_standby: bool,
-    /// The number of next items that are each followed by a turn.
+    /// How many of the next items are each followed by a yield, regardless of the elapsed time.
     prompt_items: usize,
-    /// The items since the last turn, and the time of that turn.
+    /// The number of items since the stream last yielded. `began` is the time of that yield.
     burst_items: usize,
     began: Instant,
 }
@@ -33,12 +36,12 @@ impl Turns {
         Self { has_standby, prompt_items, burst_items: 0, began: Instant::now() }
     }
 
-    /// Notes that the producer is pending. Its next item is followed by a turn.
+    /// Records that the producer has returned `Pending`. The stream then yields after the next item, so that this item is written promptly.
     pub(crate) fn producer_waits(&mut self) {
         self.prompt_items = self.prompt_items.max(1);
     }
 
-    /// Counts an item that the connection has got. Returns true if the stream should now [give way](Self::give_way).
+    /// Counts an item that was handed to the connection. Returns true if the stream should yield by calling [`give_way`](Self::give_way).
     #[inline]
     pub(crate) fn is_due_after_item(&mut self) -> bool {
         if self.prompt_items > 0 {
@@ -56,7 +59,10 @@ impl Turns {
         (self.burst_items, self.began) = (0, Instant::now());
     }
 
-    /// Notes that the connection has had a turn in the middle of an item. The rest of a slow item still gets its own.
+    /// Records that the stream had to wait for the connection to accept the rest of an item.
+    ///
+    /// For a fast producer, that wait counts as a yield. For a slow producer it does not, so that the stream still yields to let the
+    /// connection write the rest of the item.
     pub(crate) fn waited_for_room(&mut self) {
         if self.is_fast() {
             (self.burst_items, self.began) = (0, Instant::now());

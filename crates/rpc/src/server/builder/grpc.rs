@@ -107,12 +107,14 @@ impl ServerBuilder {
         self
     }
 
-    /// Adds a layer that sees gRPC calls as HTTP requests and responses, like tonic's `Server::layer`. Use it for tower-http's layers,
-    /// `InterceptorLayer` or `GrpcWebLayer`. The first layer is the outermost one. All of them run inside the layers that you add with
-    /// [`layer`](Self::layer).
+    /// Adds a layer that sees gRPC calls as HTTP requests and responses, like tonic's `Server::layer`.
+    ///
+    /// Use it for tower-http's layers, `InterceptorLayer` or `GrpcWebLayer`. The first layer is the outermost one. All of them run inside
+    /// the layers that you add with [`layer`](Self::layer).
     ///
     /// - The layer must preserve the request's extensions.
-    /// - It also sees gRPC-Web calls and [plain HTTP](Self::http). A plain request appears as HTTP/2, so that `GrpcWebLayer` passes it.
+    /// - It also sees gRPC-Web calls and [plain HTTP](Self::http). A plain request always appears as HTTP/2 to the layer, because
+    ///   `GrpcWebLayer` would reject it as HTTP/1.
     /// - The built-in health service and [public paths](Self::public_http) bypass it.
     /// - If it rewrites the path, the new path selects the service.
     /// - If it rejects a call and drops the request unread, the caller gets `NotRun`. If it has read the request, it could have forwarded
@@ -152,21 +154,23 @@ impl ServerBuilder {
     /// request has a [`Context`](crate::Context) in its extensions.
     ///
     /// Requests pass through the server's [`layer`](Self::layer)s and [`grpc_layer`](Self::grpc_layer)s, where
-    /// [`Context::method`](crate::Context::method) is their path. A rejection gets the HTTP status of its gRPC code, such as 403 for
-    /// [`Denied`](crate::Denied) and 401 for `UNAUTHENTICATED`. Use [`public_http`](Self::public_http) for paths that need no token.
+    /// [`Context::method`](crate::Context::method) is their path. If a layer rejects a request, the response has the HTTP status that
+    /// corresponds to the gRPC code, such as 403 for [`Denied`](crate::Denied) and 401 for `UNAUTHENTICATED`. Use
+    /// [`public_http`](Self::public_http) for paths that need no token.
     ///
     /// If the service panics, the caller gets the status 500. If a response's body fails, panics or differs from its
     /// `Content-Length`, the caller gets an error while it reads. The service need not read a request's body.
     ///
     /// The service also gets gRPC and gRPC-Web calls to services that the server does not know.
     ///
-    /// A browser's CORS preflight has no token. If it is for a service that you have added with [`grpc`](Self::grpc), the server offers it
-    /// to `service` before the layers, under the path `/package.Service/Method`, and returns only the CORS headers. Every other preflight
-    /// passes the layers. So if browsers call a REST API or a gRPC-Web service inside `service`, add the CORS layer and then the token
-    /// check with `grpc_layer`.
+    /// A browser's CORS preflight request has no token, so a layer that checks tokens would reject it. If the preflight is for a service
+    /// that you have added with [`grpc`](Self::grpc), the server therefore sends it to `service` without running the layers, under the path
+    /// `/package.Service/Method`, and returns only the CORS headers of the response. Every other preflight passes through the layers. So if
+    /// browsers call a REST API or a gRPC-Web service inside `service`, add the CORS layer and then the token check, both with
+    /// `grpc_layer`.
     ///
-    /// The metrics and spans of an `axum::Router` have its routes. Any other service reports them through
-    /// [`HttpRoute`](crate::HttpRoute), and so does a router that you have wrapped in another type.
+    /// If `service` is an `axum::Router`, metrics and spans include the matched route. Any other service, including a router that you have
+    /// wrapped in another type, can report its route through [`HttpRoute`](crate::HttpRoute).
     ///
     /// ```
     /// let page = tower::service_fn(|_: http::Request<tonic::body::Body>| async { Ok(http::Response::new("ok".to_owned())) });
@@ -180,8 +184,9 @@ impl ServerBuilder {
     /// Serves exactly these `paths` of plain HTTP with `service`, **without the layers**. Use it for metrics and probes, whose callers
     /// have no token. The server's TLS settings and guards still apply.
     ///
-    /// A path matches in full, with any HTTP method and query, and has no wildcards. Other paths go to [`http`](Self::http), even if
-    /// `service` has routes for them. Call this method again for another service.
+    /// A path must match exactly, and cannot have wildcards. The HTTP method and the query are ignored. Other paths go to
+    /// [`http`](Self::http), even if `service` has routes for them. To serve public paths with several services, call this method once for
+    /// each service.
     ///
     /// ```
     /// let probes = axum::Router::<()>::new().route("/ready", axum::routing::get(async || "yes"));

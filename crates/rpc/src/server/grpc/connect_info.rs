@@ -16,7 +16,7 @@ use crate::context::Caller;
 pub(crate) struct ConnectInfo {
     caller: Caller,
     addresses: Option<TcpConnectInfo>,
-    /// A TCP connection in clear has none, so its calls clone no map.
+    /// Any other extensions. This is `None` for a plaintext TCP connection, so that its calls do not have to clone a map.
     others: Option<Extensions>,
 }
 
@@ -58,7 +58,7 @@ impl MethodFilter for ConnectInfo {
     }
 }
 
-/// Returns the extensions for a connection of the user's listener.
+/// Returns extensions that contain tonic's connection info for a connection that the user's listener has yielded.
 pub(crate) fn extensions_of(io: &impl Connected) -> Extensions {
     let mut extensions = Extensions::new();
     extensions.insert(io.connect_info());

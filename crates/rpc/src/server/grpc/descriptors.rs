@@ -1,7 +1,8 @@
-//! The descriptors that reflection shows on one listener.
+//! Filters the protobuf descriptors that reflection returns, so that a listener reveals only the services that it serves.
 //!
-//! A file is hidden if only services that the listener lacks need it. A file that has both kinds of service loses the foreign ones.
-//! Nested descriptors stay encoded, because prost would drop their custom options. Field numbers: protobuf's `descriptor.proto`.
+//! A *foreign* service is a service that this listener does not serve. Foreign services are removed from their files, and a file is hidden
+//! entirely if only foreign services need it. Nested descriptors stay encoded, because decoding them with prost would drop their custom
+//! options. The field numbers come from protobuf's `descriptor.proto`.
 use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
@@ -14,7 +15,8 @@ struct FileSet {
     files: Vec<Vec<u8>>,
 }
 
-/// `FileDescriptorProto` without its comments, which name services by their positions.
+/// `FileDescriptorProto` without `source_code_info`. That field refers to services by index, so it would be wrong after a service has been
+/// removed.
 #[derive(Message)]
 struct File {
     #[prost(string, tag = 1)]
@@ -50,8 +52,9 @@ struct Service {
     name: String,
 }
 
-/// Returns the encoded set for a listener with the services `served`. Reflection needs it to be `'static`, so each distinct result is
-/// allocated once and never freed.
+/// Returns the encoded `FileDescriptorSet` for a listener that serves the services `served`.
+///
+/// Reflection needs a `'static` slice, so the result is leaked. Results are interned, so that each distinct result is leaked only once.
 pub(super) fn of_listener(sets: &[&'static [u8]], served: &[&str]) -> &'static [u8] {
     static RESULTS: Mutex<BTreeSet<&[u8]>> = Mutex::new(BTreeSet::new());
     let shown = filter(&sets.concat(), served).unwrap_or_else(|error| {
@@ -81,14 +84,14 @@ fn filter(set: &[u8], served: &[&str]) -> Result<Vec<u8>, DecodeError> {
         files.push(file);
     }
     let foreign = with_imports(&files, with_foreign_services.iter().collect());
-    // A file that no service needs may describe the details of errors, or the content of an `Any`.
+    // Also show files that no service imports, because they may describe error details or the content of an `Any`.
     let roots = files.iter().filter(|file| !file.services.is_empty() || !foreign.contains(&file.name));
     let shown = with_imports(&files, roots.map(|file| &file.name).collect());
     let kept = files.iter().zip(encoded).filter(|(file, _)| shown.contains(&file.name));
     Ok(FileSet { files: kept.map(|(_, bytes)| bytes).collect() }.encode_to_vec())
 }
 
-/// Returns the names `pending`, and those of all files that they import, directly or not.
+/// Returns the file names in `pending`, together with the names of all files that they import transitively.
 fn with_imports<'f>(files: &'f [File], mut pending: Vec<&'f String>) -> BTreeSet<&'f String> {
     let mut found = BTreeSet::new();
     while let Some(name) = pending.pop() {

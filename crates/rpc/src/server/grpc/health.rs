@@ -1,4 +1,4 @@
-//! The health service of one listener, over the statuses of tonic's `HealthReporter`. Source: gRPC's `health.proto`.
+//! The gRPC health service of one listener, as specified by gRPC's `health.proto`. It reports the statuses of tonic's `HealthReporter`.
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::{
@@ -21,10 +21,11 @@ use tonic_health::{
     server::{HealthReporter, HealthService, WatchStream},
 };
 
-/// Time after which a watch looks for an unknown service again. The reporter does not announce new services.
+/// How often a watch of an unknown service checks whether the service has appeared. Polling is needed because the reporter does not
+/// announce new services.
 const UNKNOWN_SERVICE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Longest name of a service in a watch, which keeps that name for as long as it is open.
+/// The maximum length of the service name in a `Watch` request. The name stays in memory for as long as the watch is open.
 const SERVICE_NAME_BYTES_MAX: usize = 1024;
 
 /// Sets the services that have no status yet to `SERVING`.
@@ -37,7 +38,8 @@ pub(super) async fn start_serving(reporter: &HealthReporter, names: &[&str]) {
     }
 }
 
-/// Returns a function that is false while a service, or with "" the whole server, is `NOT_SERVING`. It never waits.
+/// Returns a non-blocking function that takes a service name, and returns false while that service is `NOT_SERVING`. The empty name stands
+/// for the whole server.
 pub(crate) fn overall_health(reporter: &HealthReporter) -> impl Fn(&str) -> bool + Send + Sync + use<> {
     let statuses = HealthService::from_health_reporter(reporter.clone());
     move |service| {
@@ -49,7 +51,7 @@ pub(crate) fn overall_health(reporter: &HealthReporter) -> impl Fn(&str) -> bool
 #[derive(Clone)]
 pub(super) struct ListenerHealth {
     statuses: Arc<HealthService>,
-    /// The services that only the other listener has.
+    /// The services that only the server's other listener serves. This listener reports them as unknown.
     hidden: Arc<[&'static str]>,
     stop: watch::Receiver<Stop>,
 }
@@ -68,11 +70,12 @@ impl ListenerHealth {
 pub(super) struct ListingHealth {
     server: HealthServer<ListenerHealth>,
     health: ListenerHealth,
-    /// The reporter cannot list its names, so these are the whole server and the listener's services.
+    /// The names that `List` reports: the empty name for the whole server, and this listener's services. They are stored here because the
+    /// reporter cannot list its names.
     names: Arc<[&'static str]>,
 }
 
-/// `HealthListResponse`.
+/// The message `HealthListResponse` of `health.proto`.
 #[derive(Message)]
 struct Listed {
     #[prost(btree_map = "string, message", tag = 1)]
@@ -131,7 +134,8 @@ impl Health for ListenerHealth {
         }
         let watch = StatusWatch { health: self.clone(), service, changes: None, last_sent: None };
         let statuses = stream::unfold(watch, |mut watch| async move {
-            // A stop ends this stream when it has nothing ready, so it must not yield to the runtime before its last status.
+            // During a shutdown, the connection closes this stream as soon as it returns `Pending`. Opt out of tokio's cooperative
+            // scheduling, so that a forced yield cannot lose the final `NOT_SERVING`.
             let status = tokio::task::coop::unconstrained(watch.next_change()).await;
             Some((Ok(response_of(status)), watch))
         });
@@ -143,7 +147,7 @@ impl Health for ListenerHealth {
 struct StatusWatch {
     health: ListenerHealth,
     service: String,
-    /// `None` while the service is unknown.
+    /// The reporter's stream of statuses for the service, or `None` while the service is unknown.
     changes: Option<WatchStream>,
     last_sent: Option<ServingStatus>,
 }

@@ -1,7 +1,7 @@
 //! HTTP/1 connections, with gRPC-Web and plain HTTP.
-mod discard; // request bodies that handlers drop
-mod head_timer; // the time limits between two requests
-mod loan; // sockets that outlive an upgrade
+mod discard; // reads the rest of a request body that a handler has dropped
+mod head_timer; // the idle timeout, and the timeout for reading request headers
+mod loan; // keeps control of a socket after an upgrade
 
 use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
@@ -26,14 +26,15 @@ use self::{
 use super::ConnectInfo;
 use crate::server::{Port, drain::DrainSignal};
 
-/// Default time for which a connection waits for its next request. It outlasts the pool of Envoy, which keeps a connection for an hour.
+/// How long an idle connection stays open by default. It is longer than the hour for which Envoy pools an idle connection, so that Envoy
+/// closes the connection first.
 const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(65 * 60);
 
-/// Response of a server without a service for plain HTTP.
+/// The response body for plain HTTP requests if the server has no service for them.
 const NOT_SERVED: &str =
     "This is an RPC port, and gRPC needs HTTP/2. To serve HTTP/1 here, the server has to call `ServerBuilder::http`.\n";
 
-/// Serves a connection until it ends. A stop lets the request in progress finish.
+/// Serves an HTTP/1 connection until it closes. A graceful shutdown lets the request in flight finish.
 pub(crate) async fn serve_http1(port: &Port, mut io: Stream, entry: Arc<Entry>) -> Reason {
     let drain = port.drain_signals.register(entry.id(), DrainSignal::new());
     let info = ConnectInfo::of(&port.grpc, port.caller(&entry, &mut io), &mut io);
@@ -57,7 +58,8 @@ pub(crate) async fn serve_http1(port: &Port, mut io: Stream, entry: Arc<Entry>) 
     let with_upgrade = async {
         let ended = requests.await;
         loan.returned().await;
-        // hyper responds to a malformed or oversized head, and leaves the rest of the request unread.
+        // hyper responds to malformed or oversized headers without reading the rest of the request. Closing a socket with unread data
+        // resets the connection, and the client could lose that response, so use a lingering close.
         if ended.as_ref().is_err_and(hyper::Error::is_parse)
             && let Some(io) = loan.take_back()
         {

@@ -1,4 +1,5 @@
-//! What the metric and the span of a plain HTTP request learn from its connection, and from the user's router.
+//! Supplies attributes for the metric and the span of a plain HTTP request: the client's address, whether it uses TLS, and the matched
+//! route.
 use std::{any::Any, convert::Infallible, sync::Arc};
 
 use axum::extract::MatchedPath;
@@ -22,7 +23,8 @@ impl Handler for WithOrigin {
     }
 }
 
-/// Lets an `axum::Router` report its routes. Only a layer inside that router can see them. Any other service stays as it is.
+/// If `service` is an `axum::Router`, adds a layer to it that reports each request's matched route. The layer must be inside the router,
+/// because the route is not visible outside. Any other service is returned unchanged.
 pub(in crate::server) fn reporting_routes(service: impl Handler + 'static) -> Arc<dyn Handler> {
     let Some(router) = <dyn Any>::downcast_ref::<axum::Router>(&service) else { return Arc::new(service) };
     let report = MapRequestLayer::new(|request: axum::extract::Request| {
@@ -32,6 +34,6 @@ pub(in crate::server) fn reporting_routes(service: impl Handler + 'static) -> Ar
         }
         request
     });
-    // As in `axum::serve`, the handlers become services once, and not for each request.
+    // `with_state` converts the handlers to services once instead of for each request. `axum::serve` does the same.
     Arc::new(router.clone().layer(report).with_state::<()>(()))
 }

@@ -1,4 +1,4 @@
-//! The way of a plain HTTP request through the layers, and the two ways past them: public paths, and the preflights of gRPC-Web.
+//! Sends plain HTTP requests through the layers, with two exceptions that bypass them: public paths, and CORS preflights for gRPC-Web.
 use std::{collections::BTreeMap, future::ready, sync::Arc};
 
 use futures_util::FutureExt;
@@ -19,7 +19,7 @@ fn call_directly(service: &(dyn Handler + 'static), mut request: Request<Body>) 
 /// Serves the public paths, and passes every other request to the layers.
 pub(super) struct PublicPaths {
     public: BTreeMap<String, Arc<dyn Handler>>,
-    /// `None`: the server has only public paths.
+    /// Handles all other paths, through the layers. If it is `None`, those paths get a 404.
     layered: Option<Arc<dyn Handler>>,
 }
 
@@ -60,7 +60,8 @@ impl Handler for PublicPaths {
 #[derive(Clone, Copy)]
 struct ActualVersion(Version);
 
-/// Shows plain requests to the `grpc_layer`s as HTTP/2, because `GrpcWebLayer` responds 400 to any HTTP/1 request that is not gRPC-Web.
+/// Relabels plain HTTP requests as HTTP/2 before they enter the `grpc_layer`s, because `GrpcWebLayer` responds with 400 to any HTTP/1
+/// request that is not gRPC-Web.
 pub(super) struct AsHttp2(pub(super) Arc<dyn Handler>);
 
 impl Handler for AsHttp2 {
@@ -71,18 +72,20 @@ impl Handler for AsHttp2 {
     }
 }
 
-/// Undoes [`AsHttp2`] behind the layers.
+/// Restores the HTTP version that [`AsHttp2`] has replaced, once the request has passed through the layers.
 pub(super) fn restore_version(request: &mut Request<Body>) {
     if let Some(ActualVersion(version)) = request.extensions_mut().remove() {
         *request.version_mut() = version;
     }
 }
 
-/// Offers a browser's preflight of a gRPC-Web call to the service for plain HTTP first. A preflight has no token, so a CORS layer in that
-/// service could not respond from behind the server's layers.
+/// Sends a browser's CORS preflight for a gRPC-Web call directly to the plain HTTP service, bypassing the server's layers.
 ///
-/// Anybody can send such a request. So only a method of a gRPC service that the server knows is offered, and only the CORS headers of the
-/// response are returned.
+/// A preflight has no token, so the server's layers might reject it before a CORS layer in that service could respond. If the response has
+/// no CORS headers, the request goes through the layers as usual.
+///
+/// The bypass is unauthenticated. So it applies only to the paths of gRPC services that the server knows, and only the status and the CORS
+/// headers of the response are returned.
 pub(super) struct Preflights {
     pub(super) router: Arc<dyn Handler>,
     pub(super) service_names: Vec<&'static str>,
@@ -90,7 +93,8 @@ pub(super) struct Preflights {
 }
 
 impl Preflights {
-    /// Returns the path of the known service's method that `path` ends with. A prefix is left out, because it could select a REST handler.
+    /// If `path` ends in `/Service/Method` for a known gRPC service, returns just that suffix. Any prefix is removed, because it could
+    /// route the unauthenticated request to a REST handler.
     fn method_in(&self, path: &str) -> Option<Uri> {
         let (prefixed, method) = split_path(path)?;
         let service = prefixed.rsplit('/').next().filter(|service| self.service_names.contains(service))?;
@@ -105,8 +109,8 @@ impl Handler for Preflights {
         let (head, body) = request.into_parts();
         let mut offer = Request::from_parts(head.clone(), Body::empty());
         *offer.uri_mut() = method;
-        // A generated server in the router serves its paths whatever the HTTP method. But before any handler, it rejects a compression
-        // that it does not know.
+        // The router may contain a tonic-generated server, which ignores the HTTP method and would run a handler for this unauthenticated
+        // request. An unknown `grpc-encoding` makes that server reject the request before any handler runs.
         offer.headers_mut().insert("grpc-encoding", HeaderValue::from_static("not-a-grpc-request"));
         let (offered, services) = (call_directly(&*self.router, offer), Arc::clone(&self.services));
         Box::pin(async move {

@@ -20,7 +20,7 @@ use crate::{BoxError, layers::Passes};
 
 pub(super) type Responding = BoxFuture<Response<Body>, Infallible>;
 
-/// As [`Responding`], without a box of its own.
+/// A future with the same output as [`Responding`], but not necessarily boxed.
 pub(super) trait ResponseFuture: Future<Output = Result<Response<Body>, Infallible>> + Send + Unpin {}
 
 impl<F: Future<Output = Result<Response<Body>, Infallible>> + Send + Unpin> ResponseFuture for F {}
@@ -47,7 +47,7 @@ impl GrpcRoutes {
         Self { inner: BoxCloneSyncService::new(service), failure: None }
     }
 
-    /// Builds the one stack of all services. Without a layer it returns `None`.
+    /// Builds the stack of `grpc_layer`s, which all services and listeners share. Returns `None` if there are no such layers.
     pub(super) fn around_services(layers: Vec<HttpLayer>) -> Option<Self> {
         let innermost = Self::new(service_fn(|mut request: Request<Body>| async move {
             let Destination { services, passes } = request
@@ -83,7 +83,7 @@ impl<B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static> S
     }
 }
 
-/// The extension by which a request finds its listener's services behind the layers.
+/// A request extension that tells the innermost service of the shared layer stack which listener's services the request is for.
 #[derive(Clone)]
 struct Destination {
     services: Arc<ListenerServices>,
@@ -108,19 +108,22 @@ impl Routed {
         let passes = Passes::default();
         request.extensions_mut().insert(Destination { services: Arc::clone(&self.services), passes: passes.clone() });
         if self.services.is_plain_http {
-            // A plain response needs no mark, and a handler that forwards an observed body could not see that it is empty.
+            // Do not track whether a plain HTTP request is read. Its response needs no `NotRun` mark, and the tracking wrapper would hide
+            // from a forwarding handler that the body is empty.
             return layers.call_when_ready(request).left_future().right_future();
         }
         let (request, unread) = Unread::observe(request);
         let responding = layers.call_when_ready(request).map(move |Ok(mut response)| {
             let is_error = !response.status().is_success() || code_of(&response).is_some_and(|code| code != Code::Ok);
+            // Mark an error response according to how often the request has passed through the layers to a service.
             match is_error.then(|| passes.so_far()) {
-                // Only a refusal bars later passes. A layer that still holds the request may pass it on after its response.
+                // The request was dropped unread and never reached a service, so a layer has rejected it. Only this case closes the
+                // counter: a layer that still holds the request may legitimately forward it after responding.
                 Some(0) if unread.take().is_some() && passes.close() == 0 => response = Mark::NotRun.on(response),
                 // A layer that has read the request, or still holds it, may have forwarded it to another server.
                 Some(0) => response = Mark::Aborted.on(response),
                 Some(1) => {}
-                // A layer has repeated the call, and a refusal of the last pass says nothing about the others.
+                // A layer has retried the call. Even if the last attempt was rejected, an earlier attempt may have run.
                 Some(_) if response.extensions().get::<Mark>().is_some() => response = Mark::Aborted.on(response),
                 _ => _ = response.extensions_mut().remove::<Mark>(),
             }

@@ -1,4 +1,4 @@
-//! Chooses the service of a call behind all layers, by the path that they have left.
+//! Routes a call to its gRPC service. This happens after all layers, so a layer that rewrites the path changes the service.
 use std::{collections::BTreeMap, future::ready, sync::Arc};
 
 use futures_util::FutureExt;
@@ -19,11 +19,11 @@ use crate::error::log_sources;
 /// The services of one listener.
 pub(super) struct ListenerServices {
     pub(super) named: BTreeMap<&'static str, Arc<dyn Handler>>,
-    /// Gets the calls of all other services.
+    /// Handles calls to services that are not in `named`.
     pub(super) fallback: Option<Arc<dyn Handler>>,
     /// The service for plain HTTP, which may be a router with gRPC services in it.
     pub(super) router: Option<Arc<dyn Handler>>,
-    /// The requests are not gRPC calls, so the router gets them unchanged.
+    /// True if this value handles plain HTTP rather than gRPC. Every request then goes to `router` unchanged.
     pub(super) is_plain_http: bool,
 }
 
@@ -39,7 +39,8 @@ impl ListenerServices {
         let is_web_over_http1 = request.version() < Version::HTTP_2 && is_grpc_web(request.headers());
         let responding: Responding = match (service, &self.router) {
             (_, Some(router)) if self.is_plain_http => router.call_when_ready(request),
-            // No layer has translated this call. The router may have the service too, with its own translation.
+            // This is a gRPC-Web call that no layer has translated to gRPC. Try the router first, because it may have the same service
+            // behind its own gRPC-Web layer.
             (Some(service), Some(router)) if is_web_over_http1 => {
                 call_router(&**router, request, Some(Arc::clone(service)))
             }
@@ -56,10 +57,11 @@ fn unknown(path: &str) -> Response<Body> {
     unknown_service(service).into_http()
 }
 
-/// Calls a service, and marks its response to a method that it does not have.
+/// Calls a gRPC service, and marks the response as `NotRun` if the service does not have the requested method.
 ///
-/// A generated server does not list its methods. For an unknown one it drops the request unread, and writes a bare `UNIMPLEMENTED` by
-/// hand. A handler cannot do that: tonic adds each `Status` that a handler returns to the extensions of its response.
+/// A server that tonic has generated does not list its methods, so an unknown method is recognized by the response. The generated code
+/// drops the request unread, and responds `UNIMPLEMENTED` with no message and no `Status` extension. A handler's own `UNIMPLEMENTED` looks
+/// different, because tonic adds every `Status` that a handler returns to the response's extensions.
 fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> impl ResponseFuture + use<> {
     let target = request.uri().path_and_query().cloned();
     let (request, unread) = Unread::observe(request);
@@ -81,7 +83,10 @@ fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> im
     })
 }
 
-/// Offers a call to the service for plain HTTP. If that responds with a page, the call goes to `otherwise`, or its service is unknown.
+/// Sends a gRPC or gRPC-Web call to the plain HTTP service, which may be a router that contains gRPC services.
+///
+/// If the response is not gRPC, and is a success, a 404 or a 405, the router does not have the gRPC service. The call then goes to
+/// `otherwise`, if that is set and the request is still unread. Otherwise it fails as a call to an unknown service.
 fn call_router(
     router: &(dyn Handler + 'static),
     request: Request<Body>,
@@ -90,7 +95,8 @@ fn call_router(
     let (head, body) = request.into_parts();
     let (mut request, unread) = Unread::observe(Request::from_parts(head.clone(), body));
     if !is_grpc_web(request.headers()) {
-        // A layer may have translated gRPC-Web, and a second `GrpcWebLayer` in the router passes gRPC only as HTTP/2.
+        // If an outer layer has translated gRPC-Web to gRPC, the version may still be HTTP/1. A second `GrpcWebLayer` in the router lets
+        // gRPC through only if the version is HTTP/2.
         *request.version_mut() = Version::HTTP_2;
     }
     let responding = router.call_when_ready(request);

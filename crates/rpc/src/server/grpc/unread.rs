@@ -11,10 +11,10 @@ use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
 use tonic::{Status, body::Body};
 
-/// Has a request's body until its first read.
+/// Holds a request's body until the body is first polled.
 type Slot = Arc<Mutex<Option<Body>>>;
 
-/// The claim to a request's body, in case nobody reads it.
+/// A handle that can recover a request's body if the request is dropped before anything has read the body.
 pub(super) struct Unread(Slot);
 
 impl Unread {
@@ -25,13 +25,18 @@ impl Unread {
         (Request::from_parts(head, Body::new(ObservedBody::Unread(Arc::clone(&slot), size))), Self(slot))
     }
 
-    /// Returns the body if its request has been dropped without a read. A request that somebody still holds may yet be sent anywhere.
+    /// Returns the body if the request was dropped without being read.
+    ///
+    /// Returns `None` if the body has been read, and also if the request still exists, because its holder could still forward it.
     pub(super) fn take(self) -> Option<Body> {
         Arc::into_inner(self.0)?.into_inner()
     }
 }
 
-/// It never reports its end before a read, so that whoever forwards an empty request reads it too.
+/// A request body that records whether it has been polled.
+///
+/// `is_end_stream` always returns false, even for an empty body. Code that forwards the request therefore has to poll the body, which marks
+/// the request as read.
 enum ObservedBody {
     Unread(Slot, SizeHint),
     Read(Body),

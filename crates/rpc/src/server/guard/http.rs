@@ -1,4 +1,4 @@
-//! The guard in front of gRPC and plain HTTP.
+//! Applies the server's guards to gRPC calls and plain HTTP requests.
 //!
 //! A call has three parts that may be polled by different tasks: the request's body, the handler's future and the response's body. Each
 //! has a [`Permit`], and fails once the call is denied.
@@ -22,15 +22,16 @@ use tonic::{Status, body::Body};
 use super::{CallHead, ConnectionGuard, unidentified};
 use crate::{Denied, context::Caller};
 
-/// The requests that a handler gets. Their protocol decides the form of a denial.
+/// The kind of requests that a guarded handler serves. It decides whether a denial is sent as a gRPC status or as HTTP 403.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
-    /// gRPC and gRPC-Web, with the preflights of browsers.
+    /// gRPC and gRPC-Web, including browsers' CORS preflight requests.
     Grpc,
     PlainHttp,
 }
 
-/// Puts the guard of each call's connection in front of `handler`.
+/// If `is_guarded`, wraps `handler` so that the guards of a call's connection authorize the call first. Otherwise returns `handler`
+/// unchanged.
 pub(crate) fn guarded_if(is_guarded: bool, handler: Arc<dyn Handler>, protocol: Protocol) -> Arc<dyn Handler> {
     if is_guarded { Arc::new(GuardedHandler { handler, protocol }) } else { handler }
 }
@@ -49,9 +50,10 @@ impl Handler for GuardedHandler {
             Ok(permit) => permit,
             Err(denied) => return ready(Ok(refusal(&denied, is_grpc, Mark::NotRun))).boxed(),
         };
-        // An upgraded connection would be out of the guard's reach.
+        // Prevent upgrades such as WebSocket, because the guard could not revoke access to an upgraded connection.
         request.extensions_mut().remove::<hyper::upgrade::OnUpgrade>();
-        // Handlers that were written for a sidecar trust this header, because a sidecar removes what the caller has put into it.
+        // Remove any client identity that the caller claims in this header. A sidecar proxy would remove it too, so handlers that were
+        // written to run behind a sidecar trust the header.
         request.headers_mut().remove("x-forwarded-client-cert");
         let mut responding = self.handler.call_when_ready(request.map(|body| permit.guard_body(body, false)));
         Box::pin(poll_fn(move |cx| {
@@ -72,7 +74,7 @@ fn refusal(denied: &Denied, is_grpc: bool, mark: Mark) -> Response<Body> {
     response
 }
 
-/// What is needed to decide on a call again, after its request has gone to the handler.
+/// A copy of the request's method, URI and headers, so that the guards can check the call again after the handler has taken the request.
 struct KeptHead {
     connection: Arc<ConnectionGuard>,
     verb: Method,
@@ -103,12 +105,14 @@ impl CallHead for KeptHead {
     }
 }
 
-/// The permission of one part of a call.
+/// Keeps checking that a call is still authorized, on behalf of one part of the call: the request body, the handler's future or the
+/// response body.
 struct Permit {
     head: Arc<KeptHead>,
-    /// One of them has a change if a guard's decisions are newer than the last check.
+    /// One receiver for each guard. An unseen change means that the guard's rules have changed since the last check.
     changes: Vec<watch::Receiver<()>>,
-    /// Only a part that has to wait asks to be woken for a denial.
+    /// Completes when the call is denied. It is created only when the guarded part first returns `Pending`, because only a waiting part
+    /// needs to be woken by a denial.
     revoked: Option<BoxFuture<'static, Denied>>,
 }
 
@@ -154,9 +158,9 @@ impl Permit {
 
 struct GuardedBody {
     body: Body,
-    /// A denial stays, so that a body that was cut off never looks complete.
+    /// Becomes `Err` when the call is denied. Every later poll returns that error, so that a truncated body never looks complete.
     permit: Result<Permit, Status>,
-    /// The body is a gRPC response, which reports a denial in its trailers.
+    /// True for the body of a gRPC response, which reports a denial as a status in its trailers instead of as a body error.
     ends_with_status: bool,
 }
 

@@ -1,8 +1,8 @@
-//! Records the method and the status of each net/rpc call, under the names of gRFC A66, and gives the call a span with
-//! that status.
+//! A layer that records metrics for each net/rpc call by method and status, with the metric names of gRFC A66. It also creates the call's
+//! span, and sets the span's status.
 //!
-//! The layer is the outermost one, so it sees panics and deadlines as errors. It records a call at its response. A call whose stream has
-//! opened goes on after that, and its [task](super::streams) records it.
+//! This is the outermost layer, so it sees panics and expired deadlines as errors. It records a call when the response is ready. A
+//! streaming call continues after its initial response, so the [call's task](super::streams) records it instead.
 use std::{
     pin::Pin,
     sync::Arc,
@@ -17,9 +17,9 @@ use proconsul_types::Outcome;
 
 use crate::{Method, method::Failure};
 
-/// The series of a server's methods.
+/// The metrics of each method of a server.
 pub(super) struct Series {
-    /// By the index of a method's row. The built-in ping has none.
+    /// Indexed like the server's method table. The built-in ping has no entry, and so is not measured.
     methods: Vec<MethodSeries>,
     unknown: Arc<MethodMetrics>,
 }
@@ -42,7 +42,8 @@ impl Series {
         self.methods.get(usize::from(index)).map(|method| &method.metrics)
     }
 
-    /// Records a request that its connection has refused before the layers. `index` is `None` for an unknown method.
+    /// Records a request that the connection has rejected before it reached any layer. `index` is the method's index, or `None` for an
+    /// unknown method.
     pub(super) fn record_refusal(&self, index: Option<u16>, text: &[u8]) {
         let Some(metrics) = index.map_or(Some(&self.unknown), |index| self.of(index)) else { return };
         metrics.count_start();
@@ -117,14 +118,14 @@ impl<F: Future<Output = Result<Answer, Fault>> + Unpin> Future for MeasuredFutur
             Ok(Answer::Now(_)) => (Code::Ok, false),
             Ok(Answer::Later(_)) if self.has_streams => {
                 timer.into_iter().for_each(|mut timer| timer.discard());
-                // The stream reports its own status, and its span ends with it.
+                // The streaming call records its own status. Keep its span open until the stream has ended.
                 return Poll::Ready(if span.is_recording() {
                     result.map(|it| it.when_done(|_| drop(span)))
                 } else {
                     result
                 });
             }
-            // Without streams, only a typed error is parked.
+            // A unary call defers its response only in order to send a typed error.
             Ok(Answer::Later(_)) => (Code::FailedPrecondition, false),
             Err(fault) => (status_of_fault(fault), fault.is_refusal()),
         };

@@ -1,6 +1,7 @@
-//! Charges net/rpc's requests to the [server's limit](crate::ServerBuilder::request_memory_max).
+//! Counts the memory of net/rpc requests against the [server's limit](crate::ServerBuilder::request_memory_max).
 //!
-//! A connection charges a request while it arrives. Its call charges it until the handler has taken it.
+//! While a request is arriving, its bytes are charged to the connection's account. Once it is complete, a `CallCharge` covers them until
+//! the handler takes the request.
 use std::{sync::Arc, task};
 
 use proconsul_layers::internal::{
@@ -14,10 +15,10 @@ use proconsul_netrpc::{
 
 use crate::{Context, error_texts};
 
-/// What a call takes beside its header and its body: its task, its timer and its place in the connection.
+/// The estimated memory overhead of a call in addition to its header and body: its task, its timer and the connection's bookkeeping.
 const CALL_BYTES: usize = 1024;
 
-/// Returns the account of a connection as `proconsul-netrpc` takes it.
+/// Returns a factory for the `MemoryAccount` through which `proconsul-netrpc` reports a connection's memory use.
 pub(super) fn account(memory: ConnectionMemory, message_bytes_max: usize) -> OpenAccount {
     Arc::new(move || {
         Box::new(Account {
@@ -29,7 +30,7 @@ pub(super) fn account(memory: ConnectionMemory, message_bytes_max: usize) -> Ope
     })
 }
 
-/// Counts a call that is refused at the limit, and returns its error.
+/// Returns the error that rejects a call because the memory limit is reached, and increments the counter of such rejections.
 fn refuse() -> Fault {
     MemoryRefusal::Full.count(1);
     error_texts::refused(RequestMemory::FULL)
@@ -51,7 +52,10 @@ impl MemoryAccount for Account {
         bytes > RequestMemory::CONNECTION_ALLOWANCE_BYTES && self.charge.connection().server().is_full()
     }
 
-    /// Senders are slowed from half of the limit on. Promises stop at a quarter, so that they alone never slow anyone.
+    /// Returns true if the server has enough spare memory to promise `bytes` to a sender in advance.
+    ///
+    /// Promises are made only up to a quarter of the limit. Backpressure begins at half of the limit, so promises alone never slow any
+    /// sender down.
     fn can_promise(&self, bytes: usize) -> bool {
         let server = self.charge.connection().server();
         server.charged() + bytes <= server.bytes_max() / 4
@@ -94,16 +98,20 @@ impl MemoryAccount for Account {
     }
 }
 
-/// The memory of a request that its handler has not taken.
+/// Counts a request against the server's memory limit until the handler takes the request. Dropping it releases the charge.
 pub(crate) struct CallCharge {
     _charge: MemoryCharge,
-    /// Further large requests of this method wait while this one waits in the layers.
+    /// The memory reservation of a large request. While this request is queued in the layers and holds it, further large requests to the
+    /// same method have to wait.
     _admission: Option<Admission>,
 }
 
 impl CallCharge {
+    /// Charges the header and the body of `call` to its connection.
+    ///
     /// # Errors
-    /// The server is full, and the call's connection holds much. A request for which memory was reserved is not refused.
+    /// Fails if the server is at its memory limit and the call's connection holds more than its allowance. A request for which memory
+    /// was reserved while it arrived is never rejected.
     pub(super) fn new(memory: &ConnectionMemory, call: &Call<'_>, context: &Context) -> Result<Self, Fault> {
         let admission = call.take_admission();
         if admission.is_none() && memory.refuses_calls() {

@@ -30,7 +30,8 @@ pub(crate) struct NetRpcRequest {
 }
 
 impl NetRpcRequest {
-    /// Returns the request for one run of a watch's handler. It shares the body, so it has no charge of its own.
+    /// Returns a copy of the request for one run of a watch's handler. The copy shares the body, so it does not count against the memory
+    /// limit again.
     pub(super) fn again(&self) -> Self {
         Self {
             method: Arc::clone(&self.method),
@@ -41,13 +42,15 @@ impl NetRpcRequest {
         }
     }
 
-    /// Brings the body into the form that the layers and the handler read.
+    /// Rewrites the encoded argument, if necessary, before the layers and the handler decode it. `sent` is the number of arguments that the
+    /// caller says it has sent.
     pub(super) fn prepare(&mut self, sent: Option<Arity>, has_layers: bool) -> Result<(), Fault> {
         self.adapt(sent)?;
         if has_layers { self.settle() } else { Ok(()) }
     }
 
-    /// Gives the body the number of arguments that the method has here.
+    /// Rewrites the body to have the number of arguments that this server's method takes. The caller may use another version of the method,
+    /// with more or fewer parameters.
     fn adapt(&mut self, sent: Option<Arity>) -> Result<(), Fault> {
         let Some(fits) = self.method.fits.filter(|_| !self.method.takes_as_it_is(&self.body, sent)) else {
             return Ok(());
@@ -61,7 +64,10 @@ impl NetRpcRequest {
         Ok(())
     }
 
-    /// Makes sure that a layer which reads the argument gets the representations that the handler gets.
+    /// Normalizes the body, so that a layer that decodes the argument sees the same values as the handler.
+    ///
+    /// Some types, such as IP addresses, have both a human-readable and a binary serde representation, so the same body could otherwise be
+    /// decoded in two ways.
     fn settle(&mut self) -> Result<(), Fault> {
         let settled = (self.method.settle)(&self.body, self.message_bytes_max);
         if let Some(body) = settled.map_err(|why| error_texts::undecodable(&self.method.signature, why))? {
@@ -75,7 +81,7 @@ impl NetRpcRequest {
         self.method.signature.codec.decode_like(&self.body, limit, self.method.offers).ok()
     }
 
-    /// Sends the request through the layers to its handler. [`outcome`] waits for the end.
+    /// Starts sending the request through the layers to its handler. Pass the result to [`outcome`] to wait for the reply.
     pub(super) fn run(self, layers: Option<&Next<Incoming>>, context: Context) -> Passing {
         Incoming(Request::NetRpc(Invocation::new(context, self))).run(layers)
     }
@@ -85,9 +91,10 @@ impl NetRpcRequest {
     }
 }
 
-/// Waits for a request to come out of the layers.
+/// Waits for the layers to return the result of a request, and converts an error to the failure that the caller gets.
 ///
-/// Whether an error is a refusal follows from where the request has been, and never from a layer's text or type.
+/// A layer's error is reported as `NotRun` only if the request has not reached the handler, and cannot have been forwarded to another
+/// server. A layer cannot obtain `NotRun` merely by the text or the type of its error.
 pub(super) fn outcome(mut passing: Passing) -> impl Future<Output = Result<Reply, Failure>> {
     poll_fn(move |cx| {
         let stopped = match ready!(passing.poll_unpin(cx)) {

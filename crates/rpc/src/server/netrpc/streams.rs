@@ -1,8 +1,9 @@
-//! The server's side of a call with streams.
+//! The server's side of a streaming net/rpc call.
 //!
-//! The call begins as any other, so layers and limits refuse it with an ordinary response, and the client can still go to another server.
-//! Its stream opens when the handler returns or first reads a request, whichever comes first. The call's task then writes frames until the
-//! end, an error or the deadline. After a complete end the stream stays open for as long as somebody holds the requests.
+//! A streaming call begins like a unary call. Layers and limits can therefore reject it with an ordinary error response, and the client can
+//! still try another server. The stream *opens* when the handler returns or first reads a request, whichever comes first. The call's task
+//! then writes frames until the replies end, an error occurs or the deadline passes. If the replies end successfully, the stream stays open
+//! until the request stream has been read to its end or dropped.
 use std::{
     fmt,
     future::{pending, poll_fn, ready},
@@ -46,10 +47,11 @@ use crate::{
     task::OwnedTask,
 };
 
-/// Capacity up to which a stream keeps the buffer of its frames while its producer waits.
+/// The largest frame buffer that a stream keeps while it waits for the handler's next item. A larger buffer is freed, so that idle streams
+/// stay small.
 const IDLE_FRAME_BYTES_MAX: usize = 1024;
 
-/// What the streams of one connection share.
+/// The limit on one connection's open streaming calls, and the settings that those calls need.
 pub(super) struct Allowance {
     streams: Arc<Semaphore>,
     settings: Settings,
@@ -62,35 +64,36 @@ impl Allowance {
     }
 }
 
-/// What a call shares with the reader of its requests.
+/// The state that a streaming call's task shares with the request stream that its handler reads.
 struct Link {
     codec: Codec,
     allowance: Arc<Allowance>,
-    /// Has the stream once it is open. Its sender is dropped with the call.
+    /// Holds the call's byte stream once the stream has opened. The channel closes when the call ends.
     duplex: watch::Receiver<Option<Duplex>>,
-    /// The handler waits for its first request.
+    /// Notified when the handler first tries to read a request, which makes the call open its stream.
     wanted: Notify,
-    /// The cause for which the requests have failed. It ends the call, whatever the handler makes of it.
+    /// The error of the request stream, if that stream has failed. It fails the whole call, even if the handler ignores the error.
     failure: OnceLock<String>,
     failed: Notify,
-    /// Measures the call from the opening of its stream on. Until then, [the layer](super::measured) does.
+    /// Times the call once its stream has opened. Before that, [the metrics layer](super::measured) holds the timer.
     timer: Mutex<Option<CallTimer>>,
     /// The call's trace, if it is recorded.
     trace: Option<Box<proconsul_trace::Context>>,
 }
 
-/// The requests of a call, before their type is known.
+/// The request stream of a call, still undecoded. `typed` turns it into a stream of the method's request type.
 #[derive(Clone, Default)]
 pub struct Requests(Option<Arc<Reader>>);
 
 struct Reader {
     link: Arc<Link>,
-    /// Tells the call when the requests are read to their end, or dropped.
+    /// Dropping this sender tells the call's task that the request stream has been read to its end, or dropped.
     _held: oneshot::Sender<()>,
 }
 
 impl Requests {
-    /// Returns the stream for the handler. It may outlive the handler, and fails if the call is cancelled or has failed.
+    /// Returns the stream of decoded requests for the handler. The stream may outlive the handler, and yields an error if the call is
+    /// cancelled or has failed.
     pub fn typed<T: Message>(self) -> Streaming<T> {
         Streaming::new(stream::try_unfold((self, None), |(requests, mut frames)| async move {
             let link = &requests.0.as_ref().ok_or("the method has no stream of requests")?.link;
@@ -122,6 +125,8 @@ impl Link {
             }
         };
         let bytes = frames.announced().await?;
+        // Wait until a large item has arrived completely before allocating a buffer for it. That wait fails if the client stalls while the
+        // server is short of memory.
         if let missing @ 1.. = bytes.saturating_sub(frames.arrived())
             && bytes > RequestMemory::PROGRESS_BYTES
         {
@@ -144,12 +149,12 @@ impl Link {
         }
     }
 
-    /// Waits for the stream. `None`: the call was cancelled before.
+    /// Waits until the call's stream has opened, and returns it. Returns `None` if the call is cancelled first.
     async fn opened(&self) -> Option<Duplex> {
         self.duplex.clone().wait_for(Option::is_some).await.ok().and_then(|duplex| duplex.clone())
     }
 
-    /// Records the end of the call. Only the first status counts.
+    /// Records the call's final status in its span and its metrics. If this is called more than once, only the first status counts.
     fn record(&self, code: Code) {
         set_server_status(self.trace.as_deref(), code as usize, false);
         let timer = self.timer.lock().take();
@@ -161,28 +166,30 @@ impl Link {
     }
 }
 
-/// A call with streams, from its admission on.
+/// A streaming call that has been admitted under the connection's limit on open streams, but has not started yet.
 pub(super) struct StreamCall {
     writing: Writing,
     duplex: watch::Sender<Option<Duplex>>,
     place: OwnedSemaphorePermit,
 }
 
-/// The part of a call that its task has.
+/// The state that moves into the task of a streaming call.
 struct Writing {
     link: Arc<Link>,
-    /// Resolves when nobody holds the requests any more.
+    /// Completes when the request stream has been read to its end, or dropped.
     released: oneshot::Receiver<()>,
     method: &'static MethodRow,
     deadline: Option<Instant>,
 }
 
-/// The layers and the handler.
+/// The future that runs the user's layers and the handler.
 type Running = BoxFuture<'static, Result<Reply, Failure>>;
 
 impl StreamCall {
+    /// Reserves one of the connection's slots for open streams, and returns the call with its request stream.
+    ///
     /// # Errors
-    /// The connection has its number of streams.
+    /// Fails if the connection already has the maximum number of open streams.
     pub(super) fn admit(
         allowance: &Arc<Allowance>,
         handler: &Method,
@@ -211,7 +218,9 @@ impl StreamCall {
         Ok((Self { writing: Writing { link, released, method, deadline }, duplex, place }, Requests(reader)))
     }
 
-    /// Starts the call's task, and waits until the stream is to open. `revoked` is ready when the caller loses its permission.
+    /// Spawns the call's task. The returned future completes when the stream should open, or when the call fails before that.
+    ///
+    /// `revoked` must complete when a guard revokes the caller's permission.
     pub(super) fn start<R: Future<Output = Denied> + Send + Unpin + 'static>(
         self,
         tasks: &ConnectionTasks,
@@ -225,7 +234,8 @@ impl StreamCall {
         let link = Arc::clone(&writing.link);
         let mut task = tasks.spawn(writing.run(revoked, running, opens));
         async move {
-            // The layer leaves every parked call of this method to a timer of the call: an open stream, and a typed error.
+            // The metrics layer does not record a streaming method's call if the response is deferred (`Answer::Later`), which is the case
+            // for an open stream and for a typed error. This call must then record its own metrics.
             let take_over_timing = || *link.timer.lock() = metrics.map(|metrics| CallTimer::new(metrics, received));
             if opening.await.is_ok() {
                 take_over_timing();
@@ -246,7 +256,7 @@ impl Writing {
     /// Runs the call to its end.
     ///
     /// # Errors
-    /// The call has failed before its stream opened.
+    /// Returns the call's error if the call fails before its stream has opened. Later errors are written to the stream instead.
     async fn run(
         self,
         mut revoked: impl Future<Output = Denied> + Unpin,
@@ -290,11 +300,12 @@ impl Writing {
 struct Writer {
     duplex: Duplex,
     is_within_frame: bool,
-    /// The frame that ends the replies is written.
+    /// True once `Frame::End` has been written.
     has_ended: bool,
 }
 
-/// A handler may panic while it is dropped at its deadline or after a denial. Its client must not wait for more frames.
+/// Aborts the stream during a panic, so that the client does not wait forever for more frames. This matters if a handler panics in its
+/// destructor, when it is dropped at its deadline or after a denial.
 impl Drop for Writer {
     fn drop(&mut self) {
         if std::thread::panicking() {
@@ -304,7 +315,7 @@ impl Drop for Writer {
 }
 
 impl Writer {
-    /// Writes the replies and the last frame. Returns true if that is no error.
+    /// Writes the replies, followed by either an end frame or an error frame. Returns true if the call has succeeded.
     async fn write_all(&mut self, running: Running, link: &Link) -> bool {
         let max = link.allowance.settings.message_bytes_max;
         let written = self.write_replies(running, link, max).await;
@@ -322,7 +333,7 @@ impl Writer {
         false
     }
 
-    /// Writes the replies until their end, or until the requests fail.
+    /// Writes the replies until they end, or until the request stream fails.
     async fn write_replies(&mut self, running: Running, link: &Link, max: usize) -> Result<(), Failure> {
         let mut failed = pin!(link.failed.notified());
         let reply = tokio::select! {
@@ -341,8 +352,10 @@ impl Writer {
         Ok(())
     }
 
-    /// Gives each item to the connection before it asks for the next, because that poll may compute for a long time.
-    /// The connection gathers what it has got into one write.
+    /// Writes the items of a reply stream.
+    ///
+    /// Each item is handed to the connection before the next item is polled, because that poll may compute for a long time and would delay
+    /// a buffered item. The connection combines the items that it has received into one write.
     async fn write_items(
         &mut self,
         poll_frame: &mut PollFrame,
@@ -351,7 +364,8 @@ impl Writer {
     ) -> Result<(), Failure> {
         let (mut frame, mut turns) = (Vec::new(), Turns::new());
         loop {
-            // Ends with an item that the connection has not taken whole, or after which other tasks are due.
+            // Write items until the connection accepts only a part of one, or until it is time to yield to other tasks. In both cases, the
+            // result is the number of bytes of the last frame that were written. `None` means that there is nothing more to write.
             let burst = poll_fn(|cx| {
                 while link.failure.get().is_none() {
                     frame.clear();
@@ -394,7 +408,10 @@ impl Writer {
         self.is_within_frame = false;
     }
 
-    /// Ends the call without waiting for its client: with the cause if there is room for it, and otherwise by a cut.
+    /// Fails the call without waiting for the client to read.
+    ///
+    /// If the replies have already ended, the stream is just closed. Otherwise the error is sent as a frame if that is possible without
+    /// blocking. If it is not, or a frame is only partly written, the stream is cut off without an explanation.
     fn abort(&mut self, fault: &Fault) {
         if self.has_ended {
             self.duplex.finish(false);
@@ -406,7 +423,8 @@ impl Writer {
     }
 }
 
-/// The connection's handle of a stream. It is dropped after the last frame, or when the client goes, which cancels the call's task.
+/// The handle that the connection keeps for an open stream. The connection drops it after the last frame, or when the client cancels or
+/// disconnects. Dropping it aborts the call's task.
 struct OpenStream {
     duplex: watch::Sender<Option<Duplex>>,
     link: Arc<Link>,

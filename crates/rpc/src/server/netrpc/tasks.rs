@@ -25,13 +25,14 @@ impl ServerTasks {
         ConnectionTasks(Arc::new(Shared { polled: self.polled.clone(), _running: self.running.subscribe() }))
     }
 
-    /// Waits until all connections that have had a task have ended, and those tasks have dropped their handlers.
+    /// Waits until every connection that has spawned a call's task has closed, and all those tasks have dropped their handlers.
     pub(super) async fn ended(&self) {
         self.running.closed().await;
     }
 }
 
-/// Starts the tasks of one connection's calls. They share one reference count, which no other connection touches.
+/// Spawns the tasks for one connection's calls. The tasks share an `Arc` that belongs to this connection alone, so that connections do not
+/// contend on a reference count.
 #[derive(Clone)]
 pub(super) struct ConnectionTasks(Arc<Shared>);
 
@@ -41,12 +42,12 @@ struct Shared {
 }
 
 pin_project! {
-    /// A call within its task.
+    /// Wraps the future of a spawned call. Each poll enters the call's span, and tells the standby thread that a handler is running.
     struct Running<F> {
         #[pin]
         call: F,
         span: Span,
-        // It is dropped after the call, so that a stop waits for the handler's destructors.
+        // This field must come after `call`, so that it is dropped later and a shutdown waits for the handler's destructors.
         shared: Arc<Shared>,
     }
 }
@@ -64,10 +65,11 @@ impl<F: Future> Future for Running<F> {
 }
 
 pin_project! {
-    /// The task of a call with one response.
+    /// The task of a unary call.
     ///
-    /// It passes the response on before it ends. If the connection has [offered its turn](HeldTurn), the task then polls the
-    /// connection, and so writes the response itself. None of the user's code runs between those two steps.
+    /// The task sends the response to the connection through a channel. If the connection [allows it](HeldTurn), the task then polls the
+    /// connection instead of waking the connection's task, and so writes the response itself. None of the user's code runs between those
+    /// two steps.
     struct Responding<F> {
         #[pin]
         running: Option<Running<F>>,
@@ -95,12 +97,13 @@ impl ConnectionTasks {
         Running { call, span: Span::current(), shared: Arc::clone(&self.0) }
     }
 
-    /// Starts the task of a call with streams, within the current span. That future is large, and tokio would move it many times.
+    /// Spawns the task of a streaming call, in the current span. The future is boxed first, because it is large and tokio would otherwise
+    /// copy it several times.
     pub(super) fn spawn<T: Send + 'static>(&self, call: impl Future<Output = T> + Send + 'static) -> OwnedTask<T> {
         OwnedTask(tokio::spawn(self.running(Box::pin(call))))
     }
 
-    /// Starts the task of a call with one response, within the current span.
+    /// Spawns the task of a unary call, in the current span.
     pub(super) fn spawn_responding(
         &self,
         call: impl Future<Output = Result<Answer, Fault>> + Send + 'static,
@@ -111,10 +114,11 @@ impl ConnectionTasks {
     }
 }
 
-/// Resolves to the response of a call's task, and resumes its panic. Dropping this cancels the task.
+/// A future for the response of a spawned call. If the task has panicked, polling this future resumes the panic. Dropping it aborts the
+/// task.
 pub(in crate::server) struct RespondingTask {
     response: oneshot::Receiver<Result<Answer, Fault>>,
-    /// Cancelling does not interrupt a poll, so it does no harm to a task that is writing its response.
+    /// Aborts the task on drop. That is safe even while the task is writing its response, because an abort never interrupts a poll.
     task: OwnedTask<()>,
 }
 

@@ -20,12 +20,12 @@ use hyper::body::Incoming;
 use tokio::{runtime::Handle, sync::watch, time::timeout};
 use tonic::body::Body;
 
-/// Longest time for which a request is discarded after the end of its response. The connection is then closed.
+/// How long the rest of a request body is read and discarded after the response has ended. After that, the connection is closed.
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(30);
-/// Longest wait for more bytes within that time.
+/// How long to wait for the next bytes of a request body that is being discarded after the response has ended.
 const DISCARD_IDLE_MAX: Duration = Duration::from_secs(5);
 
-/// Gets the response to `request` from `respond`, which may drop the request's body at any time.
+/// Calls `respond` with `request`. If the handler drops the request body before its end, a background task reads and discards the rest.
 pub(super) async fn discarding_unread<F: Future<Output = Response<Body>>>(
     request: Request<Incoming>,
     respond: impl FnOnce(Request<Body>) -> F,
@@ -43,7 +43,8 @@ pub(super) async fn discarding_unread<F: Future<Output = Response<Body>>>(
         return response;
     }
     if expects_continue {
-        // The client may now omit the body, and its next request must not be taken for that body.
+        // The client has not received `100 Continue`, so it may never send the body. Close the connection, so that the client's next
+        // request is not mistaken for that body.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     // The closure keeps the channel open for as long as the response's body lives.
@@ -55,20 +56,21 @@ pub(super) async fn discarding_unread<F: Future<Output = Response<Body>>>(
     })
 }
 
-/// The rest of a request.
+/// The part of a request body that has not been read yet.
 struct Unread {
     body: Incoming,
     /// Becomes true when the response begins, and closes when the response ends.
     response: watch::Receiver<bool>,
-    /// A handler may drop the body on any thread.
+    /// The runtime on which to spawn the discarding task. It is stored because a handler may drop the body on a thread that has no runtime.
     runtime: Handle,
 }
 
 impl Unread {
-    /// Returns at the latest when the connection is closed, because the body then fails.
+    /// Reads and discards the rest of the body. This cannot outlive the connection, because reading the body fails once the connection has
+    /// closed.
     async fn discard(self) {
         let Self { mut body, mut response, .. } = self;
-        // An earlier read would make hyper send `100 Continue`.
+        // Wait for the response to begin. Reading the body before that would make hyper send `100 Continue`.
         if response.wait_for(|has_begun| *has_begun).await.is_err() {
             return;
         }

@@ -1,7 +1,8 @@
 //! The time limits of an HTTP/1 connection between two requests.
 //!
-//! hyper has one limit, from the end of a response to the end of the next request's head. But a proxy keeps an idle connection for an
-//! hour, whereas a head that has begun has to arrive soon. This timer gives hyper both limits.
+//! hyper has a single timeout, which runs from the end of one response until the next request's headers are complete. We need two: a long
+//! idle timeout, because a proxy pools an idle connection for an hour, and a short timeout for headers that have begun to arrive. This
+//! timer starts with the idle timeout, and switches to the short timeout at the request's first byte.
 use std::{
     pin::Pin,
     sync::Arc,
@@ -13,10 +14,11 @@ use hyper::rt::{Sleep, Timer};
 use proconsul_mux::driver::Entry;
 use tokio::time::{Instant, sleep};
 
-/// Time within which the head of a request has to arrive, from its first byte.
+/// The time within which a request's headers must be complete, counted from their first byte.
 pub(super) const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// hyper's server uses its timer only to wait for a head.
+/// A timer for hyper that ignores the requested duration, and applies the idle timeout and then the header timeout. That is safe because
+/// hyper's HTTP/1 server uses its timer only to wait for request headers.
 pub(super) struct HeadTimer {
     entry: Arc<Entry>,
     idle_timeout: Duration,
@@ -43,14 +45,15 @@ impl Timer for HeadTimer {
 
 struct HeadWait {
     timer: Pin<Box<tokio::time::Sleep>>,
-    /// The connection, and the bytes that it had read when it became idle. `None`: the head has begun.
+    /// The connection, and how many bytes it had read when it became idle. It becomes `None` once the next request has begun to arrive.
     idle_at: Option<(Arc<Entry>, u64)>,
 }
 
 impl Future for HeadWait {
     type Output = ();
 
-    /// hyper polls this after each read that leaves the head incomplete.
+    /// Switches from the idle timeout to the header timeout once new bytes have arrived. This relies on hyper polling the timer after each
+    /// read that leaves the headers incomplete.
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         if self.idle_at.take_if(|(entry, bytes)| entry.bytes_in() > *bytes).is_some() {
             self.timer.as_mut().reset(Instant::now() + REQUEST_HEAD_TIMEOUT);

@@ -1,6 +1,7 @@
-//! A socket that the port lends out, and can take back.
+//! Lends a socket to hyper in a way that lets the server take it back or close it.
 //!
-//! An upgrade, as to a WebSocket, hands the socket to a task of the service. The port still counts the connection, and closes it at a stop.
+//! After an HTTP upgrade, such as to WebSocket, a task of the user's service holds the socket. The server must still count that connection
+//! against its limits, and close it at shutdown.
 use std::{
     io,
     pin::Pin,
@@ -17,7 +18,7 @@ use tokio::{
 
 struct Socket {
     io: Stream,
-    /// The tasks that wait, by [`Direction`].
+    /// The wakers of the pending read and the pending write, indexed by [`Direction`]. They are woken if the server closes the socket.
     waiting: [Option<Waker>; 2],
 }
 
@@ -26,13 +27,13 @@ enum Direction {
     Write,
 }
 
-/// The port's side. Dropping it closes the socket.
+/// The server's handle to a lent socket. Dropping it closes the socket, even while the borrower is using it.
 pub(super) struct Loan {
     socket: Arc<Mutex<Option<Socket>>>,
     returned: oneshot::Sender<()>,
 }
 
-/// The borrower's side.
+/// The borrower's handle to a lent socket. Its reads and writes fail once the `Loan` has been dropped.
 pub(super) struct LentSocket {
     socket: Arc<Mutex<Option<Socket>>>,
     _held: oneshot::Receiver<()>,
