@@ -1,23 +1,23 @@
 //! Servers of all datacenters, and the choice of one for a call.
 mod area; // network areas
-mod choose; // runs the picker over the lists
+mod choose; // runs the picker's stages over the server lists
 mod connectivity; // whether a service's server has a connection
 mod distance; // datacenters by distance, and their coordinates
 mod faults; // outlier detection
 mod health; // the circuit breaker of one server
-mod kept; // the servers to which a client that balances stays connected
+mod kept; // the servers to which a load-balancing client stays connected
 mod leader_status; // leader checks of one server
-mod leaders; // leader checks of a list, and servers that are cut off
-mod members; // servers out of gossip members
-mod rebalance; // new random orders of the lists, and pings
+mod leaders; // leader checks of a list, and servers that are cut off from their leader
+mod members; // turns gossip members into servers
+mod rebalance; // periodic shuffles of the lists, and servers to ping
 #[cfg(feature = "driver")]
 mod series; // handles of the metrics of one server
 mod server_list; // servers of one datacenter in one area
-mod splits; // new lists, with their splits and priorities
-mod steering; // suspicion, health reports, and alternatives
+mod splits; // replaces a service's servers, splits and priorities
+mod steering; // queries and updates for calls in flight: suspicion, health reports, alternatives
 mod subset; // the part of a long list that one client uses
-mod view; // facts for people
-mod write_order; // when the writes of agents and servers change their server
+mod view; // the state of the servers, for display
+mod write_order; // when agents and servers may send their writes to another server
 
 use std::{
     collections::BTreeMap,
@@ -67,17 +67,20 @@ use crate::{
     status::{FinalStatus, is_server_fault},
 };
 
-/// Most datacenters.
+/// Maximum number of datacenters in a directory.
 pub const DATACENTERS_MAX: usize = 1024;
-/// Most servers of one datacenter in one area. A directory [with a balance](Directory::with_balance) takes more, and balances
-/// over a random subset of this size. Keys and `FirstListed` see all servers.
+/// Maximum number of servers of one datacenter in one area.
+///
+/// A directory [with a balancing policy](Directory::with_balance) accepts more servers, and balances over a random subset of this size.
+/// Calls with a key, and calls under `FirstListed`, still choose among all servers.
 pub const SERVERS_MAX: usize = 256;
 
 /// The user's replacement of [`is_server_fault`].
 type FaultTest = dyn Fn(&FinalStatus<'_>) -> bool + Send + Sync;
 
-/// Servers of all datacenters as gossip tells them, with their health. It does no I/O: the caller gives the time, makes the calls, and
-/// tells how they ended.
+/// The servers of all datacenters, as gossip reports them, with their health.
+///
+/// The directory does no I/O. Its caller passes in the current time, makes the calls, and reports how they ended.
 ///
 /// Source: Consul 1.21.4, `agent/router`.
 #[derive(Debug)]
@@ -85,28 +88,28 @@ pub struct Directory {
     datacenter: Arc<str>,
     own_name: Arc<str>,
     pub(crate) service_name: Option<Arc<str>>,
-    /// The latest failure of a look-up that would have filled the list.
+    /// The error of the latest failed service discovery look-up, which explains why the server list is empty.
     pub(crate) lookup_failure: Option<Arc<str>>,
     order: Order,
     balance: Option<Balance>,
-    /// Takes the place of `balance` for the calls that are spread.
+    /// The user's balancer. It replaces `balance` for the calls that may go to any server.
     balancer: Option<UserCode<dyn Balancer>>,
     fault_test: Option<UserCode<FaultTest>>,
     splits: Splits,
     pub(crate) has_breaker: bool,
-    /// Reads go to the first server of the list too.
+    /// True if reads, like writes, go to the first server of the list.
     is_sticky: bool,
-    /// Servers that are in use get routine leader checks.
+    /// True if the servers in use are periodically asked whether they have a Raft leader.
     checks_leaders: bool,
     /// See [`write_order`].
     keeps_write_order: bool,
     random: Rng,
-    /// Chooses this directory's [`subset`] of each long list. It is drawn for the first one.
+    /// The seed that selects this directory's [`subset`] of each long server list. It is drawn when the first long list arrives.
     subset_seed: Option<u64>,
     demand: Demand,
-    /// Lists of each datacenter, in the order in which its areas became known.
+    /// The server lists of each datacenter, in the order in which the datacenter's areas became known.
     datacenters: BTreeMap<Arc<str>, Vec<ServerList>>,
-    /// Members that are not called, by area and name.
+    /// The gossip members that cannot be used as servers, by area and name, each with the reason.
     misfits: BTreeMap<(Area, Arc<str>), Misfit>,
     /// Number of members of each area.
     members: BTreeMap<Area, usize>,
@@ -122,32 +125,33 @@ pub struct Pick {
     pub server: Arc<Peer>,
     /// Area in which it was found.
     pub area: Area,
-    /// Its number, for the servers to avoid.
+    /// The server's ID. Pass it to [`Directory::pick`] in `avoid` so that a retry prefers another server.
     pub id: ServerId,
     pub(crate) began: Instant,
     pub(crate) is_suspected: bool,
-    /// The server is not the only one of its list.
+    /// True if the server has alternatives: its list has other servers, or the service has splits.
     pub(crate) has_peers: bool,
-    /// The header changes of the attempt's split.
+    /// The header changes that the attempt's traffic split configures.
     #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only gRPC has headers"))]
     pub(crate) headers: Option<Arc<crate::routes::SplitHeaders>>,
     /// The attempt's route, if the list has routes.
     pub(crate) route: Option<Arc<crate::routes::RouteAction>>,
-    /// The idle server whose turn it was. The router dials it.
+    /// The server that round robin chose first, but that was skipped because it has no connection. The router dials that server.
     pub(crate) passed_over: Option<ServerId>,
     /// The call has waited for a connection.
     pub(crate) has_waited: bool,
-    /// Counts the attempt among [the sticky calls](server_list::Usage::sticky_calls) of its server.
+    /// While this clone is held, the attempt counts among its server's [sticky calls](server_list::Usage::sticky_calls) in flight.
     pub(crate) sticky_call: Option<Arc<()>>,
     is_trial: bool,
     /// The attempt counts among [the watches](server_list::Usage::watches) of its server.
     is_watch: bool,
-    /// The call does not count as load. An upload becomes such a call while it is in flight.
+    /// True if the call does not count towards its server's load, as for a blocking query. It is set during a call that turns out to be an
+    /// upload.
     waits: AtomicBool,
 }
 
 impl Directory {
-    /// Creates the directory of a node of this datacenter and name. Equal seeds give equal choices.
+    /// Creates the directory for the node `own_name` in `datacenter`. Directories with the same `seed` make the same random choices.
     pub fn new(datacenter: &str, own_name: &str, order: Order, seed: u64) -> Self {
         let datacenter: Arc<str> = datacenter.into();
         Self {
@@ -176,14 +180,15 @@ impl Directory {
         }
     }
 
-    /// Sends every call to the first server of the list that works, whatever the [`Order`]. A client agent then needs one connection,
-    /// and its successive stale reads see one server's state.
+    /// Sends every call to the first working server of the list, whatever the [`Order`].
+    ///
+    /// A client agent then needs only one connection, and its successive stale reads all see the state of the same server.
     #[must_use]
     pub fn sticky(self) -> Self {
         Self { is_sticky: true, ..self }
     }
 
-    /// Spreads calls by this policy, in place of the [`Order`].
+    /// Balances calls with this policy instead of the [`Order`].
     ///
     /// ```
     /// use proconsul_router::{Balance, Directory, Order};
@@ -197,7 +202,7 @@ impl Directory {
         self
     }
 
-    /// Spreads calls by a balancer of your own, in place of the [`Order`] and of a [`Balance`].
+    /// Balances calls with a custom balancer instead of the [`Order`] or a [`Balance`] policy.
     ///
     /// ```
     /// # fn example(balancer: std::sync::Arc<dyn proconsul_router::Balancer>) {
@@ -211,8 +216,9 @@ impl Directory {
         Self { balancer: Some(UserCode(balancer)), ..self.with_balance(Balance::RoundRobin) }
     }
 
-    /// Lets `is_fault` decide which finished calls of a router count against their server, in place of [`is_server_fault`]. It must not
-    /// call the router.
+    /// Lets `is_fault`, instead of [`is_server_fault`], decide which finished calls count against their server in outlier detection.
+    ///
+    /// `is_fault` must not call the router.
     ///
     /// ```
     /// use proconsul_router::{Code, Directory, Order};
@@ -224,7 +230,7 @@ impl Directory {
         Self { fault_test: Some(UserCode(Arc::new(is_fault))), ..self }
     }
 
-    /// Adds a server, or replaces the server with the same name. Returns why it is not called, if so.
+    /// Adds a server, or replaces the server with the same name. If the server is rejected, returns the reason.
     pub fn upsert(&mut self, area: Area, server: ServerMeta, now: Instant) -> Option<Misfit> {
         self.forget_elsewhere(area, &server);
         if let Some(misfit) = self.misfit_of(area, &server) {
@@ -237,7 +243,7 @@ impl Directory {
         None
     }
 
-    /// Removes a server, and returns it. Its datacenter goes with its last server.
+    /// Removes a server, and returns it. A datacenter is removed together with its last server.
     pub fn remove(&mut self, area: Area, datacenter: &str, name: &str) -> Option<Arc<Peer>> {
         let name = &*self.listed_name(area, datacenter, name);
         self.misfits.remove(&(area, name.into()));
@@ -252,7 +258,8 @@ impl Directory {
         removed
     }
 
-    /// Moves a server that gossip lost to the end of its list, where it stays until it leaves.
+    /// Records that gossip reports a server as failed. The server stays listed until it leaves, but loses the first position and is
+    /// avoided.
     pub fn failed(&mut self, area: Area, datacenter: &str, name: &str, now: Instant) {
         let name = self.listed_name(area, datacenter, name);
         if let Some(list) = self.list_if_known(area, datacenter) {
@@ -260,24 +267,31 @@ impl Directory {
         }
     }
 
-    /// Returns the name under which a server is listed. [`ServerMeta::at`] lists the node `a` as `a.dc1`, and its caller may
-    /// use either name. A server that has exactly this name comes first.
+    /// Returns the name under which a server is listed.
+    ///
+    /// [`ServerMeta::at`] lists the node `a` as `a.dc1`, and the user may refer to that server by either name. An exact match takes
+    /// precedence.
     pub(crate) fn listed_name(&self, area: Area, datacenter: &str, name: &str) -> String {
         let lists = self.datacenters.get(datacenter).into_iter().flatten().filter(|list| list.area == area);
-        // Gossip gives each server a status, and always uses the listed name. Its event for `a.dc1` must not affect `a.dc1.dc1`.
+        // A short name matches only servers that were not added by gossip, which are those without a status. Gossip always uses the listed
+        // name, and its event for `a.dc1` must not affect a server `a.dc1.dc1`.
         let is_named =
             |it: &&ServerMeta| it.name == name || it.short_name == name && it.status == proconsul_members::Status::None;
         let servers = lists.flat_map(|list| &list.servers).map(|listed| &listed.server).filter(is_named);
         servers.min_by_key(|server| server.name != name).map_or(name, |server| &server.name).to_owned()
     }
 
-    /// Chooses a server for a call. `any_server`: the call need not go to the first of the list. `avoid`: servers that failed this call.
+    /// Chooses a server for a call.
+    ///
+    /// Set `any_server` if the call may be load balanced, instead of going to the first server of the list. `avoid` lists the servers at
+    /// which this call has already failed.
     ///
     /// # Errors
-    /// The datacenter is unknown, has no server, or is down. In the last case trials of its servers become due.
+    /// The datacenter is unknown, has no server, or is down. If it is down, probes of its servers become due at once.
     ///
-    /// A datacenter is down if each of its servers refuses connections, has lost every attempt for 2.5 s, or is silent and has failed in
-    /// gossip. The node's own datacenter is never down, because its callers have no other datacenter to turn to.
+    /// A datacenter is down if each of its servers refuses connections, has responded to no attempt for 2.5 s, or is both unresponsive and
+    /// reported as failed by gossip. The node's own datacenter is never treated as down, because its callers have no other datacenter to
+    /// turn to.
     pub fn pick(
         &mut self,
         datacenter: &str,
@@ -293,7 +307,8 @@ impl Directory {
         self.best_fitness(datacenter, Choice { avoid, ..Choice::default() }, now).is_some_and(Fitness::is_untried)
     }
 
-    /// Takes a blocking query out of the server's load. Its time tells nothing about the server.
+    /// Marks a call as a blocking query. The call then does not count towards its server's load or latency, because its duration says
+    /// nothing about the server.
     pub fn waits(&mut self, pick: &mut Pick) {
         self.take_out_of_load(pick);
     }
@@ -308,7 +323,7 @@ impl Directory {
         }
     }
 
-    /// Learns how a call ended. Returns whether its server is left out from now on, or no longer.
+    /// Records how a call ended. Returns the change if this opens or closes the server's circuit breaker.
     pub fn ended(&mut self, pick: &Pick, outcome: Outcome, now: Instant) -> Option<BreakerChange> {
         if let Outcome::Answered(latency) = outcome
             && !pick.waits.load(Relaxed)
@@ -319,8 +334,10 @@ impl Directory {
         self.attempt_ended(pick, outcome, now)
     }
 
-    /// Learns that the caller has dropped an attempt. That is no fault, but it is no success either: callers who give up before their
-    /// deadline must not make a server that hangs look idle.
+    /// Records that the caller has cancelled an attempt.
+    ///
+    /// A cancellation is not the server's fault, but the balancer must not count it as a success either. Otherwise callers that give up
+    /// before their deadline would make a hanging server look idle.
     pub(crate) fn cancelled(&mut self, pick: &Pick, now: Instant) {
         if let Some(listed) = self.listed(pick).filter(|_| !pick.waits.load(Relaxed)) {
             listed.load.failed();
@@ -328,11 +345,14 @@ impl Directory {
         self.attempt_ended(pick, Outcome::Abandoned, now);
     }
 
-    /// Learns the final status of an attempt that its server has received. Returns whether it is the server's fault, and what has changed.
+    /// Records the final status of an attempt that reached its server, for outlier detection.
+    ///
+    /// Returns whether the status is the server's fault, and any resulting change in the calls that the server gets.
     pub(crate) fn finished(&mut self, pick: &Pick, it: Finished<'_>, now: Instant) -> (bool, Option<FaultChange>) {
         let is_fault = self.is_server_fault(&it.status);
-        // Only this crate's servers can mark a refusal for overload. So a handler's `RESOURCE_EXHAUSTED` moves sticky calls although it is
-        // an answer, unless the user's function says which statuses count.
+        // Only proconsul's servers can mark a response as a rejection for overload, so a handler's `RESOURCE_EXHAUSTED` may be such a
+        // rejection too. It therefore counts towards moving sticky calls to another server although it is not a fault, unless the user has
+        // supplied a function that decides what a fault is.
         let is_unavailable = it.origin.says_unavailable() && (is_fault || self.fault_test.is_none());
         let change = self.list_of(pick).and_then(|list| list.count_finished(pick, it, is_fault, is_unavailable, now));
         (is_fault, change.filter(|_| pick.has_peers))
@@ -342,19 +362,20 @@ impl Directory {
         self.fault_test.as_ref().map_or_else(|| is_server_fault(status), |is_fault| is_fault.0(status))
     }
 
-    /// Learns whether the server has responded to an attempt, which is all that its breaker asks. The final status may come later.
+    /// Records whether the server has responded to an attempt, which is all that the circuit breaker needs. The final status may be
+    /// reported later.
     pub(crate) fn attempt_ended(&mut self, pick: &Pick, outcome: Outcome, now: Instant) -> Option<BreakerChange> {
         self.list_of(pick)?.attempt_ended(pick, outcome, now).filter(|_| self.has_breaker)
     }
 
-    /// Learns, after [`ended`](Self::ended), that the call failed because the server refused the connection or its certificate.
+    /// Records that a call failed because its connection or its TLS certificate was refused. Call this after [`ended`](Self::ended).
     pub fn refused(&mut self, pick: &Pick) {
         if let Some(listed) = self.listed(pick) {
             listed.health.refused();
         }
     }
 
-    /// Returns the reason why no server is listed, if that is so and the reason is known.
+    /// Returns the latest service discovery error, but only if the directory has no servers.
     pub(crate) fn why_empty(&self) -> Option<Arc<str>> {
         self.lookup_failure.clone().filter(|_| self.datacenters.values().flatten().all(|list| list.servers.is_empty()))
     }
@@ -393,7 +414,7 @@ impl Directory {
         }
     }
 
-    /// List of a datacenter in an area, made on demand.
+    /// Returns the server list of a datacenter in an area, and creates the list if it does not exist.
     fn list(&mut self, area: Area, datacenter: &str) -> &mut ServerList {
         let lists = self.datacenters.entry(datacenter.into()).or_default();
         let at = lists.iter().position(|list| list.area == area).unwrap_or_else(|| {
@@ -407,7 +428,8 @@ impl Directory {
         self.datacenters.get_mut(datacenter)?.iter_mut().find(|list| list.area == area)
     }
 
-    /// Returns the list that has the server of an attempt. A new list of splits may have moved that server's record.
+    /// Returns the list that contains an attempt's server. The list is searched for, because an update of the splits may have moved the
+    /// server since the attempt began.
     pub(crate) fn list_of(&mut self, pick: &Pick) -> Option<&mut ServerList> {
         match &mut self.datacenters.get_mut(&pick.server.datacenter)?[..] {
             [only] => Some(only),
@@ -415,7 +437,7 @@ impl Directory {
         }
     }
 
-    /// Returns the list that has this record.
+    /// Returns the list that contains the server with this ID.
     pub(crate) fn list_with(&mut self, datacenter: &str, id: ServerId) -> Option<&mut ServerList> {
         self.datacenters.get_mut(datacenter)?.iter_mut().find(|list| list.servers.iter().any(|listed| listed.id == id))
     }
@@ -428,7 +450,8 @@ impl Directory {
 
 /// The settings of a [`Directory`] that only this workspace's crates choose.
 pub trait DirectoryExt {
-    /// Leaves no server out. The simulation has to notice it.
+    /// Disables the circuit breakers, so that failing servers keep getting calls. A test uses this to verify that the simulation detects
+    /// such a defect.
     #[must_use]
     fn without_breaker(self) -> Self;
 
@@ -436,7 +459,7 @@ pub trait DirectoryExt {
     #[must_use]
     fn with_retry_budget(self, ratio: f64, reserve: u32) -> Self;
 
-    /// Names the service in the error of a call that finds no server.
+    /// Sets the service name that appears in the error of a call that finds no server.
     #[must_use]
     fn with_service_name(self, service_name: Option<Arc<str>>) -> Self;
 }
@@ -463,7 +486,8 @@ impl ServerList {
         let was_left_out = listed.health.is_left_out();
         pick.end(listed, outcome, now);
         let change = BreakerChange::between(was_left_out, listed.health.is_left_out());
-        // Whether ordered writes move also depends on the kind of attempt, which only the router knows.
+        // A server that fails loses the first position. If the list keeps writes in order, the router decides that instead, because it also
+        // depends on the kind of attempt.
         if matches!(outcome, Outcome::Busy | Outcome::Failed | Outcome::Frozen) && !self.keeps_write_order {
             self.cycle(pick.id);
         }
@@ -475,7 +499,7 @@ impl ServerList {
 }
 
 impl Pick {
-    /// Counts a call to this server.
+    /// Creates the pick of this server, and counts the call as in flight there.
     fn new(area: Area, listed: &mut Listed, now: Instant) -> Self {
         let is_trial = listed.health.begin(now);
         listed.load.begin(now);
@@ -483,7 +507,8 @@ impl Pick {
         Self { area, id: listed.id, is_suspected, is_trial, ..Self::unlisted(&listed.peer, now) }
     }
 
-    /// Returns the pick of a server that has no record. No list has its ID, so the directory ignores all reports about it.
+    /// Returns a pick of a server that is not in the directory. Its ID matches no listed server, so the directory ignores all reports about
+    /// the pick.
     pub(crate) fn unlisted(server: &Arc<Peer>, now: Instant) -> Self {
         Self {
             server: Arc::clone(server),
@@ -503,7 +528,7 @@ impl Pick {
         }
     }
 
-    /// Counts the end of the call in its server's record.
+    /// Updates the server's circuit breaker, load and usage for the end of this call.
     fn end(&self, Listed { health, load, usage, faults, .. }: &mut Listed, outcome: Outcome, now: Instant) {
         health.end(outcome, self.began, self.is_trial, now);
         faults.end_trial(self.began);

@@ -1,6 +1,7 @@
-//! Watches one connection for signs of life while calls wait on it. net/rpc and gRPC share this.
+//! Detects an unresponsive server, by pinging it when its connection has received nothing although calls are waiting. net/rpc and gRPC
+//! share this module.
 mod round_trip; // the estimate of the round-trip time
-mod silence; // when a quiet server is pinged, suspected and given up
+mod silence; // when a quiet server is pinged, suspected, and declared unresponsive
 mod woken; // polls a future only when it has woken
 
 use std::{
@@ -28,13 +29,14 @@ use self::silence::{NextCheck, Silence};
 pub use self::silence::{PING_TIMEOUT, SILENCE};
 pub(crate) use self::silence::{Standing, Timing};
 
-/// The calls of a connection, and what its silence says about the server.
+/// The liveness monitor of one connection. It counts the calls in flight, and publishes whether the server is responsive.
 #[derive(Debug, Default)]
 pub(crate) struct Liveness {
     state: Mutex<State>,
-    /// The standing is not [`Standing::Responsive`]. Calls read this without the lock.
+    /// True if the standing is not [`Standing::Responsive`]. It duplicates part of `state`, so that calls can read it without taking the
+    /// lock.
     is_suspected: AtomicBool,
-    /// A call has begun that asks for an earlier check of the server's silence.
+    /// Wakes the monitor when a new call needs the server's responsiveness to be checked earlier than scheduled.
     begun: Notify,
     changed: Notify,
     lifetime: Arc<()>,
@@ -42,13 +44,13 @@ pub(crate) struct Liveness {
     close_observer: OnceLock<Weak<dyn CloseObserver>>,
 }
 
-/// Learns that a connection has closed.
+/// An observer that is notified when a connection has closed.
 pub(crate) trait CloseObserver: Send + Sync {
     fn connection_closed(&self);
 }
 
 impl Liveness {
-    /// Sets the observer of the connection's end. Only the first one counts.
+    /// Sets the observer that is notified when the connection closes. If an observer is already set, this does nothing.
     pub(crate) fn on_close(&self, observer: Weak<dyn CloseObserver>) {
         self.close_observer.get_or_init(|| observer);
     }
@@ -65,28 +67,29 @@ impl Liveness {
 struct State {
     standing: Standing,
     needs_successor: bool,
-    /// The server has responded on a newer connection, which gets the new calls.
+    /// True if the server has responded on a newer connection, which gets the new calls.
     is_replaced: bool,
     in_flight: usize,
-    /// The next check of the server's silence is too late for a call that begins now.
+    /// True if the next scheduled liveness check is too late for a new call, so that a new call must wake the monitor.
     is_late: bool,
-    /// Number of times that a call has asked for an earlier check.
+    /// Number of times that a new call has woken the monitor for an earlier check. Each time begins a new round.
     round: u64,
-    /// Calls that began in this round and have had no response.
+    /// Number of calls that began in the current `round` and have had no response.
     unanswered: usize,
-    /// Time at which a caller last gave up. Calls with short deadlines would otherwise never reveal a frozen server.
+    /// When a caller last dropped a call that had no response. The server is still pinged after that, or else calls with short deadlines
+    /// would never reveal an unresponsive server.
     abandoned: Option<Instant>,
-    /// Time at which a full socket last took more bytes.
+    /// When the socket last accepted more bytes after its send buffer had been full, which shows that the server is reading.
     drained: Option<Instant>,
 }
 
-/// A call or stream on the connection, until it is dropped.
+/// A guard that counts a call or a stream as in flight on the connection, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct InFlight<L: Deref<Target = Liveness> = Arc<Liveness>> {
     liveness: L,
-    /// `None`: the response has been counted.
+    /// The monitor's round in which the call began, or `None` once the call's response has been counted.
     round: Option<u64>,
-    /// The call ends with its response.
+    /// True if the call has received its response, so that dropping this guard is not a cancellation.
     is_finished: bool,
 }
 
@@ -103,13 +106,14 @@ impl Liveness {
         in_flight
     }
 
-    /// Notes that a full socket has taken more bytes. The keepalive does not close a connection whose peer reads.
+    /// Records that the socket has accepted more bytes after its send buffer was full. That shows that the peer is reading, so the
+    /// keepalive does not close the connection.
     #[cfg(feature = "grpc")]
     pub(crate) fn draining(&self) {
         self.state.lock().drained = Some(now());
     }
 
-    /// Returns a reference that dangles once the connection has closed, and its pool and its calls have dropped it.
+    /// Returns a weak reference that can be upgraded until the connection has closed, and the pool and all calls have dropped it.
     pub(crate) fn lifetime(&self) -> Weak<()> {
         Arc::downgrade(&self.lifetime)
     }
@@ -118,29 +122,31 @@ impl Liveness {
         if self.is_suspected.load(SeqCst) { self.state.lock().standing } else { Standing::Responsive }
     }
 
-    /// Returns true while the connection has passed nothing for so long that new calls need another one. Its own calls go on.
+    /// Returns true while the connection has received nothing for so long that new calls need a new connection. The calls in flight stay on
+    /// this connection.
     pub(crate) fn needs_successor(&self) -> bool {
         self.is_suspected.load(SeqCst) && self.state.lock().needs_successor
     }
 
-    /// Notes that the server has responded on this connection's successor.
+    /// Records that the server has responded on a newer connection, which replaces this connection.
     pub(crate) fn replaced(&self) {
         self.state.lock().is_replaced = true;
         self.changed.notify_waiters();
     }
 
-    /// Returns true if the server responds on a successor, and this connection neither delivers nor takes bytes.
+    /// Returns true if only this connection is dead: the server responds on a newer connection, while this connection neither receives nor
+    /// accepts bytes.
     pub(crate) fn is_lost_alone(&self) -> bool {
         let state = self.state.lock();
         state.is_replaced && matches!(state.standing, Standing::Silent(_))
     }
 
-    /// Resolves at the first change of the standing after this call, or when the connection is replaced.
+    /// Returns a future that resolves when the server's [`Standing`] next changes, or when the connection is replaced.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.changed.notified()
     }
 
-    /// Waits until `read` finds something in the standing.
+    /// Waits until `read` returns `Some` for the server's current [`Standing`], and returns that value.
     pub(crate) async fn until<T>(&self, read: impl Fn(Standing) -> Option<T>) -> T {
         loop {
             let changed = self.changed();
@@ -151,10 +157,11 @@ impl Liveness {
         }
     }
 
-    /// Pings the server when it is quiet although calls wait, and publishes its standing. Returns at the keepalive's timeout.
+    /// Runs the monitor: pings the server when it sends nothing although calls are waiting, and publishes its [`Standing`]. Returns when
+    /// the keepalive times out.
     ///
-    /// The connection's task must poll this after each poll of the connection, because new input wakes nothing here. `handshake` is a first
-    /// estimate of the round trip. `ping` resolves to true at the pong.
+    /// The connection's task must poll this future after each poll of the connection, because new input does not wake it. `handshake` is
+    /// the first estimate of the round-trip time. The future that `ping` returns must resolve to true when the server replies.
     pub(crate) async fn watch<F: Future<Output = bool>>(
         &self,
         timing: Timing,
@@ -235,7 +242,7 @@ impl<L: Deref<Target = Liveness>> InFlight<L> {
         Self { liveness, round, is_finished: false }
     }
 
-    /// Notes that the server has responded to a stream, which goes on.
+    /// Records that the server has responded to a stream that stays open.
     #[cfg(feature = "grpc")]
     pub(crate) fn answered(&mut self) {
         self.liveness.state.lock().count_response(self.round.take());
@@ -260,7 +267,7 @@ impl<L: Deref<Target = Liveness>> Drop for InFlight<L> {
 }
 
 impl State {
-    /// Counts the response to a call that began in this round.
+    /// Counts a call's response. Only calls that began in the current round are included in `unanswered`.
     fn count_response(&mut self, round: Option<u64>) {
         if round == Some(self.round) {
             self.unanswered -= 1;

@@ -1,4 +1,4 @@
-//! Chooses the server of an attempt, in four pure stages. Each stage sees only what the stage before it has chosen.
+//! Chooses the server for an attempt, in four stages that do no I/O. Each stage chooses only within the result of the stage before it.
 //!
 //! | stage | chooses | by |
 //! |---|---|---|
@@ -7,8 +7,9 @@
 //! | 3. [`health`] | that target's fittest servers | reachability, health checks and outlier detection |
 //! | 4. [`balancer`] | one of those servers, which must have a connection if it is a service's | load, turn, order, key, or the user's own rule |
 //!
-//! The order is the point: no fault, latency or key can move calls from one split to another, and no balancer sees an unhealthy server
-//! while a healthy one exists. The stages know no list and no call. `directory/choose.rs` feeds them.
+//! This order guarantees two things. No fault, latency or key can move calls from one split to another, and no balancer sees an unhealthy
+//! server while a healthy one exists. The stages know nothing about the directory's lists or about calls: `directory/choose.rs` supplies
+//! their inputs.
 pub(crate) mod balancer; // stage 4
 pub(crate) mod health; // stage 3
 mod load; // latency and calls in flight of one server

@@ -1,5 +1,5 @@
-//! Plain HTTP and bare connections through a router, for `proconsul-mesh`. HTTP/2 takes gRPC's transport, and the
-//! caller brings HTTP/1's.
+//! Sends plain HTTP requests, and makes raw connections, through a router, for `proconsul-mesh`. HTTP/2 uses the gRPC transport, and the
+//! caller supplies the HTTP/1 transport.
 mod body; // a response's body, whose end finishes the attempt
 
 use std::{
@@ -40,13 +40,13 @@ pub trait Http1Transport: Send + Sync {
     fn dial<'a>(&'a self, server: &'a Peer) -> BoxFuture<'a, Result<Box<dyn Http1Connection>, Cause>>;
 }
 
-/// A connection that is ready for a request. It returns to its pool by itself.
+/// An HTTP/1 connection that is ready for a request. The implementation returns the connection to its pool when the request is done.
 pub trait Http1Connection: Send {
     /// Sends a request once, and returns the head of the response.
     fn send(self: Box<Self>, request: Request<Body>) -> BoxFuture<'static, Result<Response<Http1Body>, Cause>>;
 }
 
-/// Sends requests to the servers of a router. A request is sent again only if no server has processed it.
+/// Sends HTTP requests to the servers of a router. A request is retried only if no server has processed it.
 pub struct HttpChannel {
     router: Router,
     datacenter: Arc<str>,
@@ -57,7 +57,8 @@ pub struct HttpChannel {
 }
 
 impl HttpChannel {
-    /// Takes a router whose servers speak only HTTP.
+    /// Creates a channel over a router whose servers speak only HTTP. The router then probes its servers by dialling them, instead of
+    /// sending RPC pings.
     pub fn new(router: Router, http1: Arc<dyn Http1Transport>, http2: Http2Settings) -> Self {
         router.0.probes_by_dialling.store(true, Relaxed);
         let datacenter = Arc::clone(router.0.directory.lock().own_datacenter());
@@ -76,8 +77,10 @@ impl HttpChannel {
         Self { router, datacenter, http1, http2, http1_connector, http2_connector }
     }
 
-    /// Sends a request in its own version of HTTP. `timeout` limits each of these: the wait for a server, of which the
-    /// caller has already spent `waited`; a stall of the upload; and the wait for the response from the request's end.
+    /// Sends a request over HTTP/1 or HTTP/2, according to the request's version.
+    ///
+    /// `timeout` applies separately to three phases: the wait for a server, of which the caller has already spent `waited`; any stall of
+    /// the upload; and the wait for the response, counted from the end of the request.
     ///
     /// # Errors
     /// No server has responded.
@@ -103,8 +106,9 @@ impl HttpChannel {
         result
     }
 
-    /// Makes a connection of any protocol with `dial`. A dial that is overdue goes on beside the dial of the next
-    /// server, and the first one that succeeds wins.
+    /// Connects to one of the router's servers with `dial`, for any protocol.
+    ///
+    /// Dials are hedged: if a dial is overdue, it continues while the next server is dialled too, and the first dial that succeeds wins.
     ///
     /// # Errors
     /// No dial has succeeded within `limit`.
@@ -113,7 +117,7 @@ impl HttpChannel {
         limit: Duration,
         dial: impl Fn(Arc<Peer>) -> F + Sync,
     ) -> Result<T, SendError> {
-        // The time of a dial is no sample of its server's latency, and dials have no limit of attempts.
+        // `waits` keeps the dial's duration out of its server's latency, and dials are retried without a limit on the number of attempts.
         let call = Outgoing { repeatable: true, waits: true, ..Outgoing::default() };
         let request =
             RpcRequest { purpose: Purpose::ProxiedConnection, send_within: Some(limit), ..self.request(call) };
@@ -163,7 +167,7 @@ impl HttpCall<'_> {
         attempt.sending(None)?;
         let mut timer = ResponseTimer::start(request.response_timeout, attempt.route());
         let body = request.body.attempt().timed_by(timer.as_deref());
-        // HTTP/1 cannot refuse a request that has begun, so a long upload needs no copy.
+        // Unlike HTTP/2, HTTP/1 has no way to refuse a request that has begun, so a long upload need not be buffered for a retry.
         body.server_reads();
         let sending = connection.send(Request::from_parts(head, Body::new(body)));
         let mut response =

@@ -1,15 +1,16 @@
-//! Pool of sessions with servers: one a server, made at its first call and closed when nobody needs it.
+//! The connection pool. It holds one session (a multiplexed connection) for each server, which is dialled at the first call and closed when
+//! it is idle.
 mod calls; // a call on a session
 mod connect; // traits: connections and sessions
 mod connect_by_name; // connections by a dialler
 #[cfg(feature = "tls")]
 mod gateways; // connections through mesh gateways
 mod greeting; // the first ping of a session, and the health check beside it
-mod opened; // connections outside of sessions
-mod options; // settings and bounds
+mod opened; // raw connections, which are not sessions
+mod options; // settings and limits
 mod progress; // what a transport reports during an attempt
 pub(crate) mod queued; // a request that may still wait in its connection
-mod retransmissions; // stops the late delivery of writes that were given up
+mod retransmissions; // stops TCP from delivering abandoned writes late
 mod rpc_stream; // streams that outlive their attempt
 mod session; // session over yamux and net/rpc
 pub(crate) mod spans; // the span of an attempt
@@ -17,7 +18,7 @@ mod table; // sessions and dials by server
 mod tcp; // connections over TCP
 mod time_limits; // default time limits of calls
 mod unrouted; // calls on one connection, without a router
-mod wrong_port; // errors of a port that is no RPC port
+mod wrong_port; // explains the errors of dialling a port that is not an RPC port
 
 use std::{
     fmt,
@@ -69,43 +70,44 @@ pub use self::{
 };
 use crate::{Cause, Peer, liveness::now};
 
-/// Methods for callers that have no certificate yet. Each call has a separate connection, after type byte 7.
+/// The methods for callers that have no TLS certificate yet. Each such call uses a separate connection, which begins with the type byte 7.
 pub const INSECURE_METHODS: &[&str] = &["AutoConfig.InitialConfiguration", "AutoEncrypt.Sign"];
 
-/// The call that a server has to answer after it was given up, and its empty request.
+/// The `Status.Ping` call, with an empty request. It probes whether a server responds, for example after that server has been unresponsive.
 pub(crate) const PING: Call<'_> =
     Call { method: "Status.Ping", body: &[0x80], timeout: None, repeatable: true, caller: None };
 
-/// The upper half of the addresses that RFC 6666 reserves for discarded traffic.
+/// The upper 64 bits of the IPv6 prefix `100::/64`, which RFC 6666 reserves for discarded traffic.
 const DISCARD_PREFIX: u128 = 0x0100 << 48;
 
-/// Sessions with servers, which a router leases for its attempts. Clones are the same pool.
+/// A pool of sessions with servers, which a router leases for its attempts. Clones share the same pool.
 ///
-/// Calls share one session a server. It is dialled at the first call, by one dial for all calls that wait. A session that is over,
-/// has no stream left, or whose server is leaving, is replaced at the next call; calls on the old one go on. Each datacenter has a
-/// separate quota of calls and connections.
+/// All calls to a server share one session. The first call dials it, and concurrent calls wait for the same dial. A session that has ended,
+/// has no stream left, or whose server is shutting down, is replaced at the next call, while the calls in flight on the old session
+/// continue. Each datacenter has a separate quota of calls and connections.
 #[derive(Clone)]
 pub struct Pool(Arc<Inner>);
 
 struct Inner {
     connect: Box<dyn Connect>,
     options: PoolOptions,
-    /// Only the servers of a user's service have one. Each of their sessions must also respond to a ping before it gets a call.
+    /// The health check for new sessions, which only a pool for a user's service has. In such a pool, each new session must also respond to
+    /// a ping before it gets a call.
     health_check: Option<Box<dyn HealthCheck>>,
-    /// Ends the dials once it is true.
+    /// Setting this to true cancels all dials in progress.
     is_abandoned: watch::Sender<bool>,
     table: Mutex<Table>,
 }
 
-/// A session while one attempt uses it.
+/// A session that one attempt has borrowed from the pool.
 pub(crate) struct Lease {
-    /// Its strong references count the calls of the session.
+    /// The session. The pool derives the number of calls on it from the strong count of this `Arc`.
     pub(crate) pooled: Arc<Pooled>,
-    /// The attempt's place among the calls of its datacenter.
+    /// Counts the attempt against its datacenter's limit on concurrent calls, until the lease is dropped.
     _place: Arc<()>,
 }
 
-/// A session of a pool, as people see it.
+/// A snapshot of one session of a pool, for display and debugging.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionView {
     /// The server.
@@ -115,7 +117,7 @@ pub struct SessionView {
 }
 
 impl Pool {
-    /// Creates a pool without sessions. Idle ones are closed only while [`run`](Self::run) runs, or by [`reap`](Self::reap).
+    /// Creates an empty pool. Idle sessions are closed only while [`run`](Self::run) is running, or when [`reap`](Self::reap) is called.
     pub fn new(connect: impl Connect, options: PoolOptions) -> Self {
         Self::with_health_check(connect, options, None)
     }
@@ -129,17 +131,19 @@ impl Pool {
         Self(Arc::new(Inner { connect, options, health_check, is_abandoned, table: Mutex::default() }))
     }
 
-    /// Runs a dial in a task, which outlives the call that has needed it, but not the [router](Self::end_dials).
+    /// Runs a dial in a background task. The task outlives the call that needed the dial, and is cancelled by
+    /// [`end_dials`](Self::end_dials).
     pub(crate) fn spawn_dial(&self, dial: impl Future<Output = ()> + Send + 'static) {
         self.0.spawn_dial(dial);
     }
 
-    /// Ends the dials in progress. Each of them holds the pool, and so would keep all its sessions open.
+    /// Cancels the dials in progress. Each dial holds a reference to the pool, and would otherwise keep all the pool's sessions open.
     pub(crate) fn end_dials(&self) {
         self.0.is_abandoned.send_replace(true);
     }
 
-    /// Returns a connection for one call of the [`INSECURE_METHODS`], with the attempt's place among the calls of its datacenter.
+    /// Dials a connection for one call of the [`INSECURE_METHODS`]. Also returns a token that counts the attempt against its datacenter's
+    /// limit on concurrent calls.
     pub(crate) async fn lease_insecure(
         &self,
         to: &Arc<Peer>,
@@ -156,7 +160,7 @@ impl Pool {
         let (place, ready) = self.0.enter(to, progress.follows_writes())?;
         let pooled = match ready {
             Some(pooled) => pooled,
-            // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
+            // Box the rare dial, to keep this future small: a forwarded blocking query holds its memory for as long as it waits.
             None => Box::pin(Span::child("connect").instrument_fallible(Inner::session(&self.0, to, progress))).await?,
         };
         pooled.used(progress.follows_writes());
@@ -169,7 +173,8 @@ impl Pool {
         Inner::session(&self.0, to, &()).await
     }
 
-    /// Gives no further attempt to a session that has turned out to be over or full.
+    /// Handles an attempt's failure: if `cause` shows that the session has ended or has no stream left, later attempts do not get that
+    /// session.
     pub(crate) fn failed(&self, to: &Peer, lease: &Lease, cause: &Cause) {
         if cause.ends_the_session() || matches!(cause, Cause::Open(OpenError::TooManyStreams(_))) {
             let forgotten = self.0.table.lock().forget(to, &lease.pooled);
@@ -177,7 +182,8 @@ impl Pool {
         }
     }
 
-    /// Connects to a server on a route of its port, for something else than calls.
+    /// Opens a raw connection to a server, for a protocol other than pooled calls. `route` selects the protocol on the server's shared
+    /// port.
     ///
     /// # Errors
     /// [`Cause::Dial`], or [`Cause::TooManyConnections`] beyond [`PoolOptions::opened_max`].
@@ -186,7 +192,7 @@ impl Pool {
         self.open_in(place, to, route).await
     }
 
-    /// As [`open`](Self::open), for the router's own calls. The connection counts among the sessions.
+    /// Like [`open`](Self::open), but for the router's own calls. The connection counts against the same limit as the sessions.
     pub(crate) async fn open_for_calls(&self, to: &Arc<Peer>, route: Route) -> Result<Opened, Cause> {
         let place = self.0.table.lock().connection(&to.datacenter, &self.0.options)?;
         self.open_in(place, to, route).await
@@ -197,7 +203,7 @@ impl Pool {
         Ok(Opened { server: Arc::clone(to), io, _place: place })
     }
 
-    /// Forgets a server, which has left. Its session closes after the last call on it.
+    /// Removes a server that has left the cluster. Its session closes when the last call on it has ended.
     pub fn remove(&self, server: &Peer) {
         let removed = self.0.table.lock().remove(server);
         drop(removed);
@@ -212,28 +218,29 @@ impl Pool {
         self.0.table.lock().session(with).is_some()
     }
 
-    /// Returns the limits on the retransmissions of the connections, if they keep writes in order.
+    /// Returns the tracker that limits the TCP retransmissions of the pool's connections, if the connector keeps writes in order.
     pub(crate) fn retransmissions(&self) -> Option<&Retransmissions> {
         self.0.connect.as_tcp_connect()?.retransmissions.as_ref()
     }
 
-    /// Returns true if ordered writes stay on a session with this server that other calls have left for its silence.
+    /// Returns true if the session that carries the ordered writes to this server has stopped responding. Other calls move to a new session
+    /// then, but ordered writes stay.
     pub(crate) fn has_silent_write_session(&self, with: &Peer) -> bool {
         self.0.table.lock().session_for(with, true).is_some_and(|pooled| pooled.session.is_frozen())
     }
 
-    /// Closes sessions without calls for [`PoolOptions::idle_max`].
+    /// Closes the sessions that have had no calls for [`PoolOptions::idle_max`].
     pub fn reap(&self) {
         self.reap_except(|_| false);
     }
 
-    /// As [`reap`](Self::reap), but the sessions with some servers stay open while they are idle.
+    /// Like [`reap`](Self::reap), but keeps an idle session open if `is_kept` returns true for its server.
     pub(crate) fn reap_except(&self, is_kept: impl Fn(&Peer) -> bool) {
         let reaped = self.0.table.lock().reap(Instant::now(), self.0.options.idle_max, is_kept);
         drop(reaped);
     }
 
-    /// Closes idle sessions until dropped.
+    /// Periodically closes idle sessions, until this future is dropped.
     pub async fn run(&self) {
         loop {
             sleep(REAP_INTERVAL).await;
@@ -270,12 +277,14 @@ impl Inner {
         });
     }
 
-    /// Names a server in errors. The server of a service may have a made-up address.
+    /// Returns how error messages refer to a server. A server of a user's service is referred to by name, because its address may be a
+    /// placeholder.
     fn name_of(&self, server: &Peer) -> String {
         if self.greets() { server.name.to_string() } else { address_or_name(server) }
     }
 
-    /// Takes a place for a call, and the session with the server if there is one that takes the call.
+    /// Counts a call against its datacenter's limit on concurrent calls. Returns the token for that, and the server's session if an
+    /// existing session can take the call.
     fn enter(&self, to: &Arc<Peer>, follows_writes: bool) -> Result<(Arc<()>, Option<Arc<Pooled>>), Cause> {
         let mut table = self.table.lock();
         let place = table.call(&to.datacenter, &self.options)?;
@@ -299,10 +308,11 @@ impl Inner {
             Some(limit) => timeout(limit, dial.result).await.map_err(|_| late(to, limit))?,
             None => dial.result.await,
         };
-        dialled.unwrap_or(Err(Cause::Closed)) // with the runtime
+        dialled.unwrap_or(Err(Cause::Closed)) // the dial's task was cancelled, as when the runtime shuts down
     }
 
-    /// Dials in a separate task: the caller that needs the session first may not wait until the end.
+    /// Starts a dial in a separate task, because the call that first needs the session may be cancelled while other calls still wait for
+    /// it.
     fn begin_dial(this: &Arc<Self>, table: &mut Table, to: &Arc<Peer>) -> Result<Dial, Cause> {
         let place = table.connection(&to.datacenter, &this.options)?;
         let (tell, told) = oneshot::channel();
@@ -312,7 +322,7 @@ impl Inner {
         this.spawn_dial(async move {
             let dialled = pool.dial(&to, must_answer, place).await;
             let told = pool.table.lock().end(&to, dialled);
-            // Everybody may have stopped waiting.
+            // Sending fails if no call is waiting for the dial any more.
             let _ = tell.send(told);
         });
         Ok(dial)
@@ -335,12 +345,12 @@ impl Inner {
     }
 }
 
-/// Returns an address in the discard prefix 100::/64, which is never dialled.
+/// Returns a placeholder address for a server that has no IP address. It lies in the discard prefix `100::/64`, and is never dialled.
 pub(crate) fn made_up_address(number: u64) -> SocketAddr {
     (Ipv6Addr::from_bits((DISCARD_PREFIX << 64) | u128::from(number)), 1).into()
 }
 
-/// Returns a server's address, or its name if the address is made up. `proconsul-rpc` makes up unspecified addresses.
+/// Returns a server's address, or its name if the address is a placeholder. `proconsul-rpc` uses unspecified IP addresses as placeholders.
 fn address_or_name(server: &Peer) -> String {
     match server.address.ip() {
         IpAddr::V6(ip) if ip.to_bits() >> 64 == DISCARD_PREFIX => server.name.to_string(),
@@ -349,7 +359,7 @@ fn address_or_name(server: &Peer) -> String {
     }
 }
 
-/// Error of a server that took too long to connect to.
+/// Returns the error for a dial that has timed out after `limit`.
 pub(crate) fn late(to: &Peer, limit: Duration) -> Cause {
     let cause = DialCause::TimedOut(limit);
     Cause::Dial(Arc::new(DialError { server: address_or_name(to), step: Step::Connect, cause }))

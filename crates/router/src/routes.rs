@@ -1,7 +1,8 @@
-//! Routes, as in a `service-router`. A route chooses the group of splits that the picker then works on.
+//! Request routing, as in Consul's `service-router` config entry. A route selects a group of traffic splits, within which the picker then
+//! chooses a server.
 //!
-//! The table arrives with the servers, and each attempt consults it. So a route never refers to the splits of another
-//! list, and a call that waits for a server follows a route that is corrected meanwhile.
+//! The route table is updated together with the server list, and each attempt consults it again. So a route never refers to the splits of
+//! an outdated list, and a call that is waiting for a server follows a route that is corrected meanwhile.
 mod headers; // the header changes of a split or a route
 
 use std::{fmt::Debug, sync::Arc, time::Duration};
@@ -13,7 +14,7 @@ use proconsul_netrpc::internal::Metadata;
 pub use self::headers::HeaderChanges;
 pub use self::headers::SplitHeaders;
 
-/// Chooses the route of a call. It runs while the list of servers is locked.
+/// Chooses the route of a call. The implementation is called while the client's server list is locked.
 pub trait RouteTable: Debug + Send + Sync {
     /// Returns the action of the first route that matches.
     fn select(&self, request: RequestHead<'_>) -> Arc<RouteAction>;
@@ -22,7 +23,7 @@ pub trait RouteTable: Debug + Send + Sync {
 /// The part of a call that routes match on.
 #[derive(Clone, Copy)]
 pub enum RequestHead<'a> {
-    /// A connection, whose requests are unknown.
+    /// A raw connection, whose requests the router cannot see.
     Connection,
     /// A net/rpc call.
     NetRpc {
@@ -42,19 +43,21 @@ pub enum RequestHead<'a> {
 /// What a route does with its calls.
 #[derive(Clone, Debug, Default)]
 pub struct RouteAction {
-    /// The [number](SplitGroup::number) of the destination's splits.
+    /// The [number](SplitGroup::number) of the group of splits to which the route sends its calls.
     pub group: usize,
-    /// The length of the path's matched prefix, and its replacement. A greater length stands for the whole path.
+    /// The length of the path prefix that the route matched, and the text that replaces that prefix. If the length exceeds the path's
+    /// length, the whole path is replaced.
     pub prefix_rewrite: Option<(usize, String)>,
-    /// Header changes, which are applied after the split's.
+    /// The route's header changes, which are applied after the split's header changes.
     pub headers: SplitHeaders,
-    /// Limits the wait for a server, a stall of the upload, and the time from the request's end to the response's end.
+    /// A timeout that applies separately to the wait for a server, to any stall of the upload, and to the time from the request's end to
+    /// the response's end.
     pub request_timeout: Option<Duration>,
     /// Limits the time in which neither the request nor the response makes progress.
     pub idle_timeout: Option<Duration>,
 }
 
-/// The splits of one destination. A call never leaves its group, even if none of its servers works.
+/// The group of splits that belong to one route destination. A call never moves to another group, even if no server of its group works.
 #[derive(Clone, Debug)]
 pub struct SplitGroup {
     /// Groups are numbered from 0.
@@ -73,15 +76,16 @@ impl Eq for SplitGroup {}
 
 #[cfg(feature = "grpc")]
 impl RouteAction {
-    /// Rewrites the prefix of the path. As in Envoy, the query stays, and a header keeps the original path.
+    /// Applies `prefix_rewrite` to the request's path. As in Envoy, the query string is kept, and the header `x-envoy-original-path` gets
+    /// the original path.
     pub(crate) fn rewrite_path(&self, head: &mut http::request::Parts) -> Result<(), http::Error> {
         let Some((length, replacement)) = &self.prefix_rewrite else { return Ok(()) };
         let (path, query) = (head.uri.path(), head.uri.query().map(|query| format!("?{query}")).unwrap_or_default());
         let rest = path.get(*length..).unwrap_or_default();
-        // As in a sidecar, the replacement `/` turns `/v1/count` into `/count`, and not into `//count`.
+        // As in Consul's Envoy sidecar, the replacement `/` for the prefix `/v1` turns `/v1/count` into `/count`, and not into `//count`.
         let rest = rest.strip_prefix('/').filter(|_| replacement == "/").unwrap_or(rest);
         let rewritten = format!("{replacement}{rest}{query}");
-        // A path may have UTF-8, which a header takes only as bytes.
+        // A path may contain non-ASCII characters, so the header value is built from bytes.
         head.headers.try_insert("x-envoy-original-path", format!("{path}{query}").into_bytes().try_into()?)?;
         head.uri = http::uri::Builder::from(head.uri.clone()).path_and_query(rewritten).build()?;
         Ok(())

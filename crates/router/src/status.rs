@@ -1,4 +1,4 @@
-//! The final status of a call on either RPC system, and the one function that decides whether it is the server's fault.
+//! The final status of a net/rpc or gRPC call, and the function that decides whether a status is the server's fault.
 use std::fmt;
 
 /// Declares the codes once, with their numbers and names.
@@ -47,9 +47,9 @@ codes! {
     NotFound = 5, "NOT_FOUND";
     /// The entity that the caller wants to create exists.
     AlreadyExists = 6, "ALREADY_EXISTS";
-    /// On net/rpc: a layer or a guard has denied the call.
+    /// On net/rpc: a middleware layer or an authorization guard has denied the call.
     PermissionDenied = 7, "PERMISSION_DENIED";
-    /// On net/rpc: the server has refused the call for any other reason, such as a limit.
+    /// On net/rpc: the server has rejected the call for a reason that has no other code, such as a limit.
     ResourceExhausted = 8, "RESOURCE_EXHAUSTED";
     /// On net/rpc: the handler has returned its declared error (`typed_error`).
     FailedPrecondition = 9, "FAILED_PRECONDITION";
@@ -59,7 +59,7 @@ codes! {
     OutOfRange = 11, "OUT_OF_RANGE";
     /// The server does not have the method.
     Unimplemented = 12, "UNIMPLEMENTED";
-    /// On net/rpc: the handler has panicked, or a layer has ended it.
+    /// On net/rpc: the handler has panicked, or a middleware layer has aborted it.
     Internal = 13, "INTERNAL";
     /// No server was reached, the connection was lost, or a gRPC server says that it cannot serve now.
     Unavailable = 14, "UNAVAILABLE";
@@ -124,16 +124,17 @@ pub struct FinalStatus<'a> {
 }
 
 impl<'a> FinalStatus<'a> {
-    /// Returns a status without a message, which is no refusal.
+    /// Returns a status with an empty message, and with `is_refusal` set to false.
     pub const fn new(method: &'a str, code: Code) -> Self {
         Self { method, code, message: "", is_refusal: false }
     }
 }
 
-/// Returns true if a finished call counts against its server. Every other status is an *answer*, which says nothing about the server.
+/// Returns true if a finished call counts against its server in outlier detection. Every other status is an *answer*: a normal response,
+/// which does not suggest that the server is unhealthy.
 ///
-/// The faults are the codes that OpenTelemetry's conventions for gRPC treat as errors of a server, and a refusal for overload. A handler's
-/// own `RESOURCE_EXHAUSTED` is an answer, because it usually reports the caller's quota.
+/// The faults are the codes that OpenTelemetry's conventions for gRPC treat as server errors, and a rejection for overload before any
+/// handler ran. A `RESOURCE_EXHAUSTED` that a handler returns is not a fault, because it usually reports the caller's quota.
 ///
 /// ```
 /// use proconsul_router::{Code, FinalStatus, is_server_fault};

@@ -1,4 +1,4 @@
-//! Runs the [picker](crate::picker)'s four stages over the directory's records.
+//! Chooses the server for an attempt, by running the [picker](crate::picker)'s four stages over the directory's server lists.
 use std::{sync::Arc, time::Instant};
 
 use fastrand::Rng;
@@ -15,29 +15,32 @@ use crate::picker::{
     split::{self, Readiness},
 };
 
-/// 2^64 divided by the golden ratio. Its multiples cover the range evenly from the start, so even a few calls follow the priorities' shares.
+/// 2^64 divided by the golden ratio: the step between the points at which successive calls choose a priority. Its multiples cover `u64`
+/// evenly, so even a few calls follow the priorities' shares.
 const GOLDEN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// Bits of a point that a call does not remember.
+/// Number of low bits that are dropped when a call stores its priority point as a `u16` for its retries.
 const POINT_SHIFT: u32 = u64::BITS - u16::BITS;
 
-/// What a call asks of its next server.
+/// The requirements and the history of a call, from which the server of its next attempt is chosen.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Choice<'a> {
     /// Any server may answer.
     pub(crate) any_server: bool,
-    /// The call stays with one server under every policy.
+    /// The call is sticky: it goes to the same server as earlier sticky calls, whatever the balancing policy.
     pub(crate) is_sticky: bool,
-    /// The call waits at its server for a change.
+    /// The call is a watch, such as a blocking query, which waits at the server until something changes.
     pub(crate) is_watch: bool,
-    /// A server that is merely suspected counts as healthy.
+    /// A server counts as healthy if its only defect is an overdue ping or dial.
     pub(crate) ignores_suspicion: bool,
-    /// The call goes to the first server whatever its health, until it has failed there and that server is not pinned.
+    /// The call is an ordered write. It goes to the first server, healthy or not, unless it has failed there and no earlier write pins the
+    /// list to that server.
     pub(crate) keeps_first_server: bool,
-    /// A silent server ranks above those that the call has failed to reach. They are dialled too rarely for their breakers to open.
+    /// Prefer an unresponsive server to the servers that this call has failed to reach, which are dialled too rarely for their circuit
+    /// breakers to open.
     pub(crate) waits_out_silence: bool,
     pub(crate) key: Option<u64>,
-    /// The method of either RPC system, or nothing.
+    /// The name of the net/rpc or gRPC method, or an empty string.
     pub(crate) method: &'a str,
     /// This is the call's first attempt.
     pub(crate) is_new: bool,
@@ -49,19 +52,19 @@ pub(crate) struct Choice<'a> {
     pub(crate) point: Option<u16>,
     /// Servers that the call has tried.
     pub(crate) avoid: &'a [ServerId],
-    /// Servers whose answers the call retries. They count as tried within their priority, but that priority is healthy.
+    /// Servers whose responses the user's policy retries. They count as tried within their priority, but do not cause a failover.
     pub(crate) answered: &'a [ServerId],
     /// Servers that must not get this attempt.
     pub(crate) exclude: &'a [ServerId],
-    /// No suspected server gets this attempt.
+    /// Servers with an overdue ping or dial must not get this attempt.
     pub(crate) skips_suspected: bool,
-    /// The call takes only a server that is ready for this protocol. `None`: its attempts dial.
+    /// If set, the call needs a server that is already connected with this protocol. If `None`, each attempt dials by itself.
     pub(crate) protocol: Option<Protocol>,
-    /// The time since which the call has waited for a ready server. It waits for one dial of each server.
+    /// When the call began to wait for a connected server. A server whose dial has failed since then is not waited for again.
     pub(crate) waits_since: Option<Instant>,
-    /// The directory's settings, which it fills in.
+    /// The directory's order. The directory fills in this field and the next two.
     pub(crate) order: Order,
-    /// Servers that failed several times are left out.
+    /// Circuit breakers are enabled, so a server that has failed several times in a row is avoided.
     pub(crate) has_breaker: bool,
     /// Servers that are known to be down get no call, even if no other server is left.
     pub(crate) fails_fast: bool,
@@ -87,9 +90,9 @@ impl From<NoRoute> for NoPick {
     }
 }
 
-/// What stage 4 has to know beside the [`Choice`].
+/// The inputs of the balancer (the picker's stage 4), apart from the [`Choice`].
 struct Balancing<'a> {
-    /// The fitness of the servers among which it chooses.
+    /// The balancer chooses among the servers that have this health rank.
     fitness: Fitness,
     /// See [`balance_for`].
     balance: Balance,
@@ -97,11 +100,11 @@ struct Balancing<'a> {
     random: &'a mut Rng,
 }
 
-/// The result of stage 4, as positions in a list.
+/// The balancer's result, as positions in a server list.
 #[derive(Clone, Copy)]
 struct Selected {
     server: usize,
-    /// The server whose turn the attempt spends.
+    /// The server whose round-robin turn this attempt uses up. It differs from `server` if a less loaded server takes the call.
     turn_of: Option<usize>,
 }
 
@@ -115,8 +118,8 @@ impl Choice<'_> {
 impl Directory {
     /// Stage 1: returns the split of an attempt, or `None` if the list has no splits.
     ///
-    /// A call draws its split once. Its retries and hedged requests stay there while the split is usable, or else the faults of one version
-    /// would send its calls to another version.
+    /// A call is assigned to a split once. Its retries and hedged requests stay in that split while it has a usable server. Otherwise the
+    /// errors of one version of a service would shift its calls to another version.
     pub(crate) fn assign_split(&mut self, choice: Choice<'_>, now: Instant) -> Option<usize> {
         if self.splits.all.is_empty() {
             return None;
@@ -182,7 +185,7 @@ impl Directory {
             match if is_fixed { None } else { list.select_ready(selected, &mut balancing, choice, now) } {
                 Some(instead) => (selected, passed_over) = instead,
                 None => {
-                    // The server that connects first need not be one that the user's balancer would accept beside its own choice.
+                    // A custom balancer might not accept whichever server connects first, so the call waits for the balancer's choice.
                     let is_users_choice =
                         fitness < Fitness::Suspected && own_balancer.is_some() && balance != Balance::StickyWrites;
                     let is_fixed = is_fixed || is_users_choice;
@@ -206,7 +209,7 @@ impl Directory {
         })
     }
 
-    /// Returns what a call waits for. The balancer has chosen the server at this position of this list.
+    /// Returns the dials that a call must wait for, because the chosen server (`server_at` in the list `list_at`) is not connected.
     fn unready(
         &self,
         datacenter: &str,
@@ -218,7 +221,8 @@ impl Directory {
     ) -> Unready {
         let lists = &self.datacenters[datacenter];
         let (list, chosen) = (&lists[list_at], &lists[list_at].servers[server_at]);
-        // A split or a priority waits for its own servers. Only if none of those is usable does the call take whichever returns first.
+        // The call waits for the servers of its own priority. Only if none is usable does it take the first server to connect in its
+        // route's group of splits, or in its own split if that split never hands over its calls.
         let may_take = |at: &usize| match lists[*at].split {
             _ if fitness < Fitness::Suspected => *at == list_at,
             split if self.error_of_split(choice.split).is_some() => split == list.split,
@@ -252,7 +256,7 @@ impl Directory {
         Choice { order, has_breaker, fails_fast, is_sticky: is_sticky || choice.is_sticky, ..choice }
     }
 
-    /// Returns the call's split, if it has one and can stay there.
+    /// Returns the split that the call was assigned to, if that split is still usable and belongs to the call's route.
     fn usable_split(&self, choice: Choice<'_>, now: Instant) -> Option<usize> {
         let split = choice.split.filter(|at| self.splits.group_of(*at) == choice.group);
         split.filter(|at| self.readiness(*at, choice, now) == Readiness::Usable)
@@ -276,8 +280,10 @@ impl Directory {
         readiness
     }
 
-    /// Returns the point at which a call chooses among the priorities of its split. Calls that belong together have the same point, so
-    /// a key or a sticky client does not alternate between a target and its failover while both get calls.
+    /// Returns the point, a fraction of 2^64, whose position among the priorities' shares selects the call's priority.
+    ///
+    /// Calls with the same key, and a client's sticky calls, always get the same point, so they do not alternate between a target and its
+    /// failover.
     fn priority_point(&mut self, choice: Choice<'_>) -> Option<u64> {
         let split = self.splits.all.get_mut(choice.split?)?;
         Some(match (choice.key, balance_for(self.balance, choice)) {
@@ -291,8 +297,9 @@ impl Directory {
         })
     }
 
-    /// Returns the leading bits of the point that the latest call of a split has drawn. Its retries use that point again. If they drew
-    /// their own points, each choice would decide how far the sequence advances, which distorts the priorities' shares.
+    /// Returns the high bits of the priority point of a split's latest call, which that call reuses for its retries.
+    ///
+    /// If retries drew new points, the sequence would advance further after a failing priority, which would distort the priorities' shares.
     pub(crate) fn last_point(&self, split: usize) -> u16 {
         self.splits.all.get(split).map_or(0, |split| (split.point >> POINT_SHIFT) as u16)
     }
@@ -308,13 +315,13 @@ fn best_list<'l>(
         .filter(|(_, list)| choice.order == Order::Balanced || !list.is_offline)
         .filter_map(|(at, list)| Some((at, list.best_fitness(choice, now)?)));
     match choice.order {
-        // Consul asks the areas in turn.
+        // Consul uses the first area that is online and has a server.
         Order::Consul => rated.next(),
         Order::Balanced => rated.min_by_key(|(_, fitness)| *fitness),
     }
 }
 
-/// Returns the policy for one call. `StickyWrites` here means that this call is sticky.
+/// Returns the balancing policy for one call. A result of `StickyWrites` means that this call is sticky, whether or not it is a write.
 fn balance_for(of_list: Option<Balance>, choice: Choice<'_>) -> Balance {
     match of_list {
         None if choice.order == Order::Balanced && choice.any_server && !choice.is_sticky => Balance::LatencyAndLoad,
@@ -326,17 +333,17 @@ fn balance_for(of_list: Option<Balance>, choice: Choice<'_>) -> Balance {
 }
 
 impl ServerList {
-    /// Counts the servers for stage 2. A server that has failed the call is of no use to it, so a retry reaches the failover.
+    /// Counts this priority's usable servers. A server at which the call has failed is not counted, so that a retry can fail over.
     pub(super) fn capacity(&self, choice: Choice<'_>, now: Instant) -> Capacity {
         let rated = self.rated(Choice { answered: &[], ..choice }, now);
         let unusable = rated.filter(|(_, fitness)| !fitness.is_usable() || !fitness.is_untried()).count();
-        // Of a very long list, the servers that this client uses stand for all.
+        // A client uses only a subset of a very long list, so extrapolate from that subset to the whole list.
         let used = self.candidates(choice).len();
         let usable = ((used - unusable) * self.servers.len()).checked_div(used).unwrap_or(0);
         Capacity { usable, all: self.servers.len().saturating_add(self.unhealthy) }
     }
 
-    /// Returns the servers that a call may go to. All clients must agree on a fixed order, so such a call sees the whole list.
+    /// Returns the servers that a call may go to: this client's subset, or the whole list if all clients must choose alike.
     fn candidates(&self, choice: Choice<'_>) -> &[Listed] {
         match self.servers.len() > SERVERS_MAX && !self.has_fixed_order(choice) {
             true => &self.servers[..SERVERS_MAX],
@@ -344,12 +351,13 @@ impl ServerList {
         }
     }
 
-    /// Keys and `FirstListed` have a documented order, which only a server's health changes.
+    /// Returns true if the call has a key or the policy is `FirstListed`. Only the servers' health, never their load, changes such a
+    /// choice.
     fn has_fixed_order(&self, choice: Choice<'_>) -> bool {
         choice.key.is_some() || self.balance == Some(Balance::FirstListed)
     }
 
-    /// Stage 3: returns the positions of those servers, each with its fitness.
+    /// Stage 3: returns the position and the health rank of each server that the call may go to.
     fn rated<'a>(&'a self, choice: Choice<'a>, now: Instant) -> impl Iterator<Item = (usize, Fitness)> + Clone + 'a {
         let routing = match balance_for(self.balance, choice) {
             _ if self.has_fixed_order(choice) => Routing::Fixed,
@@ -369,7 +377,7 @@ impl ServerList {
         self.candidates(choice).iter().map(fitness_of).enumerate()
     }
 
-    /// Returns the fitness of the fittest server. While the first server is healthy, no other is rated.
+    /// Returns the best health rank in the list. The search stops at the first healthy, untried server.
     fn best_fitness(&self, choice: Choice<'_>, now: Instant) -> Option<Fitness> {
         let mut best = None;
         for (_, fitness) in self.rated(choice, now) {
@@ -396,8 +404,8 @@ impl ServerList {
         })
     }
 
-    /// Keeps each server that has missed its turn at a random place in the round. If a server were next as soon as it returns, a rolling
-    /// restart would put the round robins of all clients in step.
+    /// Gives each server that has missed its round-robin turn a random position in the next round. If a returning server were always next,
+    /// a rolling restart would synchronize all clients.
     fn place_returning_servers(&mut self, random: &mut Rng) {
         let clock = self.clock;
         for listed in self.active().iter_mut().filter(|listed| listed.turn.is_away(clock)) {
@@ -422,7 +430,7 @@ impl ServerList {
         let positions = self.fittest(*fitness, choice, worst, now);
         let mut servers = positions.clone().map(|at| self.servers[at].as_candidate(at, now));
         let server = match (choice.key, *balance, *own_balancer) {
-            // The server whose last failure is the oldest.
+            // All candidates are failing, so take the server whose next probe is due first.
             _ if *fitness >= Fitness::LeftOut => positions.min_by_key(|at| self.servers[*at].health.trial_at())?,
             (Some(key), ..) => balancer::by_key(key, servers)?.position,
             (None, Balance::StickyWrites | Balance::FirstListed, _) => servers.next()?.position,
@@ -434,7 +442,8 @@ impl ServerList {
                 turn_of = Some(in_turn.position);
                 balancer::latency_and_load(in_turn, servers, random).position
             }
-            // A retry spends no turn. Otherwise each dead server would shift the round robins of its clients in the same way.
+            // A retry does not advance the round robin. Otherwise a dead server would shift the round robins of all its clients in the same
+            // way.
             (None, Balance::LeastRequest, None) if choice.follows_attempt() => {
                 balancer::least_request(balancer::any(servers.clone(), random)?, servers, random).position
             }
@@ -447,14 +456,15 @@ impl ServerList {
         Some(Selected { server, turn_of })
     }
 
-    /// Returns true if the call belongs to the server in this position, and so waits for its dial even beside a ready server.
+    /// Returns true if the call must use the server at this position, and so waits for its dial even if another server is connected.
     fn is_fixed_choice(&self, at: usize, balance: Balance, choice: Choice<'_>) -> bool {
         self.has_fixed_order(choice) || balance == Balance::StickyWrites && self.sticky == Some(self.servers[at].id)
     }
 
-    /// Chooses a ready server in place of one that is not ready. Also returns the idle server whose turn it was.
+    /// Chooses a connected server because the balancer's choice is not connected. Also returns the skipped idle server that should be
+    /// dialled.
     ///
-    /// A server keeps its turn until it is ready. So while it connects, the idle server that comes after it is the one to dial.
+    /// A server keeps its round-robin turn until it is connected. So while it is connecting, the next idle server in the round is dialled.
     fn select_ready(
         &self,
         unready: Selected,
@@ -485,14 +495,15 @@ impl ServerList {
             self.count_inherited_turn(at);
         }
         if choice.key.is_none() && balance == Balance::StickyWrites {
-            // Sticky calls do not return to a server that has asked them to leave, or whose dial has failed. After a guess, they do.
+            // The chosen server becomes first if sticky calls have no server yet, or if their server has a failed dial, is not serving,
+            // lacks the leader or has the weight 0. A server that is only suspected stays first, so the calls return to it.
             let first = &self.servers[0];
             let has_no_server =
                 choice.protocol.is_some() && (self.sticky != Some(first.id) || first.health.dial_pause.is_some());
             if has_no_server || !first.is_serving(choice.method) || first.is_behind || first.turn.weight == 0 {
                 self.active().rotate_left(std::mem::take(&mut at));
             } else if at > 1 && choice.protocol.is_some() {
-                // The stand-in keeps the calls even if a server before it connects later.
+                // Move the substitute to the second position, so that it keeps the calls even if a server before it connects later.
                 self.servers[1..=std::mem::replace(&mut at, 1)].rotate_right(1);
             }
             self.sticky = Some(self.servers[0].id);
@@ -502,7 +513,7 @@ impl ServerList {
 }
 
 impl Listed {
-    /// Returns true if the call has just failed to reach this server. It need not wait until the breaker agrees.
+    /// Returns true if this call has just failed to reach the server. The call can then avoid the server before its circuit breaker opens.
     fn was_unreachable(&self, choice: Choice<'_>) -> bool {
         self.health.failures > 0 && choice.avoid.contains(&self.id)
     }
@@ -523,8 +534,8 @@ impl Listed {
         let is_excused = choice.ignores_suspicion && self.is_merely_suspected() && !self.needs_dial(choice);
         let may_be_left_out = (choice.has_breaker || self.health.is_suspected) && !is_excused;
         let is_usable = !may_be_left_out || (!self.is_replaced && self.health.is_usable(now));
-        // A refused connection costs little, so a call gets one attempt even if all servers have been refusing. The datacenter is then in
-        // use again with the first call after its return.
+        // A refused connection is cheap, so a call gets one attempt even if all servers have been refusing connections. The first call
+        // after the datacenter recovers then succeeds.
         let is_down = || {
             let is_tried = choice.avoid.contains(&self.id);
             let is_refused = self.health.refuses() && (is_tried || !is_usable && !choice.avoid.is_empty());
@@ -550,7 +561,7 @@ impl Listed {
     }
 }
 
-/// A function or a balancer of the user's.
+/// Wraps a function or a balancer that the user has supplied, to give it a `Debug` implementation.
 pub(super) struct UserCode<T: ?Sized>(pub(super) Arc<T>);
 
 impl<T: ?Sized> std::fmt::Debug for UserCode<T> {

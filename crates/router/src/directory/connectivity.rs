@@ -27,8 +27,10 @@ use crate::picker::Balance;
 pub(crate) enum Protocol {
     NetRpc,
     Http2,
-    /// Each request needs a connection of its own. So a server is ready from a successful dial until a failed one, and a request that
-    /// finds no idle connection to a ready server dials a further one.
+    /// HTTP/1, where each request in flight needs its own connection.
+    ///
+    /// A server counts as ready from a successful dial until a failed dial. A request that finds no idle connection to a ready server dials
+    /// another connection.
     Http1,
 }
 
@@ -36,7 +38,7 @@ impl Protocol {
     pub(crate) const ALL: [Self; 3] = [Self::NetRpc, Self::Http2, Self::Http1];
 }
 
-/// The state of a server for one protocol. The lower, the sooner it can take a call.
+/// A server's connection state for one protocol. The variants are ordered by how soon the server can take a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Connectivity {
     Ready,
@@ -45,13 +47,14 @@ pub(crate) enum Connectivity {
     Failed,
 }
 
-/// Returns false once a connection takes no new calls. It runs under the directory's lock, and must not keep the connection open.
+/// A function that returns false once a connection accepts no new calls. It runs under the directory's lock, and must not keep the
+/// connection open.
 pub(crate) type IsOpen = Box<dyn Fn() -> bool + Send + Sync>;
 
-/// Counts the dials of a directory in the order in which they begin.
+/// The sequence number of a dial. A directory numbers its dials in the order in which they begin.
 pub(crate) type DialNumber = u64;
 
-/// The latest dial of a server, unless it has failed.
+/// The state of the latest dial to a server for one protocol. It is `None` before the first dial, and after a failed dial.
 #[derive(Default)]
 pub(crate) enum Subchannel {
     #[default]
@@ -60,45 +63,46 @@ pub(crate) enum Subchannel {
     Connected(DialNumber, IsOpen),
 }
 
-/// The servers that are dialled for a waiting call.
+/// The servers that may be dialled for a call that waits for a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DialScope {
-    /// The call has a fixed choice.
+    /// Only this server, because the call must go there, for example because of its key.
     Server(ServerId),
-    /// The lists at these positions, each up to this length.
+    /// The servers of the lists with these indexes. The second field limits how many servers of each list are included.
     Lists(Vec<usize>, usize),
 }
 
-/// Why a call has to wait: none of its fittest servers is ready.
+/// Describes the dials that a call has to wait for, because none of the healthiest servers for the call is connected.
 #[derive(Debug)]
 pub(crate) struct Unready {
     /// The balancer's choice, which is dialled first.
     pub(crate) chosen: (ServerId, Arc<Peer>),
     pub(crate) scope: DialScope,
-    /// The call chooses again once this server's dial has failed or is overdue. `None`: the dials of all its servers have failed.
+    /// The call picks a server again once this server's dial has failed or is overdue. It is `None` if the dials to all candidate servers
+    /// have already failed.
     ///
-    /// It is the last of the fittest servers, so a call is not woken for each failure in a long list.
+    /// This is the last of the candidate servers, so that a call is not woken by each failed dial in a long list.
     pub(crate) awaited: Option<ServerId>,
-    /// A server whose failed dial explains the wait.
+    /// A server whose dial has failed. That dial's error explains why the call has to wait.
     pub(crate) failed: Option<ServerId>,
 }
 
-/// The servers of a [`DialScope`] at one moment.
+/// A snapshot of how far the dials to the servers of a [`DialScope`] have got.
 #[derive(Debug, Default)]
 pub(crate) struct DialProgress {
-    /// Number of servers that are connecting or ready because of the dials in question.
+    /// Number of servers that are connecting or connected, counting only dials from the requested dial number onwards.
     pub(crate) dialled: usize,
-    /// The first idle server that has not failed, or else the idle server whose pause has ended first.
+    /// The server to dial next: the first idle server without a failed dial, or else the idle server whose backoff ended first.
     pub(crate) next: Option<ServerId>,
-    /// The time at which the next failed server is idle again.
+    /// The earliest time at which a failed server's reconnect backoff ends.
     pub(crate) pause_ends: Option<Instant>,
 }
 
-/// A dial that has not connected.
+/// A failed dial. `pause` is the backoff period before the server may be dialled again.
 #[derive(Clone, Debug)]
 pub(crate) struct FailedDial {
     pub(crate) pause: Range<Instant>,
-    /// False if the reason is the client's, such as its limit of connections.
+    /// False if the dial failed for a local reason, such as the client's connection limit.
     pub(crate) is_servers_fault: bool,
     pub(crate) is_refused: bool,
 }
@@ -139,7 +143,7 @@ impl Listed {
 }
 
 impl Directory {
-    /// Returns the scope of all lists of a datacenter.
+    /// Returns a dial scope that covers all server lists of a datacenter.
     pub(crate) fn scope_of_all(&self, datacenter: &str) -> DialScope {
         let lists = self.datacenters.get(datacenter).map_or(0, Vec::len);
         DialScope::Lists((0..lists).collect(), if self.has_fixed_order() { usize::MAX } else { SERVERS_MAX })
@@ -163,7 +167,8 @@ impl Directory {
         self.dials
     }
 
-    /// Returns how far the dials from the number `first` on have got.
+    /// Returns how many servers of `scope` are connecting or connected through dials numbered `first` or later, and which server to dial
+    /// next.
     pub(crate) fn dial_progress(
         &self,
         datacenter: &str,
@@ -187,10 +192,12 @@ impl Directory {
         DialProgress { next: next.map(|listed| listed.id), ..progress }
     }
 
-    /// Returns the idle servers that have lost their connection. As in gRPC's round robin, they are dialled before their turn comes.
-    /// Otherwise the first call of every rare caller would miss a server that has restarted.
+    /// Returns the idle servers that have lost their connection, and should be redialled.
     ///
-    /// A server without a call for `closed_after` stays idle, because the client itself has closed that connection.
+    /// As in gRPC's round robin, they are redialled before a call needs them. Otherwise a client that calls rarely would always skip a
+    /// restarted server on its first call.
+    ///
+    /// A server that has had no call for `closed_after` is not returned, because the client itself has closed that idle connection.
     pub(crate) fn lost_connections(
         &self,
         closed_after: Option<Duration>,
@@ -202,7 +209,7 @@ impl Directory {
         for listed in lists.flat_map(|list| list.servers.iter().take(SERVERS_MAX)) {
             let unused_for = listed.load.waiting_since.map(|since| now.saturating_duration_since(since));
             let is_in_use = closed_after.is_none_or(|limit| unused_for.is_some_and(|time| time < limit));
-            // Trials dial a server that is left out.
+            // A server whose circuit breaker is open is dialled by the breaker's probes instead.
             if is_in_use && !listed.health.is_left_out() {
                 let protocols = Protocol::ALL.into_iter().filter(|it| listed.has_connected[*it as usize]);
                 let idle = protocols.filter(|it| listed.connectivity(*it, now) == Connectivity::Idle);
@@ -212,7 +219,9 @@ impl Directory {
         lost
     }
 
-    /// Begins a dial if the server is idle. Returns the server, and the number of the dial whose connection it has lost.
+    /// Marks an idle server as connecting, or returns `None` if it is not idle.
+    ///
+    /// Returns the server and, if it has lost a connection, the number of the dial that made that connection.
     pub(crate) fn begin_dial(
         &mut self,
         datacenter: &str,
@@ -233,7 +242,7 @@ impl Directory {
 }
 
 impl ServerList {
-    /// Learns the result of a dial. Returns whether the server is left out from now on, or no longer.
+    /// Records the result of a dial. Returns the change if this opens or closes the server's circuit breaker.
     pub(crate) fn dial_ended(
         &mut self,
         id: ServerId,
@@ -259,8 +268,8 @@ impl ServerList {
             }
         }
         let change = BreakerChange::between(was_left_out, health.is_left_out());
-        // All clients have passed over the same server, which puts their round robins in step. So the next round has a random order,
-        // as each new picker of gRPC begins at a random server.
+        // While the server was disconnected, all clients skipped it, which synchronizes their round robins. So give the next round a random
+        // order, much as each new gRPC picker starts at a random server.
         if has_returned && matches!(self.balance, Some(Balance::LeastRequest | Balance::StickyWrites)) {
             self.active().iter_mut().for_each(|listed| listed.turn.leave());
         }

@@ -13,16 +13,17 @@ pub struct DatacenterMap {
     pub datacenter: Arc<str>,
     /// Area.
     pub area: Area,
-    /// Names of the servers with their coordinates, as far as they are known.
+    /// The name and the coordinate of each server whose coordinate is known.
     pub coordinates: Vec<(String, Coordinate)>,
 }
 
 impl Directory {
-    /// Returns the datacenters that have servers, the nearest one first. `coordinate` gives the coordinate of a member by its area and
-    /// name, this node included.
+    /// Returns the datacenters that have servers, nearest first. `coordinate` looks up a member's network coordinate by area and name, and
+    /// must also know the local node.
     ///
-    /// The distance is the median of the estimated round-trip times to the servers, in the nearest area. The own datacenter is at 0. Servers
-    /// without a coordinate are the farthest, and datacenters at the same distance are sorted by name.
+    /// A datacenter's distance is the median of the estimated round-trip times to its servers, in the area where that median is lowest. The
+    /// local datacenter has the distance 0. A server without a coordinate counts as infinitely far, and datacenters at the same distance
+    /// are sorted by name.
     pub fn by_distance(&self, coordinate: impl Fn(Area, &str) -> Option<Coordinate>) -> Vec<Arc<str>> {
         let own = [Area::Lan, Area::Wan].map(|area| coordinate(area, &self.own_name_in(area)));
         let own_in = |area: Area| own[area as usize].as_ref();

@@ -1,6 +1,7 @@
-//! Outlier detection: what the final statuses of a server's calls say about it, compared with its siblings.
+//! Outlier detection, which compares the final statuses of a server's calls with the statuses at its siblings (the other servers of its
+//! list).
 //!
-//! Three records steer three kinds of calls:
+//! A "fault" is a status that counts against the server. A server can get three marks, each of which diverts a different kind of call:
 //!
 //! | record | is set by | steers |
 //! |---|---|---|
@@ -8,45 +9,50 @@
 //! | unavailable | `UNAVAILABLE` twice, three timeouts or given-up calls, or a refusal that a sibling did not give | sticky calls |
 //! | missing method | `UNIMPLEMENTED` | the calls of that method |
 //!
-//! An outlier returns after a time, as in gRFC A50. Sticky calls need their own record, because the siblings get none of them, and so have
-//! no rate to compare with. That record and a missing method leave their server about one in 16 of its turns, so that its recovery is noticed.
+//! An outlier is ejected for a limited time, as in gRFC A50. Sticky calls, which all go to one server, need a separate mark: the siblings
+//! get none of those calls, so there is no fault rate to compare with. A server that is marked as unavailable, or as missing a method,
+//! still gets about one in 16 of its usual calls, so that the client notices its recovery.
 //!
-//! Keys and `FirstListed` leave only an outlier that seems to be a proxy without its server.
+//! Calls with a key, and calls under `FirstListed`, avoid an outlier only if it seems to be a proxy that cannot reach its backend.
 use std::time::{Duration, Instant};
 
 use super::{Directory, Listed, Pick, ServerId, ServerList};
 use crate::status::{Code, FinalStatus};
 
-/// Time of an outlier's first ejection. As in gRFC A50, each further ejection in a row lasts that much longer. A50's default is 30 s,
-/// but it judges by at least 50 calls, where six faults suffice here.
+/// Duration of an outlier's first ejection. As in gRFC A50, each consecutive ejection lasts this much longer.
+///
+/// A50's default is 30 s, but A50 needs at least 50 calls to eject a server, whereas six faults suffice here.
 const EJECTION_TIME: Duration = Duration::from_secs(10);
 /// Longest ejection, as in gRFC A50.
 const EJECTION_TIME_MAX: Duration = Duration::from_secs(300);
-/// Calls for each server of a list after which a server that is unavailable, or lacks a method, gets a trial call.
+/// A server that is unavailable, or lacks a method, gets a probe call after this many calls per server of its list.
 const TRIAL_AFTER_ROUNDS: u64 = 16;
-/// Weight of a call in the moving average of faults. With it, six faults in a row make a rate above [`RATE_GAP_MAX`].
+/// Weight of each call in the moving average of faults. With this weight, six consecutive faults raise the rate above [`RATE_GAP_MAX`].
 const FAULT_WEIGHT: f64 = 0.125;
-/// Amount by which an outlier's rate of faults exceeds the best sibling's rate.
+/// A server is an outlier if its fault rate exceeds the lowest fault rate in its list by more than this.
 const RATE_GAP_MAX: f64 = 0.5;
-/// Responses in a row that say that the server is unavailable, after which sticky calls leave it.
+/// Number of consecutive "unavailable" responses after which sticky calls move to another server.
 const UNAVAILABLE_MAX: u8 = 2;
-/// Such responses in a row, from a server that may be a proxy, after which keys and `FirstListed` leave an outlier. A working server that
-/// fails three calls in ten has such a run once in 20,000 calls.
+/// Number of consecutive "unavailable" responses, from an outlier that may be a proxy, after which even calls with a key or under
+/// `FirstListed` avoid it.
+///
+/// A working server that fails three calls in ten has such a run once in 20,000 calls.
 const PROXY_FAILURES_MAX: u8 = 8;
-/// Calls that time out or are given up, with no success between them, after which sticky calls leave a server.
+/// Number of calls that time out or are cancelled, with no success between them, after which sticky calls move to another server.
 const TIMEOUTS_MAX: u8 = 3;
-/// Least time that those calls must span if their callers have given them up, because a caller may do so for its own reasons.
+/// Minimum time that cancelled calls must span before they suggest that the server hangs. A caller may cancel calls for reasons of its own.
 const GIVEN_UP_FOR: Duration = Duration::from_secs(3);
-/// Time within which calls count as given up together, as when their common caller is cancelled.
+/// Calls that are cancelled within this time of each other do not suggest that the server hangs, because one cancelled task may have made
+/// them all.
 const GIVEN_UP_TOGETHER: Duration = Duration::from_millis(20);
-/// Most methods that are remembered as missing on one server. A further one replaces the oldest.
+/// Maximum number of methods that are remembered as unimplemented on one server. A further method replaces the oldest.
 const MISSING_METHODS_MAX: usize = 16;
 
 /// An attempt that a server has received, and that has finished.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Finished<'a> {
     pub(crate) status: FinalStatus<'a>,
-    /// The sample of latency, if this was a unary call. Only a success uses it.
+    /// The latency, if this was a unary call. It is recorded only if the call succeeded.
     pub(crate) latency: Option<Duration>,
     pub(crate) origin: Origin,
 }
@@ -54,11 +60,11 @@ pub(crate) struct Finished<'a> {
 /// Where a final status comes from, as far as its code does not show that. `UNAVAILABLE` can have each of these origins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// The code says all that is known.
+    /// Nothing is known beyond the status code.
     Other,
     /// The server itself has said that it cannot take the call now.
     BusyServer,
-    /// The same, but the server may be a proxy that cannot reach the real server.
+    /// The server has responded that it is unavailable, but it may be a proxy that cannot reach its backend.
     #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only gRPC has such proxies"))]
     PossibleProxy,
     LostConnection,
@@ -75,16 +81,18 @@ impl Origin {
     }
 }
 
-/// How a call finds its server, which decides the records that steer it.
+/// How a call chooses its server. This decides which of a server's marks (outlier, unavailable, missing method) divert the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Routing {
+    /// The call is load balanced.
     Spread,
+    /// The call goes to the same server as the client's other sticky calls.
     Sticky,
-    /// By a key, or by `FirstListed`.
+    /// The call's key, or the policy `FirstListed`, determines the server.
     Fixed,
 }
 
-/// A change in the calls that a server gets, for the log.
+/// A change in a server's outlier detection state, which the router logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FaultChange {
     Ejected,
@@ -112,15 +120,16 @@ impl FaultChange {
     }
 }
 
-/// The records of one server.
+/// The outlier detection state of one server.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
-    /// Moving average of the finished calls, in which a fault is 1. `None`: no call has finished.
+    /// The fault rate: a moving average of the finished calls, in which a fault counts as 1 and any other status as 0. It is `None` until a
+    /// call has finished.
     rate: Option<f64>,
     is_latest_a_fault: bool,
     /// Time at which the latest call has finished.
     finished_at: Option<Instant>,
-    /// An attempt has begun since then.
+    /// True if an attempt has begun since `finished_at`.
     owes_result: bool,
     pub(super) outlier: Option<Outlier>,
     /// Time of the latest lost connection that has counted as a fault.
@@ -131,22 +140,25 @@ pub(crate) struct Faults {
     given_up: Option<GivenUpCalls>,
     pub(super) unavailable_since: Option<Instant>,
     pub(super) missing_methods: Vec<MissingMethod>,
-    /// Number of the list's attempts from which an unavailable server gets a trial call. Each of its attempts postpones that.
+    /// If the server is marked as unavailable, it gets a probe call once the list's attempt counter reaches this value. Each attempt at
+    /// this server raises the value.
     trial_at: u64,
 }
 
-/// A server whose faults have ejected it, and which has not answered since.
+/// The state of a server that was ejected for its faults, and has not finished a call without a fault since.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Outlier {
     pub(super) since: Instant,
     ejected_until: Instant,
     ejections: u32,
-    /// Beginning of the attempt that the outlier has got after its ejection, until that attempt has a response or ends.
+    /// The start time of the probe call that the outlier got after its ejection expired. It is cleared when that call gets a response or
+    /// ends.
     trial: Option<Instant>,
 }
 
 impl Outlier {
-    /// Returns the record after another fault. The calls that were in flight at an ejection do not lengthen it.
+    /// Returns the outlier's state after another fault. A fault during an ejection, as from a call that was already in flight, does not
+    /// lengthen the ejection.
     fn after_fault(earlier: Option<Self>, now: Instant) -> Self {
         let (since, ejections) = match earlier {
             Some(earlier) if now < earlier.ejected_until => return earlier,
@@ -156,7 +168,9 @@ impl Outlier {
         Self { since, ejections, ejected_until: now + ejection_time(ejections), trial: None }
     }
 
-    /// Until a returned outlier has answered, it gets one call at a time. So if it still hangs, it loses one call for each ejection.
+    /// Returns true if calls should avoid the outlier: its ejection has not expired, or its probe call is in flight.
+    ///
+    /// After an ejection, the outlier gets one call at a time. So if it still hangs, only one call is lost for each ejection period.
     fn is_ejected(self, now: Instant) -> bool {
         now < self.ejected_until || self.trial.is_some_and(|began| now < began + ejection_time(self.ejections))
     }
@@ -166,13 +180,13 @@ fn ejection_time(ejections: u32) -> Duration {
     EJECTION_TIME.saturating_mul(ejections).min(EJECTION_TIME_MAX)
 }
 
-/// The calls that have timed out or were given up since the server's latest success.
+/// The calls that have timed out or were cancelled since the server's latest success.
 #[derive(Clone, Copy, Debug)]
 struct GivenUpCalls {
     count: u8,
     first_began: Instant,
     first_ended: Instant,
-    /// They are enough to move the sticky calls.
+    /// True if these calls are numerous and spread out enough to suggest that the server hangs, so that sticky calls should avoid it.
     shows_hang: bool,
 }
 
@@ -180,12 +194,12 @@ struct GivenUpCalls {
 pub(super) struct MissingMethod {
     pub(super) name: Box<str>,
     pub(super) since: Instant,
-    /// Calls of this method that go to other servers before the next trial.
+    /// Number of calls of this method that must go to other servers before this server is probed with one again.
     calls_to_trial: u64,
 }
 
 impl Listed {
-    /// Returns true if the list's attempt with this number should prefer other servers.
+    /// Returns true if outlier detection diverts this call to other servers. `attempt` is the current value of the list's attempt counter.
     pub(super) fn repels(&self, routing: Routing, attempt: u64, method: &str, now: Instant) -> bool {
         let faults = &self.faults;
         let is_ejected = faults.outlier.is_some_and(|outlier| outlier.is_ejected(now));
@@ -199,7 +213,8 @@ impl Listed {
 }
 
 impl Faults {
-    /// Notes that the attempt which began at this time no longer waits for a response. If it was a trial, the next one may begin.
+    /// Records that the attempt that started at `began` has a response or has ended. If it was an outlier's probe call, the next probe may
+    /// begin.
     pub(super) fn end_trial(&mut self, began: Instant) {
         if let Some(outlier) = &mut self.outlier {
             outlier.trial.take_if(|trial| *trial == began);
@@ -210,7 +225,7 @@ impl Faults {
         self.outlier.is_some() || self.unavailable_since.is_some()
     }
 
-    /// Counts a call that has had no response in time.
+    /// Counts a call that timed out, or was cancelled before it had a response.
     fn count_given_up(&mut self, began: Instant, now: Instant) {
         let first = GivenUpCalls { count: 0, first_began: began, first_ended: now, shows_hang: false };
         let calls = self.given_up.get_or_insert(first);
@@ -227,8 +242,10 @@ impl Faults {
         self.unavailable_since = is_marked.then(|| self.unavailable_since.unwrap_or(now));
     }
 
-    /// Updates the record for sticky calls. Any answer ends a run of `UNAVAILABLE`, but only a success ends a run of timeouts: a server
-    /// whose storage hangs may still reject bad requests at once.
+    /// Updates the counters that decide whether sticky calls avoid this server.
+    ///
+    /// Any status that is not a fault ends a run of `UNAVAILABLE`. Only a success ends a run of timeouts, because a server whose storage
+    /// hangs may still reject bad requests at once.
     fn count_for_sticky_calls(
         &mut self,
         code: Code,
@@ -265,8 +282,10 @@ impl Faults {
 }
 
 impl Directory {
-    /// Learns that the caller has dropped a unary call that had no response. That may be the caller's own timeout. It is only a guess,
-    /// so it counts for sticky calls alone.
+    /// Records that the caller has cancelled a unary call that had no response yet.
+    ///
+    /// The caller may have applied a timeout of its own. As that is only a guess, it affects only sticky calls, and never makes the server
+    /// an outlier.
     pub(crate) fn gave_up(&mut self, pick: &Pick, timeout: &FinalStatus<'_>, now: Instant) -> Option<FaultChange> {
         if !self.is_server_fault(timeout) {
             return None;
@@ -284,7 +303,8 @@ impl ServerList {
         TRIAL_AFTER_ROUNDS * self.active().len() as u64
     }
 
-    /// Counts an attempt at the server in this position, which brings the trials of the other servers closer.
+    /// Counts an attempt at the server in this position. Probe calls are scheduled by the number of attempts, so this brings the other
+    /// servers' probes closer.
     pub(super) fn count_attempt(&mut self, at: usize, method: &str, now: Instant) {
         self.calls += 1;
         let trial_at = self.calls + self.calls_between_trials();
@@ -301,10 +321,11 @@ impl ServerList {
         }
     }
 
-    /// Notes that the server in this position has had a turn, and by that a part of the outliers' turns.
+    /// Records that the server in this position has taken a round-robin turn, which came early if outliers are being skipped.
     ///
-    /// A failing server must not keep those, or it would get more calls than under plain round robin. But a server that hangs shows
-    /// its fault only later. So each server owes what it has inherited: an answer cancels that debt, and a fault collects it.
+    /// A failing server must not keep such extra turns, or it would get more calls than under plain round robin. But a server that hangs
+    /// shows its fault only later. So the extra turns are recorded as a debt. A call that finishes without a fault cancels the debt, and a
+    /// fault postpones the server's next turn by that much.
     pub(super) fn count_inherited_turn(&mut self, at: usize) {
         let id = self.servers[at].id;
         let mut weight_of = |counts: &dyn Fn(&Listed) -> bool| -> u64 {
@@ -323,7 +344,8 @@ impl ServerList {
         }
     }
 
-    /// Learns from an attempt that has finished. `is_unavailable`: it counts towards moving sticky calls.
+    /// Updates the server's load and outlier detection state with a finished attempt. `is_unavailable` means that the status counts towards
+    /// moving sticky calls to another server.
     pub(crate) fn count_finished(
         &mut self,
         &Pick { id, began, .. }: &Pick,
@@ -333,7 +355,8 @@ impl ServerList {
         now: Instant,
     ) -> Option<FaultChange> {
         let calls_to_trial = self.calls_between_trials();
-        // Consul's callers declare their blocking queries. Any call of a user's service may be a long poll.
+        // Consul's blocking queries are marked as such, but any call to a user's service may be a long poll, whose duration must not count
+        // as latency.
         let may_be_long_poll = self.balance.is_some();
         let listed = self.by_id(id)?;
         match status.code {
@@ -345,19 +368,20 @@ impl ServerList {
         }
         let previous_result = listed.faults.finished_at.replace(now);
         listed.faults.owes_result = false;
-        // A denial comes before any handler, so it does not even show that the handlers work.
+        // A rejection such as a permission error happens before any handler runs, so it shows neither a fault nor that the handlers work.
         if status.is_refusal && !is_fault && !is_unavailable {
             return None;
         }
         let faults = &mut listed.faults;
         if origin == Origin::LostConnection {
-            // The calls that a crash takes with it count as one fault. Otherwise the server would be ejected after its restart.
+            // All calls that are lost in one crash count as one fault. Otherwise the server would be ejected after its restart.
             if faults.lost_at.is_some_and(|lost_at| began < lost_at) {
                 return None;
             }
             faults.lost_at = Some(now);
         }
-        // An older server in a rolling upgrade lacks one method, and serves all others well.
+        // During a rolling upgrade, an older server may lack one method and serve all others well. So only the calls of that method avoid
+        // it.
         if is_fault && status.code == Code::Unimplemented {
             return faults.lacks(status.method, calls_to_trial, now).then_some(FaultChange::MissingMethod);
         }
@@ -377,7 +401,7 @@ impl ServerList {
         }
         let faults = &mut self.by_id(id)?.faults;
         if !is_fault {
-            // One answer returns an outlier. Its rate is still high, so its next fault ejects it again.
+            // One call without a fault ends an ejection. The server's fault rate is still high, so its next fault ejects it again.
             faults.outlier = None;
         }
         let has_recovered = was_marked && !faults.is_marked();
@@ -391,18 +415,20 @@ impl ServerList {
         }
     }
 
-    /// Compares the servers after a fault of one of them, and returns true if that server has become an outlier.
+    /// Compares the servers' fault rates after a fault of the server `id`, and returns true if that server has become an outlier.
     ///
-    /// The standard is the best sibling that could take the calls. So if all servers fail alike, as when their database is down, none is
-    /// an outlier, and an earlier outlier returns once the others are as bad.
+    /// The baseline is the lowest fault rate among the servers that could take the calls. So if all servers fail alike, as when their
+    /// database is down, none is an outlier, and an ejected server returns once the others are as bad.
     ///
-    /// As with gRFC A50's request volume, an ejection needs a standard with recent results. A sibling whose handlers hang keeps its old
-    /// rate, so a sibling that owes a result counts only if it has had one since the failing server's `previous_result`.
+    /// Like gRFC A50's minimum request volume, an ejection needs a baseline with recent results. A server whose handlers hang keeps its old
+    /// fault rate. So a server with an unfinished attempt is part of the baseline only if it has finished a call since the failing server's
+    /// `previous_result`.
     fn compare_rates(&mut self, id: ServerId, previous_result: Option<Instant>, now: Instant) -> bool {
-        // Consul's calls all have a time limit, so a server that hangs soon has faults of its own.
+        // Consul's calls all have a timeout, so a hanging server soon has faults too, and its results need not be checked for recency.
         let recent_since = previous_result.filter(|_| self.balance.is_some());
         let siblings = self.active().iter().filter(|listed| listed.takes_calls());
-        // A sibling that has had no call deserves some. One whose first calls are still in flight may be hanging.
+        // A server without any result counts as faultless if it is idle. If its first calls are still in flight it may be hanging, so it is
+        // ignored.
         let rate_of = |listed: &Listed| listed.faults.rate.or((listed.load.in_flight == 0).then_some(0.0));
         let best = siblings.clone().filter_map(rate_of).fold(1.0, f64::min);
         let recent = siblings.filter(|listed| !listed.faults.owes_result || listed.faults.finished_at >= recent_since);
@@ -421,7 +447,8 @@ impl ServerList {
         is_new
     }
 
-    /// Marks a server that has refused a call which a sibling has then accepted. One such refusal moves sticky calls.
+    /// Marks a server as unavailable because it rejected a call that another server then accepted. One such rejection is enough to divert
+    /// sticky calls.
     pub(crate) fn refused_alone(&mut self, id: ServerId, now: Instant) {
         if let Some(listed) = self.by_id(id) {
             listed.faults.unavailable_in_a_row = UNAVAILABLE_MAX;
@@ -429,8 +456,10 @@ impl ServerList {
         }
     }
 
-    /// Moves sticky calls for good, now that a server which had not failed alike has answered. Until then they only avoid their own server,
-    /// and so they return to it after an outage of all servers.
+    /// Moves the sticky calls permanently away from an unavailable first server, because another server, which was not unavailable, has
+    /// responded without a fault.
+    ///
+    /// Until then the first server keeps its position and is only avoided, so sticky calls return to it after an outage of all servers.
     fn leave_unavailable_server(&mut self, answering: ServerId) {
         if let Some(first) = self.servers.first()
             && first.id != answering

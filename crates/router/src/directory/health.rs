@@ -1,41 +1,45 @@
-//! The circuit breaker of one server: whether it responds at all. What it responds is the matter of `faults.rs`.
+//! The circuit breaker of one server, which tracks whether the server responds at all. `faults.rs` judges the status codes of its
+//! responses.
+//!
+//! A server whose breaker is open is "left out": calls avoid it. A "trial" is a probe of such a server, and closes the breaker if it gets a
+//! response.
 use std::{
     ops::Range,
     time::{Duration, Instant},
 };
 
-/// Failures in a row after which a server is left out.
+/// Number of consecutive failures that open a server's circuit breaker.
 const FAILURES_MAX: u32 = 3;
-/// Pause before the first trial of a server that is left out. Each failed trial doubles it.
+/// Delay between the opening of a circuit breaker and its first probe. Each failed probe doubles the delay.
 pub(crate) const TRIAL_PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Longest pause between two trials.
+/// Maximum delay between two probes of a server whose circuit breaker is open.
 pub const TRIAL_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// Time that a trial may take. After it, another one may begin.
+/// Time allowed for a circuit breaker's probe. After this time, another probe may begin.
 pub(crate) const TRIAL_TIME: Duration = Duration::from_secs(5);
-/// Time for which every attempt must have failed before a server counts as silent. A shorter pause or loss of packets is waited out.
+/// How long every attempt must have failed before a server counts as unresponsive. A shorter stall or packet loss is tolerated.
 const SILENT_AFTER: Duration = Duration::from_millis(2500);
 
-/// End of a call, as far as it tells something about the server.
+/// How an attempt ended, as far as that matters for the server's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The server answered after this time, also if with an error text.
+    /// The server responded after this time. An error response counts too.
     Answered(Duration),
-    /// The server answered that it cannot serve calls now.
+    /// The server responded that it cannot serve calls at present.
     Busy,
-    /// There was no connection or no answer.
+    /// The server could not be reached, or did not respond.
     Failed,
-    /// The server keeps its connection but has stopped to read it.
+    /// The connection is still open, but the server has stopped reading from it.
     Frozen,
     /// The caller gave up early.
     Abandoned,
 }
 
-/// Change in whether a server is left out.
+/// A change of state of a server's circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BreakerChange {
-    /// It failed several times in a row, and is left out until it answers.
+    /// The breaker has opened. The server has failed several times in a row, and calls avoid it until it responds.
     LeftOut,
-    /// It answers again.
+    /// The breaker has closed, because the server responds again.
     Back,
 }
 
@@ -49,19 +53,20 @@ impl BreakerChange {
     }
 }
 
-/// The attempts at a server that have got no response, and whether it is left out because of them.
+/// One server's circuit breaker, and the attempts without a response that have led to its state.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
-    /// Failures since the last answer.
+    /// Number of failures since the last response.
     pub(crate) failures: u32,
-    /// Time of the last answer.
+    /// Time of the last response.
     answered: Option<Instant>,
-    /// The failures since the last answer.
+    /// The current run of failures, if there is one.
     failing: Option<Failing>,
     breaker: Option<Breaker>,
-    /// A pong or a dial is overdue.
+    /// True if the server is suspected of being unresponsive, because the reply to a ping, or a dial, is overdue.
     pub(crate) is_suspected: bool,
-    /// The pause after the latest failed dial of a service's server. It stays here until the server answers.
+    /// The reconnect backoff period after the latest failed dial to a service's server. It stays set, even after it has expired, until the
+    /// server responds.
     pub(crate) dial_pause: Option<Range<Instant>>,
 }
 
@@ -80,15 +85,16 @@ impl Failing {
     }
 }
 
-/// State of a server that is left out.
+/// The state of an open circuit breaker.
 #[derive(Clone, Copy, Debug)]
 struct Breaker {
     since: Instant,
-    /// Pause between trials.
+    /// The current delay between probes.
     pause: Duration,
-    /// Time of the next ping. An ordinary call is the trial if no ping has told anything for another pause.
+    /// When the next probe (a ping) is due. If no ping has been sent one further `pause` after that, an ordinary call is let through as the
+    /// probe.
     trial_at: Instant,
-    /// A trial is in flight.
+    /// True while a probe is in flight.
     is_on_trial: bool,
 }
 
@@ -107,14 +113,16 @@ impl Health {
         self.failing.is_some_and(|failing| failing.is_refused)
     }
 
-    /// Returns true if a call to the server would only wait for a timeout. Gossip's verdict (`has_failed`) needs one failed attempt to
-    /// confirm it, because gossip's packets may be lost where the server port is reachable.
+    /// Returns true if a call to the server would probably just wait for its timeout.
+    ///
+    /// `has_failed` means that gossip reports the server as failed. A failed attempt or an overdue ping must confirm that, because gossip's
+    /// packets may be lost while the RPC port is reachable.
     pub(crate) fn is_silent(&self, has_failed: bool) -> bool {
         has_failed && self.is_suspected
             || self.failing.is_some_and(|failing| !failing.is_refused && (has_failed || failing.is_long()))
     }
 
-    /// Leaves the server out until it responds, without counting a failure. Returns true if it was not left out before.
+    /// Opens the circuit breaker on suspicion, without counting a failure. Returns true if the breaker was closed before.
     pub(crate) fn suspect(&mut self, now: Instant) -> bool {
         let is_new = !self.is_left_out();
         self.is_suspected = true;
@@ -134,25 +142,25 @@ impl Health {
         }
     }
 
-    /// Lets calls try a silent server again, because gossip has heard from it.
+    /// Clears the suspicion and the current run of failures, because the server has responded or gossip has heard from it.
     pub(crate) fn forget_silence(&mut self) {
         self.is_suspected = false;
         self.failing = None;
     }
 
-    /// Makes the next trial due now, because callers need the server.
+    /// Makes the circuit breaker's next probe due immediately, because calls need the server.
     pub(crate) fn hasten_trial(&mut self, now: Instant) {
         if let Some(breaker) = self.breaker.as_mut().filter(|breaker| !breaker.is_on_trial) {
             breaker.trial_at = breaker.trial_at.min(now);
         }
     }
 
-    /// Time of the next ping of a server that is left out.
+    /// Returns when the next probe is due, or `None` if the circuit breaker is closed.
     pub(crate) fn trial_at(&self) -> Option<Instant> {
         self.breaker.map(|breaker| breaker.trial_at)
     }
 
-    /// Counts a call to the server. Returns whether it is a trial.
+    /// Records the start of a call. Returns true if the circuit breaker is open, which makes the call a probe.
     pub(crate) fn begin(&mut self, now: Instant) -> bool {
         if let Some(breaker) = &mut self.breaker {
             breaker.trial_at = now + TRIAL_TIME;
@@ -161,15 +169,16 @@ impl Health {
         self.breaker.is_some()
     }
 
-    /// Learns from the end of a call that began at `began`.
+    /// Updates the circuit breaker with the outcome of a call that began at `began`.
     pub(crate) fn end(&mut self, outcome: Outcome, began: Instant, is_trial: bool, now: Instant) {
         match outcome {
             Outcome::Answered(_) | Outcome::Busy => self.answers(now),
-            // The server has answered a later call.
+            // The server has responded since this call began, so this failure is out of date.
             Outcome::Failed | Outcome::Frozen if self.answered.is_some_and(|answered| answered > began) => {}
             Outcome::Failed | Outcome::Frozen => {
                 self.failures = self.failures.saturating_add(1);
-                // Trials watch a server that is left out. Any other server may have worked between two failures that are far apart.
+                // Decide whether this failure continues the current run. With an open breaker it does, because probes test the server
+                // regularly. Otherwise the server may have worked between two failures that are far apart.
                 let series = self.failing.filter(|failing| self.is_left_out() || began <= failing.latest + TRIAL_TIME);
                 let failing =
                     Failing { since: series.map_or(now, |series| series.since), latest: now, is_refused: false };
@@ -182,8 +191,10 @@ impl Health {
         }
     }
 
-    /// Learns of a failed dial that was made because calls need the server. It stands for a trial, but keeps the pause between trials
-    /// short. So after an outage of all servers, the others return within seconds of the first.
+    /// Records the failure of a dial that was made because calls need the server.
+    ///
+    /// The dial takes the place of a probe, but resets the delay between probes to its minimum. So after an outage of all servers, the
+    /// other servers are back in use within seconds of the first.
     pub(crate) fn dial_failed(&mut self, is_refused: bool, now: Instant) {
         self.end(Outcome::Failed, now, false, now);
         if is_refused {
@@ -192,7 +203,7 @@ impl Health {
         self.try_at(now + TRIAL_PAUSE_MIN);
     }
 
-    /// Learns that the server answers.
+    /// Records a response from the server, which closes the circuit breaker and resets the reconnect backoff.
     pub(crate) fn answers(&mut self, now: Instant) {
         self.failures = 0;
         self.answered = Some(now);
@@ -200,19 +211,20 @@ impl Health {
         (self.breaker, self.dial_pause) = (None, None);
     }
 
-    /// Leaves the server out until a trial succeeds.
+    /// Opens the circuit breaker. If it is already open and the failed call was a probe (`is_trial`), doubles the delay until the next
+    /// probe.
     pub(crate) fn leave_out(&mut self, is_trial: bool, now: Instant) {
         let pause = match &self.breaker {
             None => TRIAL_PAUSE_MIN,
             Some(breaker) if is_trial => proconsul_types::internal::backoff::doubled(breaker.pause, TRIAL_PAUSE_MAX),
-            // The call began before the server was left out.
+            // The call began before the breaker opened, so its failure does not lengthen the delay.
             Some(_) => return,
         };
         let since = self.left_out_since().unwrap_or(now);
         self.breaker = Some(Breaker { since, pause, trial_at: now + pause, is_on_trial: false });
     }
 
-    /// Sets the next trial of a server that is left out, and lets the pauses begin anew.
+    /// If the circuit breaker is open, schedules its next probe for `trial_at`, and resets the delay between probes to its minimum.
     pub(crate) fn try_at(&mut self, trial_at: Instant) {
         if let Some(breaker) = &mut self.breaker {
             *breaker = Breaker { pause: TRIAL_PAUSE_MIN, trial_at, is_on_trial: false, ..*breaker };
@@ -227,7 +239,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
     const SEC: Duration = Duration::from_secs(1);
 
-    /// Calls a server once and lets it end so.
+    /// Records one call that ends with `outcome`.
     fn call(health: &mut Health, outcome: Outcome, now: Instant) {
         let is_trial = health.begin(now);
         health.end(outcome, now, is_trial, now);

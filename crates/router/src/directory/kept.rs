@@ -1,8 +1,9 @@
-//! The servers to which a client that balances stays connected.
+//! Chooses the "kept" servers: the servers to which a load-balancing client stays connected.
 //!
-//! A call goes to a server that is connected. If servers were dialled only at their turn, a burst of calls would be placed before those
-//! dials end, and land on the few servers that earlier calls have used. gRPC's round robin therefore connects to all its servers. Here the
-//! number is limited, so that many clients of a long list do not each connect to every server.
+//! A call goes to a server that is already connected. If each server were dialled only when round robin reached it, a burst of calls would
+//! be assigned before those dials completed, and would land on the few servers that earlier calls had used. gRPC's round robin therefore
+//! connects to all its servers. Here the number of kept servers is limited, so that the many clients of a large service do not each connect
+//! to every server.
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -11,21 +12,21 @@ use std::{
 use super::{Choice, Directory, Listed, Peer, Protocol, SERVERS_MAX, ServerId, ServerList, connectivity::Connectivity};
 use crate::picker::{balancer::mix, priority};
 
-/// Number of servers that a client keeps connected for each protocol. Further servers are dialled at their turn.
+/// Maximum number of servers that a client keeps connected for each protocol. Any other server is dialled when round robin reaches it.
 const KEPT_SERVERS_MAX: usize = 32;
 
-/// What a client's calls have shown about the connections that it will need.
+/// A client's recent activity, which decides for which protocols it keeps connections open.
 #[derive(Debug)]
 pub(crate) struct Demand {
-    /// For each protocol: the client has balanced a call, or waited for a connection, since it was last idle.
+    /// For each protocol, whether the client has load balanced a call, or waited for a connection, since it was last idle.
     is_balancing: [bool; Protocol::ALL.len()],
     /// The latest time at which a call of any kind was in flight.
     used_at: Option<Instant>,
-    /// Chooses the kept servers of a long list.
+    /// The seed that selects which servers of a long list stay connected.
     seed: u64,
 }
 
-/// A server that stays connected for a protocol.
+/// A server to which the client keeps a connection of this protocol open.
 #[derive(Debug)]
 pub(crate) struct KeptServer {
     pub(crate) peer: Arc<Peer>,
@@ -59,9 +60,10 @@ impl Directory {
         self.demand.note_call(None, now);
     }
 
-    /// Returns the servers that stay connected. There are none once the whole client has been idle for `idle_max`.
+    /// Returns the servers to which the client should stay connected. There are none once the whole client has been idle for `idle_max`.
     ///
-    /// They are chosen by rendezvous hashing. So the choice stays when the list changes, and an added server has the same chance as any other.
+    /// The servers are chosen by rendezvous hashing, so the selection is stable when the list changes, and an added server has the same
+    /// chance as any other.
     pub(crate) fn kept_servers(&mut self, idle_max: Duration, now: Instant) -> Vec<KeptServer> {
         if self.demand.used_at.is_some_and(|used_at| now.saturating_duration_since(used_at) >= idle_max) {
             self.demand.is_balancing = Default::default();
@@ -78,25 +80,25 @@ impl Directory {
             let servers = lists.iter().flat_map(|list| list.servers.iter().take(SERVERS_MAX));
             let mut servers: Vec<_> = servers.filter(|listed| listed.turn.weight > 0).collect();
             servers.sort_by_key(|listed| rank(listed));
-            // A server has a record in each of its priorities, and those share a connection.
+            // A server has one entry for each priority that lists it. Those entries share a connection, so they count as one server.
             let records = servers.chunk_by(|one, next| rank(one) == rank(next)).take(KEPT_SERVERS_MAX).flatten();
             kept.extend(records.map(|listed| KeptServer {
                 peer: Arc::clone(&listed.peer),
                 id: listed.id,
                 protocol,
-                // Trials dial a server that is left out.
+                // A server whose circuit breaker is open is dialled by the breaker's probes instead.
                 needs_dial: !listed.health.is_left_out() && listed.connectivity(protocol, now) == Connectivity::Idle,
             }));
         }
         kept
     }
 
-    /// Returns the priorities that have a share of the balanced calls.
+    /// Returns the server lists (one for each priority of each split) that currently get a share of the balanced calls.
     fn lists_with_calls<'l>(&self, lists: &'l [ServerList], protocol: Protocol, now: Instant) -> Vec<&'l ServerList> {
         if self.splits.all.is_empty() {
             return lists.iter().collect();
         }
-        // A method without a service is served unless the whole server reports `NOT_SERVING`.
+        // Use a method name without a service, so that a server is excluded only if it reports `NOT_SERVING` for the whole server.
         let method = if protocol == Protocol::NetRpc { "" } else { "/" };
         let choice = Choice { any_server: true, method, protocol: Some(protocol), ..Choice::default() };
         let choice = self.with_settings(&self.datacenter, choice);

@@ -11,22 +11,23 @@
 //! 12 s   A has had no leader both before and after B had one; blocking queries and streams leave A
 //! ```
 //!
-//! In an election all servers get their leader at the same moment, so the last step is not reached and no stream moves.
+//! In an ordinary election, all servers learn of the new leader at the same moment, so the last step is not reached and no stream moves.
 use std::time::{Duration, Instant};
 
 /// Time between two leader checks of a server that is in use.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
-/// Time between two leader checks while there is a reason for doubt. A driver looks for due checks at this interval.
+/// Time between two leader checks while a server may have lost its leader. The router looks for due checks at this interval.
 pub const LEADER_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time by which a check may be early. Without it, a driver's tick that is a little late would postpone the next check by a whole tick.
+/// How much earlier than scheduled a check may begin. Without this tolerance, jitter in the router's periodic tick could postpone a check
+/// by a whole tick.
 const TICK_TOLERANCE: Duration = Duration::from_millis(500);
 
 /// Time without a leader after which checks return to their usual interval, so that a long outage does not flood the servers.
 const URGENT_FOR: Duration = Duration::from_secs(30);
 
-/// What a caller knows about one server's leader. It does no I/O: the caller passes the time, and makes the checks.
+/// What a client knows about whether one server has a Raft leader. It does no I/O: the caller passes in the time, and makes the checks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaderStatus {
     finding: Finding,
@@ -50,8 +51,10 @@ enum Finding {
 }
 
 impl LeaderStatus {
-    /// Returns true if a check is due, and then counts it as in flight until [`checked`](Self::checked) is called. `is_urgent` selects
-    /// [`LEADER_RECHECK_INTERVAL`]. The first routine check is due one interval after the first call of this function.
+    /// Returns true if a check is due, and then counts it as in flight until [`checked`](Self::checked) is called.
+    ///
+    /// `is_urgent` selects the shorter [`LEADER_RECHECK_INTERVAL`]. The first routine check is due one interval after the first call of
+    /// this function.
     pub(crate) fn begin_check(&mut self, is_urgent: bool, now: Instant) -> bool {
         let interval = if is_urgent { LEADER_RECHECK_INTERVAL } else { LEADER_CHECK_INTERVAL };
         let is_due = !self.is_checking && self.checked_at.map_or(is_urgent, |at| at + interval <= now + TICK_TOLERANCE);
@@ -62,8 +65,10 @@ impl LeaderStatus {
         is_due
     }
 
-    /// Records the result of a check. A server that did not respond counts as one without a leader, because it serves nobody either.
-    /// `None`: the check has shown nothing, for example because the server does not know the method.
+    /// Records the result of a leader check.
+    ///
+    /// Pass `Some(false)` also for a server that did not respond, because it cannot serve calls either. Pass `None` if the check was
+    /// inconclusive, for example because the server does not implement the method.
     pub(crate) fn checked(&mut self, has_leader: Option<bool>, now: Instant) {
         self.is_checking = false;
         match has_leader {
@@ -84,12 +89,12 @@ impl LeaderStatus {
         matches!(self.finding, Finding::NoLeader { .. })
     }
 
-    /// Returns the times of the first and the latest report of a server that has no leader.
+    /// If the server has no leader, returns the times at which it first and last reported that.
     pub(super) fn leaderless_period(&self) -> Option<(Instant, Instant)> {
         if let Finding::NoLeader { since, until } = self.finding { Some((since, until)) } else { None }
     }
 
-    /// Returns true if the server has lost its leader so recently that checks are urgent.
+    /// Returns true if the server lost its leader less than `URGENT_FOR` ago, so that it is checked at the shorter interval.
     pub(crate) fn is_urgent(&self, now: Instant) -> bool {
         matches!(self.finding, Finding::NoLeader { since, .. } if now < since + URGENT_FOR)
     }
@@ -100,7 +105,7 @@ impl LeaderStatus {
         matches!(self.finding, Finding::NoLeader { since, until } if since + TICK_TOLERANCE <= until)
     }
 
-    /// Returns true if new calls should prefer `other`: it has had a leader since this server lost its leader.
+    /// Returns true if new calls should prefer `other`, because `other` has reported a leader since this server began to report none.
     pub(crate) fn is_behind(&self, other: &Self) -> bool {
         matches!((self.finding, other.finding), (Finding::NoLeader { since, .. }, Finding::Leader { at }) if since <= at)
     }

@@ -1,4 +1,5 @@
-//! Leader checks of the listed servers. [`LeaderStatus`](super::LeaderStatus) has the rules for one server.
+//! Schedules leader checks, which ask each listed server whether it knows a Raft leader. [`LeaderStatus`](super::LeaderStatus) has the
+//! rules for one server.
 use std::time::{Duration, Instant};
 
 use super::{Directory, Pick};
@@ -7,12 +8,16 @@ use crate::{
     directory::{Listed, ServerList},
 };
 
-/// Time with calls in flight after which a server's checks are urgent. A server without a leader holds its calls.
+/// If a server has had calls in flight for this long, its leader is checked more often. Slow calls may mean that the server is waiting for
+/// a leader.
 const HELD_AFTER: Duration = Duration::from_millis(500);
 
 impl Directory {
-    /// Checks the leader of every server that is in use, so that stale reads, blocking queries and streams leave a server that is cut off.
-    /// The servers must have Consul's method `Status.Leader`. Without this, checks begin only when a call fails with `No cluster leader`.
+    /// Periodically asks every server in use whether it knows a leader, so that stale reads, blocking queries and streams move away from a
+    /// server that is cut off from its leader.
+    ///
+    /// The servers must implement Consul's method `Status.Leader`. Without this option, checks begin only when a call fails with `No
+    /// cluster leader`.
     #[must_use]
     pub fn with_leader_checks(self) -> Self {
         Self { checks_leaders: true, ..self }
@@ -33,8 +38,9 @@ impl Directory {
         due
     }
 
-    /// Learns the result of a check, as [`LeaderStatus::checked`](super::LeaderStatus::checked) takes it. Returns true if the server is
-    /// cut off, so that the reads and streams that wait there should move.
+    /// Records the result of a leader check. See [`LeaderStatus::checked`](super::LeaderStatus::checked) for `has_leader`.
+    ///
+    /// Returns true if the server is cut off from its leader, so that its blocking queries and streams should move to another server.
     pub(crate) fn leader_checked(&mut self, pick: &Pick, has_leader: Option<bool>, now: Instant) -> bool {
         let Some(list) = self.list_of(pick) else { return false };
         let Some(listed) = list.by_id(pick.id) else { return false };
@@ -62,8 +68,11 @@ impl ServerList {
     }
 
     fn leader_checks(&mut self, has_routine_checks: bool, now: Instant, due: &mut Vec<Pick>) {
-        // Trials watch a server that is left out. Its leader matters only to the streams that are still there.
+        // A server whose circuit breaker is open is already probed by the breaker. Its leader matters only if blocking queries or streams
+        // still wait there.
         let matters = |listed: &Listed| !listed.health.is_left_out() || listed.usage.waiting > 0;
+        // While a server has lacked a leader for two checks and no other server is known to have one, all servers are checked to find an
+        // alternative.
         let stranded = || {
             self.servers
                 .iter()

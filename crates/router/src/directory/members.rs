@@ -1,4 +1,4 @@
-//! Servers out of gossip members, and members that cannot be called.
+//! Turns gossip members into servers, and records the members that cannot be used as servers.
 use std::{sync::Arc, time::Instant};
 
 use proconsul_members::{Member, MemberChange, ServerMeta, build_version};
@@ -6,14 +6,14 @@ use proconsul_members::{Member, MemberChange, ServerMeta, build_version};
 use super::{DATACENTERS_MAX, Directory, SERVERS_MAX};
 use crate::Area;
 
-/// Most members that are remembered with the reason why they are not called.
+/// Maximum number of rejected members that are remembered, each with the reason for its rejection.
 const MISFITS_MAX: usize = 256;
 
-/// Reason why a member is not called.
+/// The reason why a gossip member cannot be used as a server.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Misfit {
-    /// An area of servers has a member that is none.
+    /// The member is not a server, although its gossip pool (the WAN pool) should contain only servers.
     #[error("it is not a server")]
     NotAServer,
     /// A tag that every server has is missing or unreadable.
@@ -21,16 +21,16 @@ pub enum Misfit {
     Tag {
         /// Name of the tag.
         name: String,
-        /// Its value; empty if it is missing.
+        /// The tag's value, or an empty string if the tag is missing.
         value: String,
     },
-    /// It names no datacenter.
+    /// The member's tags name no datacenter.
     #[error("it names no datacenter")]
     NoDatacenter,
-    /// Its tags name another datacenter than its name or its pool does.
+    /// The datacenter in the member's tags does not match the member's name (in the WAN pool) or the local datacenter (in the LAN pool).
     #[error("its tags say that it is in datacenter {0:?}, and its name or its pool says otherwise")]
     OtherDatacenter(String),
-    /// Its server port is 0.
+    /// The member's RPC port is 0.
     #[error("it has no server port")]
     NoPort,
     /// See [`DATACENTERS_MAX`].
@@ -43,15 +43,15 @@ pub enum Misfit {
 
 /// Returns true if this event takes a server out of its list.
 ///
-/// A failed server's address may pass to a server of another cluster, which would accept this cluster's writes. Only gossip can tell
-/// the two apart, so a failed server of the LAN pool is not called until gossip reports it again. Gossip between datacenters fails
-/// more often than the servers do, so there a failed server only loses its place. Consul has both rules.
+/// A failed server's address may be reused by a server of another cluster, which would accept this cluster's writes. Only gossip can tell
+/// the two apart, so a failed server of the LAN pool is removed until gossip reports it again. Gossip between datacenters fails more often
+/// than the servers do, so a failed server of the WAN pool only moves to the end of its list. Consul has both rules.
 pub(crate) fn removes_server(area: Area, change: MemberChange) -> bool {
     matches!((change, area), (MemberChange::Left | MemberChange::Reaped, _) | (MemberChange::Failed, Area::Lan))
 }
 
 impl Directory {
-    /// Takes a member event of an area's pool. Returns why a member that should be a server is not called, if so.
+    /// Applies a membership event from an area's gossip pool. If the member should be a server but cannot be used, returns the reason.
     ///
     /// A server that has left, or that has failed in the LAN pool, is [removed](Self::remove). A server that has failed in the WAN pool
     /// [moves to the end of its list](Self::failed).
@@ -85,7 +85,8 @@ impl Directory {
         let datacenter = server.datacenter.as_str();
         let is_elsewhere = match area {
             Area::Lan => *datacenter != *self.datacenter,
-            // The name is `NODE.DC`, and only then the node has a shorter one.
+            // A WAN member must be named `NODE.DC`. The short name differs from the full name only if that suffix matches the datacenter
+            // tag.
             Area::Wan => server.short_name == server.name,
         };
         let lists = self.datacenters.get(datacenter);
@@ -113,7 +114,8 @@ impl Directory {
         }
     }
 
-    /// Removes a server from the datacenter in which it was before. Its name is unique in its area.
+    /// Removes the server with this name from any other datacenter of the area. Names are unique within an area, so the server has changed
+    /// its datacenter.
     pub(super) fn forget_elsewhere(&mut self, area: Area, server: &ServerMeta) {
         let has_it = |datacenter: &&Arc<str>| {
             let lists = self.datacenters.get(*datacenter).into_iter().flatten();
@@ -126,7 +128,7 @@ impl Directory {
     }
 }
 
-/// Reason why a member is no server. `None`: it is a client, where clients belong.
+/// Returns why a member could not be parsed as a server, or `None` for a client agent in the LAN pool, which is normal.
 fn unreadable(area: Area, member: &Member) -> Option<Misfit> {
     if member.tag("role") != "consul" {
         return (area == Area::Wan).then_some(Misfit::NotAServer);

@@ -1,4 +1,4 @@
-//! New random orders of the server lists, so that the same servers do not stay first for ever.
+//! Periodically shuffles the server lists, so that the same servers do not stay first for ever.
 use std::{
     net::SocketAddr,
     sync::Arc,
@@ -13,25 +13,27 @@ use crate::{
     directory::{Listed, ServerList},
 };
 
-/// Least time between two rebalances of a list.
+/// Minimum time between two rebalances of a list.
 const DELAY_MIN: Duration = Duration::from_secs(120);
-/// Random time on top of that.
+/// Maximum random time that is added to `DELAY_MIN`.
 const JITTER: Duration = Duration::from_secs(60);
-/// Time for each member of the area, divided by the number of servers: it bounds the reconnections that a server of a large area gets.
+/// The delay between rebalances is at least this time multiplied by the area's members per server. This limits the rate of reconnections
+/// that each server of a large area gets.
 const DELAY_PER_MEMBER: Duration = Duration::from_micros(15_625);
 
-/// Server list in a new random order. Its servers are to be pinged one after the other, until one answers.
+/// A proposed random order for a server list. The caller pings the servers in this order until one responds.
 #[derive(Debug)]
 pub struct Rebalance {
     /// Area of the list.
     pub area: Area,
     /// Datacenter of the list.
     pub datacenter: Arc<str>,
-    /// Its servers, for [`Directory::pick_server`].
+    /// The servers in their new order. Pass each ID to [`Directory::pick_server`] to ping the server.
     pub servers: Vec<ServerId>,
 }
 
-/// Time until the next rebalance of a list with so many servers, in an area with so many members: 2 to 3 minutes, longer in large areas.
+/// Returns the delay until a list's next rebalance: 2 to 3 minutes, or longer if the area has many `members` for each of the list's
+/// `servers`.
 fn rebalance_delay(servers: usize, members: usize, random: &mut Rng) -> Duration {
     let floor = DELAY_MIN + Duration::from_nanos(random.u64(..JITTER.as_nanos() as u64));
     let scaled = (members as u128 * DELAY_PER_MEMBER.as_nanos()).checked_div(servers as u128);
@@ -39,7 +41,8 @@ fn rebalance_delay(servers: usize, members: usize, random: &mut Rng) -> Duration
 }
 
 impl Directory {
-    /// Returns the lists whose time has come. Tell [`rebalanced`](Self::rebalanced) which server answered a ping.
+    /// Returns a new random order for each list that is due for a rebalance. Report to [`rebalanced`](Self::rebalanced) which server
+    /// responded to a ping.
     pub fn rebalances(&mut self, now: Instant) -> Vec<Rebalance> {
         let mut due = Vec::new();
         for (datacenter, lists) in &mut self.datacenters {
@@ -58,8 +61,10 @@ impl Directory {
         due
     }
 
-    /// Takes the new order of a list. `answered`: position of the first server that answered a ping; it becomes the first. Without one the
-    /// list is as it was, and offline.
+    /// Applies the new order of a list.
+    ///
+    /// `answered` is the position in `rebalance.servers` of the first server that responded to a ping, which becomes the list's first
+    /// server. If no server responded, the list keeps its order and is marked as offline.
     pub fn rebalanced(&mut self, rebalance: &Rebalance, answered: Option<usize>, now: Instant) {
         let members = self.members.get(&rebalance.area).copied().unwrap_or_default();
         let Some(lists) = self.datacenters.get_mut(&rebalance.datacenter) else { return };
@@ -71,7 +76,7 @@ impl Directory {
         }
     }
 
-    /// Chooses this server, if it is still there.
+    /// Picks the server with this ID, or returns `None` if it has been removed.
     pub fn pick_server(&mut self, datacenter: &str, id: ServerId, now: Instant) -> Option<Pick> {
         let (area, listed) = listed(self.datacenters.get_mut(datacenter)?).find(|(_, listed)| listed.id == id)?;
         Some(Pick::new(area, listed, now))
@@ -87,7 +92,7 @@ impl Directory {
         found.map(|(area, listed)| Pick::new(area, listed, now)).ok_or(NoRoute::NoServer)
     }
 
-    /// Chooses every server that is left out and whose next trial is due. They are to be pinged.
+    /// Returns a pick for each server whose circuit breaker is open and due for a probe. The caller should ping these servers.
     pub fn trials(&mut self, now: Instant) -> Vec<Pick> {
         let servers = listed(self.datacenters.values_mut().flatten());
         let servers = servers.filter(|(_, listed)| self.has_breaker || listed.health.is_suspected);
@@ -106,9 +111,9 @@ fn listed<'l>(lists: impl IntoIterator<Item = &'l mut ServerList>) -> impl Itera
 }
 
 impl ServerList {
-    /// Sorts the servers as in `order`, beginning with the one at `first`. Servers that are not in it come last.
+    /// Sorts the servers as in `order`, rotated so that `order[first]` comes first. Servers that are not in `order` come last.
     fn reorder(&mut self, order: &[ServerId], first: usize) {
-        // The first one has left since it answered: the list stays as it is.
+        // The server that responded has been removed since, so keep the current order.
         if order.get(first).is_none_or(|id| self.by_id(*id).is_none()) {
             return;
         }

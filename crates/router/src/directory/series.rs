@@ -1,10 +1,10 @@
-//! The handles of one server's metrics. They stand in its record, which saves each call a look-up.
+//! The metric handles of one server. They are cached in the server's directory entry, so that a call does not have to look them up.
 use metrics::{Counter, Histogram};
 use proconsul_types::internal::metric;
 
 use super::Outcome;
 
-/// Series of one server.
+/// The handles of one server's metrics.
 #[derive(Debug)]
 pub(crate) struct Series {
     cross_dc: Option<Counter>,
@@ -13,7 +13,7 @@ pub(crate) struct Series {
 }
 
 impl Series {
-    /// Counts an attempt.
+    /// Records an attempt in the metrics: its latency if the server responded normally, or a failure.
     pub(crate) fn attempted(&self, outcome: Outcome) {
         if let Some(cross_dc) = &self.cross_dc {
             cross_dc.increment(1);

@@ -10,56 +10,60 @@ use super::{
 };
 use crate::picker::{Balance, Load, Turn, key_of};
 
-/// Server of a list.
+/// One server's entry in a server list, with all the state that the client tracks for it.
 #[derive(Debug)]
 pub(crate) struct Listed {
     pub(crate) id: ServerId,
     pub(crate) server: ServerMeta,
     pub(crate) peer: Arc<Peer>,
     pub(crate) health: Health,
-    /// One for each protocol. Consul's callers dial during their attempts, and leave these empty.
+    /// The connection state for each protocol. Consul's agents and servers dial during each attempt instead, and leave these unset.
     pub(super) subchannels: [Subchannel; Protocol::ALL.len()],
-    /// For each protocol: a dial has ever succeeded.
+    /// For each protocol, whether a dial to this server has ever succeeded.
     pub(super) has_connected: [bool; Protocol::ALL.len()],
     pub(crate) load: Load,
     pub(crate) faults: Faults,
-    /// The hash of what all clients know the server by, whatever they call it.
+    /// The hash of the server's node ID, or of its name if it has no ID. It is the same in all clients, so they agree in rendezvous
+    /// hashing.
     pub(crate) identity: u64,
-    /// Gossip says that it failed.
+    /// True if gossip reports the server as failed.
     pub(crate) has_failed: bool,
-    /// It failed, and another server has its address now: a node with a new name.
+    /// True if the server has failed and a live server has the same address, as when a node restarts under a new name.
     pub(crate) is_replaced: bool,
-    /// Time at which the caller last [left](ServerList::leave) it.
+    /// When the caller last [moved its writes away](ServerList::leave) from this server.
     pub(super) left_at: Option<Instant>,
-    /// Latest time at which it [had a write](super::Directory::write_is_unlimited) without a limit on its delivery.
+    /// The latest time at which the server [may have had a write](super::Directory::write_is_unlimited) to which its announced delivery
+    /// time limit does not apply.
     pub(super) unlimited_write_at: Option<Instant>,
     pub(crate) leader: LeaderStatus,
-    /// It has no leader, and another server of the list has one.
+    /// True if this server knows no Raft leader while another server of the list knows one.
     pub(crate) is_behind: bool,
-    /// What it reports as `NOT_SERVING`, each with the time of the first report. net/rpc has `Jobs` for a service, and the empty name for
-    /// the server. gRPC has `/package.Jobs` and `/`.
+    /// The services that the server reports as `NOT_SERVING`, each with the time of the first report.
+    ///
+    /// For net/rpc, a name is a service such as `Jobs`, or empty for the whole server. For gRPC, it is `/package.Jobs`, or `/` for the
+    /// whole server.
     pub(crate) not_serving: Vec<(Box<str>, Instant)>,
     pub(crate) turn: Turn,
     pub(crate) usage: Usage,
-    /// Handles of its metrics, which the router keeps here to save each call a lookup.
+    /// The server's metric handles, which the router caches here so that a call does not have to look them up.
     #[cfg(feature = "driver")]
     pub(crate) series: Option<Arc<super::Series>>,
 }
 
-/// Use of a server by callers, which decides how often its leader is checked.
+/// How calls currently use a server. This decides how often the server gets leader checks and health checks.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
-    /// Blocking queries and streams.
+    /// Number of blocking queries and streams in flight.
     pub(crate) waiting: u32,
-    /// The watches among the waiting calls. A watch leaves a server that is not serving.
+    /// Number of watches in flight. Unlike other waiting calls, a watch moves to another server if its server reports `NOT_SERVING`.
     pub(crate) watches: u32,
-    /// A call has begun since the last check.
+    /// True if a call has begun since the server's last leader check or health check.
     pub(crate) is_recent: bool,
-    /// Time at which the search for due checks found calls in flight. It is cleared when no call is in flight.
+    /// When the periodic scan for due leader checks first found calls in flight at this server. It is cleared when no call is in flight.
     pub(crate) busy_since: Option<Instant>,
     /// Earliest time of the next health check.
     pub(crate) next_check: Option<Instant>,
-    /// Each sticky call that is not repeatable holds a clone until its final status.
+    /// Counts the non-idempotent sticky calls in flight: each of them holds a clone until it has its final status.
     pub(crate) sticky_calls: Arc<()>,
 }
 
@@ -67,23 +71,25 @@ pub(crate) struct Usage {
 #[derive(Debug)]
 pub(crate) struct ServerList {
     pub(crate) area: Area,
-    /// Position of its split. The lists of one split stand in the order of their priority.
+    /// The index of the split that this list belongs to. The lists of one split are stored in priority order.
     pub(crate) split: usize,
     /// See [`Priority::with_unhealthy`](crate::Priority::with_unhealthy).
     pub(crate) unhealthy: usize,
-    /// Calls that stay with one server go to the first. Servers beyond [`SERVERS_MAX`] get only the calls of keys and of `FirstListed`.
+    /// The servers. Sticky calls go to the first. Servers beyond position [`SERVERS_MAX`] get only calls with a key, and calls under
+    /// `FirstListed`.
     pub(crate) servers: Vec<Listed>,
-    /// No server answered the last pings, or there was none yet.
+    /// True if no server responded to the pings of the last rebalance, or if the list has never had a server.
     pub(crate) is_offline: bool,
-    /// Time of the next rebalance. `None`: its clock has not started.
+    /// When the list is next shuffled, or `None` if that has not been scheduled yet.
     pub(crate) rebalance_at: Option<Instant>,
     /// `None`: the servers are chosen by Consul's [`Order`](crate::Order).
     pub(crate) balance: Option<Balance>,
-    /// Server of the latest call that stays with one server.
+    /// The server that the sticky calls currently belong to. Sticky calls are the calls that all go to one server.
     pub(crate) sticky: Option<ServerId>,
-    /// That server has closed a connection for its age, which asks its clients to choose a server anew.
+    /// Set to the server of the sticky calls when that server closes a connection for reaching its maximum age. The sticky calls then draw
+    /// a new server.
     pub(super) aged: Option<ServerId>,
-    /// The virtual clock of the servers' [`Turn`]s.
+    /// The virtual clock of the weighted round robin, against which each server's [`Turn`] is scheduled.
     pub(crate) clock: u128,
     /// Number of attempts so far.
     pub(crate) calls: u64,
@@ -113,7 +119,7 @@ impl ServerList {
         }
     }
 
-    /// Returns the servers that get calls without a key.
+    /// Returns the first `SERVERS_MAX` servers, which are the subset over which this client balances calls without a key.
     pub(crate) fn active(&mut self) -> &mut [Listed] {
         let count = self.servers.len().min(SERVERS_MAX);
         &mut self.servers[..count]
@@ -148,7 +154,7 @@ impl ServerList {
             }
             Some(at) => self.servers[at] = Listed::new(server, next_id),
             None => {
-                // A record is large, and many clients have one server.
+                // Do not over-allocate: an entry is large, and many clients have only one server.
                 self.servers.reserve_exact(1);
                 self.servers.push(Listed::new(server, next_id));
             }
@@ -166,7 +172,7 @@ impl ServerList {
         Some(removed.peer)
     }
 
-    /// Takes note that gossip lost a server.
+    /// Records that gossip reports a server as failed, which opens its circuit breaker and takes the first position from it.
     pub(crate) fn failed(&mut self, name: &str, now: Instant) {
         let Some(at) = self.position(name) else { return };
         self.servers[at].has_failed = true;
@@ -182,7 +188,8 @@ impl ServerList {
         }
     }
 
-    /// Moves a server behind all others, unless it is pinned or the user has fixed their order.
+    /// Moves a server behind all others, unless the policy is `FirstListed`, or the server is first and must stay first to keep writes in
+    /// order.
     pub(crate) fn move_to_end(&mut self, id: ServerId) {
         let Some(position) = self.active().iter().position(|listed| listed.id == id) else { return };
         if self.balance == Some(Balance::FirstListed) || position == 0 && self.is_pinned() {
@@ -194,32 +201,36 @@ impl ServerList {
         }
     }
 
-    /// Draws a new server for the sticky calls, if theirs has [asked for that](Self::aged). This waits until that server has no sticky
-    /// call in flight, so that no call overtakes an earlier one.
+    /// Draws a new random server for the sticky calls, if their server has [closed a connection for its age](Self::aged).
+    ///
+    /// This is postponed while that server has a sticky call in flight, so that no call overtakes an earlier call.
     pub(super) fn renew_sticky_choice(&mut self, random: &mut Rng) {
         let Some(aged) = self.aged else { return };
         match self.servers.first().filter(|first| first.id == aged) {
             Some(first) if Arc::strong_count(&first.usage.sticky_calls) > 1 => return,
             Some(_) => {
                 random.shuffle(self.active());
-                // The drawn server is theirs even before it has a connection, or they would never reach an added server.
+                // Assign the sticky calls to the drawn server even if it is not connected yet. Otherwise they would never reach a newly
+                // added server.
                 self.sticky = self.servers.first().map(|first| first.id);
             }
-            // The calls have moved for another reason.
+            // The sticky calls have already moved to another server for some other reason.
             None => {}
         }
         self.aged = None;
     }
 
-    /// Lets the next tick ping the servers that are left out because they refused connections. A caller that has to change its server
-    /// needs to know whether they are back, and Consul's agent would simply dial the next of them.
+    /// Makes a circuit breaker probe due immediately for each server that has refused connections.
+    ///
+    /// A caller that has to switch servers needs to know whether those servers are back. Consul's agent would simply dial the next of them.
     pub(crate) fn hasten_trials_of_refusing(&mut self, now: Instant) {
         let refusing = self.servers.iter_mut().filter(|listed| listed.health.refuses());
         refusing.for_each(|listed| listed.health.hasten_trial(now));
     }
 
-    /// Marks the servers that lack the leader which another server has. Such a server loses the first place, so that callers do not
-    /// return to it all at once when it recovers.
+    /// Marks the servers that know no leader while another server knows one.
+    ///
+    /// Such a server also loses the first position, so that callers do not all return to it at once when it recovers.
     pub(crate) fn mark_behind(&mut self) {
         for at in 0..self.servers.len() {
             let own = self.servers[at].leader;
@@ -295,7 +306,8 @@ impl Listed {
         !self.not_serving.iter().any(|(name, _)| name.is_empty() || covers(name))
     }
 
-    /// Notes a health report for a name of [`not_serving`](Self::not_serving), and returns true if it differs from the last one.
+    /// Records a health report for a service, and returns true if the status has changed. See [`not_serving`](Self::not_serving) for the
+    /// format of `name`.
     pub(crate) fn set_serving(&mut self, name: &str, is_serving: bool, now: Instant) -> bool {
         match (self.not_serving.iter().position(|(known, _)| **known == *name), is_serving) {
             (Some(at), true) => drop(self.not_serving.remove(at)),
@@ -305,12 +317,13 @@ impl Listed {
         true
     }
 
-    /// Returns true if the server could take the calls that an outlier loses.
+    /// Returns true if the server could take over calls from an outlier: its circuit breaker is closed, its weight is positive, and it is
+    /// serving.
     pub(crate) fn takes_calls(&self) -> bool {
         !self.health.is_left_out() && self.turn.weight > 0 && self.is_serving("/")
     }
 
-    /// Returns true if nothing but a guess speaks against the server.
+    /// Returns true if a ping or a dial is overdue, but no attempt has failed and gossip does not report the server as failed.
     pub(crate) fn is_merely_suspected(&self) -> bool {
         self.health.is_suspected && self.health.failures == 0 && !self.has_failed
     }

@@ -1,7 +1,8 @@
 //! Replaces the servers of a service, and keeps the state of its splits.
 //!
-//! Each priority of each split is a [`ServerList`] of its own, as each is a cluster of its own in Envoy. So outlier detection, round robin
-//! and sticky calls work within one priority without knowing of splits. A server that is in several priorities has a record in each.
+//! Each priority of each split is a separate [`ServerList`], just as it is a separate cluster in Envoy. So outlier detection, round robin
+//! and sticky calls work within one priority, and need not know about splits. A server that is in several priorities has an entry in each
+//! list.
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
@@ -16,20 +17,20 @@ use crate::{
     routes::{RequestHead, RouteAction, SplitGroup, SplitHeaders},
 };
 
-/// The splits of the directory's own datacenter. There are none if it has one plain list.
+/// The traffic splits of the directory's own datacenter. There are none if the datacenter has a single plain list of servers.
 #[derive(Debug, Default)]
 pub(super) struct Splits {
     pub(super) all: Vec<SplitState>,
-    /// The virtual clock of the splits' turns, for each group.
+    /// For each group of splits, the virtual clock of the weighted round robin among its splits.
     pub(super) clocks: Vec<u128>,
-    /// The point at which this client's sticky calls choose their priority.
+    /// The fixed random point, a fraction of 2^64, that selects the priority for all sticky calls of this client.
     pub(super) sticky_point: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct SplitState {
     pub(super) turn: Turn,
-    /// The point at which the latest call that is spread has chosen its priority.
+    /// The point, a fraction of 2^64, that selected the priority for this split's latest load-balanced call.
     pub(super) point: u64,
     /// See [`Split::keeping_share`].
     pub(super) error_when_empty: Option<Arc<str>>,
@@ -39,7 +40,8 @@ pub(super) struct SplitState {
 }
 
 impl SplitState {
-    /// Returns true if the split has a share of the client's calls. Only a call can show that its route is in use.
+    /// Returns true if this client sends calls to the split. A split behind a route counts only after its first call, because the client
+    /// may never use that route.
     pub(super) fn gets_calls(&self) -> bool {
         self.turn.weight > 0 && (self.group.is_none() || self.has_had_call)
     }
@@ -56,19 +58,20 @@ fn number_of(group: Option<&SplitGroup>) -> usize {
     group.map_or(0, |group| group.number)
 }
 
-/// What a new list has changed.
+/// The changes that result from replacing a datacenter's servers.
 #[derive(Debug, Default)]
 pub(crate) struct Replaced {
-    /// The records that have gone.
+    /// The IDs of the list entries that were removed. The same server may still be in another list.
     pub(crate) removed: Vec<ServerId>,
-    /// The servers that no list has any more.
+    /// The servers that are not in any list after the replacement.
     pub(crate) gone: Vec<Arc<Peer>>,
     pub(crate) has_new_server: bool,
     pub(crate) misfits: Vec<(String, Misfit)>,
 }
 
 impl Directory {
-    /// Replaces the servers of a datacenter. A server that stays keeps its record, also if it moves to another split or priority.
+    /// Replaces the servers of a datacenter. A server that stays keeps its entry, with its health and load, even if it moves to another
+    /// split or priority.
     pub(crate) fn replace(&mut self, datacenter: &str, splits: &[Split<ServerMeta>], now: Instant) -> Replaced {
         let lists = self.datacenters.remove(datacenter).unwrap_or_default();
         let (mut lists, other_areas): (Vec<_>, Vec<_>) = lists.into_iter().partition(|list| list.area == Area::Lan);
@@ -76,7 +79,8 @@ impl Directory {
             .flat_map(|(at, split)| split.priorities.iter().map(move |priority| (at, priority)))
             .collect();
 
-        // Each list first keeps the records that it still needs, so that a server in several priorities keeps each record in its place.
+        // Take out only the entries that a list does not need any more, as spares for the other lists. So a server that is in several
+        // priorities keeps the same entry in each.
         let mut spare: HashMap<String, Vec<Listed>> = HashMap::new();
         for (at, list) in lists.iter_mut().enumerate() {
             let servers = priorities.get(at).into_iter().flat_map(|(_, priority)| &priority.servers);
@@ -85,7 +89,7 @@ impl Directory {
                 spare.entry(listed.server.name.clone()).or_default().push(listed);
             }
         }
-        // The first list has the retry budget, and stays even without servers.
+        // The first list holds the retry budget, so it stays even if there are no servers.
         lists.resize_with(priorities.len().max(1), || ServerList::new(Area::Lan, self.balance, self.keeps_write_order));
         let mut replaced = Replaced::default();
         for (list, (split, priority)) in lists.iter_mut().zip(&priorities) {
@@ -98,7 +102,7 @@ impl Directory {
             replaced.removed.push(listed.id);
             replaced.gone.extend((!names.contains(&listed.server.name)).then_some(listed.peer));
         }
-        // The order of a hash map would make a seeded run unrepeatable.
+        // Sort, because a hash map's iteration order would make a seeded run nondeterministic.
         replaced.removed.sort_by_key(|id| *id);
         replaced.gone.sort_by_key(|peer| peer.address);
         if *datacenter == *self.datacenter {
@@ -113,7 +117,8 @@ impl Directory {
         replaced
     }
 
-    /// Gives a list the servers of a priority, with their weights and in their order.
+    /// Fills a list with the servers of a priority, and sets their weights and their order. Entries in `spare` are reused for servers that
+    /// come from another list.
     fn fill(
         &mut self,
         list: &mut ServerList,
@@ -130,7 +135,7 @@ impl Directory {
                 continue;
             }
             let at: Option<usize> = known.get(&server.name).copied().or_else(|| {
-                // A turn belongs to the clock of its list.
+                // Reset the round-robin position, because it refers to the virtual clock of the server's previous list.
                 list.servers.push(Listed { turn: Turn::default(), ..spare.get_mut(&server.name)?.pop()? });
                 Some(list.servers.len() - 1)
             });
@@ -150,7 +155,8 @@ impl Directory {
         list.unhealthy = priority.unhealthy;
         list.is_offline &= list.servers.is_empty();
 
-        // A random order spreads the sticky calls of many clients. The server that has this client's sticky calls stays first.
+        // Shuffle, so that different clients send their sticky calls to different servers. The server that already has this client's sticky
+        // calls stays first.
         let keeps_list_order = self.balance.is_none() || self.has_fixed_order();
         if !keeps_list_order && list.servers.len() > SERVERS_MAX {
             subset::put_first(&mut places, *self.subset_seed.get_or_insert_with(|| self.random.u64(..)));
@@ -183,7 +189,7 @@ impl Directory {
             let group = number_of(split.group.as_ref());
             clocks.resize(clocks.len().max(group + 1), 0);
             if group != number_of(state.group.as_ref()) {
-                // A turn belongs to the clock of its group.
+                // Reset the round-robin position, because it refers to the virtual clock of the split's previous group.
                 (state.turn, state.has_had_call) = (Turn::default(), false);
             }
             state.turn.weigh(split.weight, clocks[group], &mut self.random);
@@ -198,7 +204,8 @@ impl Directory {
         Some(self.splits.all.first()?.group.as_ref()?.table.select(head()))
     }
 
-    /// Returns the error for the calls of a split that keeps its share, and lists no server.
+    /// Returns the error that a split's calls get while it lists no server. Only a split that never hands its calls to other splits has
+    /// one.
     pub(crate) fn error_of_split(&self, split: Option<usize>) -> Option<Arc<str>> {
         self.splits.all.get(split?)?.error_when_empty.clone()
     }

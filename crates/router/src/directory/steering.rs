@@ -1,4 +1,5 @@
-//! What the router reports and asks while calls are in flight: suspicion, health reports, alternatives, and the retry budget.
+//! The router's queries and updates of the directory while calls are in flight: suspected servers, health reports, alternative servers, and
+//! the retry budget.
 use std::{
     net::SocketAddr,
     sync::Arc,
@@ -12,7 +13,7 @@ use crate::picker::{Balance, Fitness};
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(900);
 
 impl Directory {
-    /// Returns the record of an attempt's server, unless that server has left its list.
+    /// Returns the directory entry of an attempt's server, or `None` if that server has been removed.
     pub(crate) fn listed(&mut self, pick: &Pick) -> Option<&mut Listed> {
         self.list_of(pick)?.by_id(pick.id)
     }
@@ -21,7 +22,10 @@ impl Directory {
         self.datacenters.values().flatten().flat_map(|list| &list.servers).any(|listed| listed.id == id)
     }
 
-    /// Steers new calls away from a server until it responds. It keeps its place in the list. Returns true if it was not left out before.
+    /// Marks a server as suspected, because a ping or a dial is overdue.
+    ///
+    /// New calls avoid the server until it responds, but it keeps its position in the list. Returns true if its circuit breaker was not
+    /// already open.
     pub(crate) fn suspect(&mut self, datacenter: &str, id: ServerId, now: Instant) -> bool {
         let Some(list) = self.list_with(datacenter, id) else { return false };
         let is_new = list.by_id(id).is_some_and(|listed| listed.health.suspect(now));
@@ -31,13 +35,16 @@ impl Directory {
         is_new
     }
 
-    /// Returns true if an attempt's server stands in for a suspected server at the head of its list.
+    /// Returns true if the attempt's server is a temporary substitute: the first server of its list is another server, which is suspected
+    /// of being unresponsive.
     pub(crate) fn is_stand_in(&mut self, pick: &Pick) -> bool {
         let first = self.list_of(pick).and_then(|list| list.servers.first());
         first.is_some_and(|first| first.id != pick.id && first.health.is_suspected)
     }
 
-    /// Returns true if the leader that a checked server names is another server which responds, and has last reported no leader.
+    /// Returns true if the `checked` server names a `leader` that itself disagrees.
+    ///
+    /// That is the case if `leader` is the address of another listed server, which is responsive and last reported that it knows no leader.
     pub(crate) fn denies_leading(&mut self, checked: &Pick, leader: SocketAddr) -> bool {
         let mut servers = self.list_of(checked).into_iter().flat_map(|list| &list.servers);
         servers.any(|listed| {
@@ -51,8 +58,8 @@ impl Directory {
         self.best_fitness(datacenter, choice, now).unwrap_or(Fitness::Down)
     }
 
-    /// Returns true if `is_named` accepts the address of one of a datacenter's servers. A server that was given by name has its address
-    /// as that name.
+    /// Returns true if `is_named` accepts the address or the name of any server of the datacenter. Names are tested too, because a server
+    /// that was configured by host name is dialled by that name.
     pub(crate) fn has_server_named(&self, datacenter: &str, is_named: impl Fn(&str) -> bool) -> bool {
         let mut servers = self.datacenters.get(datacenter).into_iter().flatten().flat_map(|list| &list.servers);
         servers.any(|listed| is_named(&listed.peer.address.to_string()) || is_named(&listed.peer.name))
@@ -75,13 +82,14 @@ impl Directory {
         lists.flat_map(|list| &list.servers).any(|listed| listed.usage.waiting > 0 && listed.health.is_suspected)
     }
 
-    /// Returns true if a server is suspected although gossip has not lost it.
+    /// Returns true if any server is suspected of being unresponsive although gossip has not reported it as failed.
     pub(crate) fn has_silent_server(&self) -> bool {
         let mut servers = self.datacenters.values().flatten().flat_map(|list| &list.servers);
         servers.any(|listed| listed.health.is_suspected && !listed.has_failed)
     }
 
-    /// Returns true if no attempt is in flight, and no server needs a trial or a health check to return to use.
+    /// Returns true if no attempt is in flight, and no server is waiting for a circuit breaker probe or a health check to bring it back
+    /// into use.
     pub(crate) fn is_idle(&self) -> bool {
         self.datacenters.values().flatten().flat_map(|list| &list.servers).all(|listed| {
             let is_in_use = listed.load.in_flight > 0 || listed.usage.waiting > 0;
@@ -99,21 +107,24 @@ impl Directory {
         lists.flat_map(|list| &list.servers).map(|listed| (listed.server.name.as_str(), listed.id))
     }
 
-    /// Returns the names that a server has reported as [not serving](Listed::not_serving), in any of its records.
+    /// Returns the service names that a server has reported as [not serving](Listed::not_serving), from all lists that contain the server.
     pub(crate) fn not_serving(&self, server: &Peer) -> Vec<Box<str>> {
         let lists = self.datacenters.get(&server.datacenter).into_iter().flatten();
         let records = lists.flat_map(|list| &list.servers).filter(|listed| *listed.peer == *server);
         records.flat_map(|listed| &listed.not_serving).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Notes a server's health report for a name of [`Listed::not_serving`], in each of its records. Returns true if that is a change.
+    /// Records a server's health report for a service in all lists that contain the server. Returns true if the status has changed.
+    ///
+    /// See [`Listed::not_serving`] for the format of `name`.
     pub(crate) fn set_serving(&mut self, server: &Peer, name: &str, is_serving: bool, now: Instant) -> bool {
         let lists = self.datacenters.get_mut(&server.datacenter).into_iter().flatten();
         let records = lists.flat_map(|list| &mut list.servers).filter(|listed| *listed.peer == *server);
         records.fold(false, |has_changed, listed| listed.set_serving(name, is_serving, now) | has_changed)
     }
 
-    /// Notes that a server has closed a connection for its age. If it has the sticky calls, they choose again.
+    /// Records that a server has closed a connection because it reached its maximum age. If the sticky calls go to that server, they will
+    /// draw a new server.
     #[cfg(feature = "grpc")]
     pub(crate) fn connection_aged(&mut self, server: &Peer) {
         let lists = self.datacenters.get_mut(&server.datacenter).into_iter().flatten();
@@ -130,7 +141,8 @@ impl Directory {
         !self.splits.all.is_empty() || lists.any(|list| list.servers.len() > 1)
     }
 
-    /// Chooses the servers whose health check is due. A client's only server is never checked.
+    /// Returns a pick for each server whose health check is due. A client with only one server never checks it, because calls have no
+    /// alternative.
     pub(crate) fn health_checks(&mut self, can_check: impl Fn(&Arc<Peer>) -> bool, now: Instant) -> Vec<Pick> {
         let mut due = Vec::new();
         let has_splits = !self.splits.all.is_empty();

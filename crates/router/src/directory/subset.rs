@@ -7,10 +7,12 @@ use crate::picker::{balancer::mix, key_of};
 /// The position and the weight of each server of a list, by name.
 pub(super) type Places<'a> = HashMap<&'a str, (usize, u32)>;
 
-/// Gives the first [`SERVERS_MAX`] positions to a random subset. Each `seed` has another subset, which changes little from list to list.
+/// Renumbers the positions so that a weighted random subset of the servers has the first [`SERVERS_MAX`]. Each `seed` gives a different
+/// subset, which changes little when the list changes.
 ///
-/// This is priority sampling: a server's priority is its weight divided by a random fraction. A chosen server that is lighter than the
-/// first priority which was left out also stands for those that were left out, and gets that priority as its weight.
+/// This is priority sampling: a server's priority is its weight divided by a random fraction, and the highest priorities are chosen. The
+/// highest priority that was not chosen is the threshold. A chosen server whose weight is below the threshold gets the threshold as its
+/// weight, because it also represents the servers that were not chosen.
 pub(super) fn put_first(places: &mut Places<'_>, seed: u64) {
     let priority = |name: &str, weight: u32| {
         let random = mix(seed ^ key_of(name.as_bytes()));
@@ -27,7 +29,8 @@ pub(super) fn put_first(places: &mut Places<'_>, seed: u64) {
     }
 }
 
-/// Brings a ready server into a subset that has none, as after a short list has become long. Calls would otherwise wait for a dial.
+/// Swaps a connected server into the subset (the first `SERVERS_MAX` servers) if the subset has none, as can happen when a short list
+/// grows. Calls would otherwise wait for a dial.
 pub(super) fn keep_ready_server(servers: &mut [Listed]) {
     for protocol in Protocol::ALL {
         if let Some(at @ SERVERS_MAX..) = servers.iter().position(|listed| listed.is_ready(protocol)) {

@@ -1,4 +1,4 @@
-//! Facts about the servers, for people.
+//! A snapshot of the servers' state, for display and debugging.
 use std::{net::SocketAddr, sync::Arc, time::Duration, time::Instant};
 
 use super::{Area, Directory, Listed, ServerList, faults::Routing};
@@ -8,28 +8,30 @@ use super::{Area, Directory, Listed, ServerList, faults::Routing};
 pub struct ServerView {
     /// The gossip pool in which Consul has found the server.
     pub area: Area,
-    /// Datacenter; empty for a member that is not called.
+    /// The server's datacenter. It is empty for a gossip member that was rejected as a server.
     pub datacenter: Arc<str>,
-    /// Name in its area.
+    /// The server's name in its gossip pool.
     pub name: Arc<str>,
-    /// Address of the server port; `None` for a member that is not called.
+    /// The address of the server's RPC port. It is `None` for a gossip member that was rejected as a server.
     pub address: Option<SocketAddr>,
     /// Position in the server list of its datacenter. In Consul, calls that only the leader can answer go to position 0.
     pub position: usize,
-    /// Smoothed latency; zero: not measured.
+    /// The smoothed latency, or zero if none has been measured.
     pub latency: Duration,
     /// Calls in flight, except blocking queries.
     pub in_flight: u32,
-    /// Failures since the last answer.
+    /// Number of failures since the server's last response.
     pub failures: u32,
-    /// The server is avoided until a trial call succeeds. Always true for a member that is not called.
+    /// True if the server's circuit breaker is open, so that calls avoid it until a probe succeeds. Always true for a gossip member that
+    /// was rejected as a server.
     pub is_left_out: bool,
     /// Why the server gets no calls or few, and since when, such as `it reports that it is not serving (for 12 s)`.
     pub remark: Option<String>,
 }
 
 impl Directory {
-    /// Returns every server by datacenter, area and position, and then the members that are not called.
+    /// Returns the state of every server, ordered by datacenter, area and position, followed by the gossip members that were rejected as
+    /// servers.
     pub fn view(&self, now: Instant) -> Vec<ServerView> {
         let lists =
             self.datacenters.iter().flat_map(|(datacenter, lists)| lists.iter().map(move |it| (datacenter, it)));
@@ -84,7 +86,7 @@ impl Directory {
                 service => remark_since(&format!("it reports that {service:?} is not serving"), *since),
             }
         }
-        // Faults steer only among siblings.
+        // Outlier detection diverts calls only if the list has another server to take them.
         let routing = if self.has_fixed_order() { Routing::Fixed } else { Routing::Spread };
         if let Some(outlier) = faults.outlier
             && list.servers.len() > 1
@@ -93,7 +95,8 @@ impl Directory {
             remark_since("it has far more faults than the other servers", outlier.since);
         }
         if list.servers.len() > 1 && routing != Routing::Fixed {
-            // Sticky calls that have moved for good never clear this mark, so it counts only until its trial is due.
+            // Once the sticky calls have moved permanently, no call clears `unavailable_since`. So report it only until the server is due
+            // for a probe call.
             if let Some(since) =
                 faults.unavailable_since.filter(|_| listed.repels(Routing::Sticky, list.calls, "", now))
             {

@@ -1,8 +1,9 @@
-//! Keeps the writes of a client agent, or of a server that forwards to another datacenter, on one path.
+//! Keeps the writes of a client agent, or of a server that forwards to another datacenter, in order by sending them all to the same server.
 //!
-//! A write that its caller has given up may still be on its way. If the caller's next write went to another server, the
-//! first write could arrive later and undo it. So all writes go to the first server of the list, whether it is
-//! suspected or not, and only these events give the list another first server:
+//! A write that its caller has given up on (cancelled, or timed out) may still be in transit. If the caller's next write went to another
+//! server, the first write could arrive later and overwrite it. So all writes go to the first server of the list, even if that server seems
+//! unresponsive. The table lists the only events that move the writes to another server. "Cut off" means that the server knows no leader
+//! while another server knows one.
 //!
 //! | event | usually | while the server is pinned |
 //! |---|---|---|
@@ -12,14 +13,14 @@
 //! | a read fails there, a call is denied or rate limited, or the list is rebalanced | moves | stays |
 //! | the server has been cut off for Consul's hold time | moves | stays |
 //!
-//! A server is pinned for [`PIN_TIME`] after a write that was sent to it has been given up. Consul's agent cancels no
-//! write, and the second and third rows are the moments by which its write has failed.
+//! A server is "pinned" for [`PIN_TIME`] after the caller has given up on a write that was sent to it. Consul's agent never cancels a
+//! write. The second and third rows are the moments by which such an uncancelled write would have failed.
 //!
-//! The agent cancels a write that is given up, so a server that is cut off no longer holds it. But a write that the
-//! server had already forwarded waits in the connection to the leader. It is gone after the time that the server
-//! announces as [`DELIVERY_FEATURE`], and otherwise after [`PIN_TIME`], when the keepalive has closed that
-//! connection. The announced time does not cover a write that is forwarded to another datacenter, nor one that has yet
-//! to reach the server, so [`PIN_TIME`] applies after those too.
+//! Proconsul's agent cancels a write that it gives up on, so a cut-off server drops the write instead of waiting for a leader. But a write
+//! that the server had already forwarded may still wait in its connection to the leader. That write is gone after the time that the server
+//! announces as [`DELIVERY_FEATURE`]. If the server announces none, the write is gone after [`PIN_TIME`], when the keepalive has closed
+//! that connection. The announced time does not cover a write that is forwarded to another datacenter, or a write that has not reached the
+//! server yet, so [`PIN_TIME`] applies after those writes too.
 use std::{
     sync::Weak,
     time::{Duration, Instant},
@@ -27,37 +28,43 @@ use std::{
 
 use super::{Directory, Listed, Pick, ServerId, ServerList};
 
-/// Name of the feature whose value is the seconds for which a server's TCP repeats a write to its leader.
+/// Name of the feature by which a server announces for how many seconds, at most, its TCP stack retransmits a write that it has forwarded
+/// to its leader.
 pub const DELIVERY_FEATURE: &str = "delivery_s";
 
 /// Time within which a connection either delivers a write or is closed by its keepalive.
 const PIN_TIME: Duration = Duration::from_secs(40);
 
-/// Time for which a Consul server without a leader holds a write, by default. It may forward the write until then.
+/// How long a Consul server without a leader waits for one before it fails a write, by default. Until then it may still forward the write.
 const LEADERLESS_HOLD: Duration = Duration::from_secs(7);
 
-/// Time by which a forwarded write can outlast its server's limit, counted from the loss of the leader. It may wait for
-/// a dial for 0.9 s, and the kernel counts from its first retransmission.
+/// Margin that is added to a server's announced delivery time, which is counted from the loss of its leader.
+///
+/// A forwarded write may first wait 0.9 s for a dial, and the kernel starts its timeout only at the first retransmission.
 const DELIVERY_MARGIN: Duration = Duration::from_secs(2);
 
-/// The latest write that was given up after it had been sent.
+/// The latest write that was sent, and that its caller then stopped waiting for. It may still arrive, so later writes must go to the same
+/// server.
 #[derive(Debug)]
 pub(crate) struct GivenUpWrite {
     server: ServerId,
     at: Instant,
-    /// Lives as long as the write's connection. A session of a foreign type has none.
+    /// Can be upgraded as long as the write's connection exists. It is `None` for a custom `Session` implementation.
     connection: Option<Weak<()>>,
 }
 
 impl Directory {
-    /// Applies the rules of this module to all lists.
+    /// Makes all server lists keep writes in order, as the module's documentation describes.
     pub(crate) fn keep_write_order(&mut self) {
         self.keeps_write_order = true;
         self.datacenters.values_mut().flatten().for_each(|list| list.keeps_write_order = true);
     }
 
-    /// Pins the server of a write that was given up. A read's error or a rebalance may have moved the caller while the
-    /// write was in flight, and the caller then returns.
+    /// Records that the caller has given up on a sent write, and pins its server to the first position so that later writes cannot overtake
+    /// it.
+    ///
+    /// A failed read or a rebalance may have put another server first while the write was in flight. The write's server then becomes first
+    /// again.
     pub(crate) fn write_given_up(&mut self, pick: &Pick, connection: Option<Weak<()>>, now: Instant) {
         let Some(list) = self.list_of(pick) else { return };
         let is_still_used = |it: &Listed| it.id == pick.id && it.left_at.is_none_or(|left_at| left_at <= pick.began);
@@ -69,7 +76,8 @@ impl Directory {
         }
     }
 
-    /// Records that a write may wait at a place that its server's limit on deliveries does not cover.
+    /// Records that a write may be delayed somewhere that its server's announced delivery time does not cover, such as on the way to the
+    /// server or to another datacenter.
     pub(crate) fn write_is_unlimited(&mut self, pick: &Pick, now: Instant) {
         if let Some(listed) = self.listed(pick) {
             listed.unlimited_write_at = Some(now);
@@ -82,7 +90,7 @@ impl Directory {
         lists.any(|list| list.is_pinned() && list.servers[0].id == id)
     }
 
-    /// Releases the servers whose given-up writes are old, or have lost their connection.
+    /// Unpins each server whose given-up write cannot arrive any more, because `PIN_TIME` has passed or the write's connection has closed.
     pub(crate) fn release_pins(&mut self, now: Instant) {
         for list in self.datacenters.values_mut().flatten() {
             let Some(GivenUpWrite { server, at, connection }) = &list.given_up else { continue };
@@ -96,7 +104,7 @@ impl Directory {
 }
 
 impl Listed {
-    /// Returns the time without a leader after which no given-up write can come from this server.
+    /// Returns how long this server must have been without a leader before it cannot deliver any write that the caller has given up on.
     fn delivery_time(&self, now: Instant) -> Duration {
         let seconds = self.server.features.get(DELIVERY_FEATURE).and_then(|&it| u32::try_from(it).ok());
         let covers_writes = self.unlimited_write_at.is_none_or(|at| at + PIN_TIME <= now);
@@ -106,12 +114,12 @@ impl Listed {
 }
 
 impl ServerList {
-    /// Returns true if a write that was given up may still reach the first server.
+    /// Returns true if the first server must stay first, because a write that the caller has given up on may still reach it.
     pub(super) fn is_pinned(&self) -> bool {
         self.given_up.as_ref().zip(self.servers.first()).is_some_and(|(write, first)| write.server == first.id)
     }
 
-    /// Takes the first place from a server, even if it is pinned.
+    /// Moves the writes away from a server: unpins it, and moves it to the end of the list if it is first.
     pub(crate) fn leave(&mut self, id: ServerId, now: Instant) {
         self.given_up.take_if(|write| write.server == id);
         if let Some(listed) = self.by_id(id) {
@@ -120,8 +128,10 @@ impl ServerList {
         self.cycle(id);
     }
 
-    /// Leaves the first server once it has been cut off for so long that it has failed the writes which it held, and
-    /// if it is pinned, that the writes which it had forwarded are gone.
+    /// Moves the writes away from the first server if it has been cut off from its leader for long enough.
+    ///
+    /// The server must have failed the writes that were waiting there for a leader. If it is pinned, the writes that it had already
+    /// forwarded must have expired too.
     pub(super) fn leave_cut_off_server(&mut self) {
         let Some(first) = self.servers.first().filter(|first| first.is_behind) else { return };
         match first.leader.leaderless_period() {
@@ -131,7 +141,8 @@ impl ServerList {
         }
     }
 
-    /// Gives the first place to the next server that works, after the caller has left its server.
+    /// If the list keeps writes in order, rotates it so that the next working server is first. Call this after the first server has
+    /// changed.
     pub(super) fn skip_failing_servers(&mut self) {
         if self.keeps_write_order {
             let working = self.servers.iter().position(|listed| !listed.health.is_left_out() && !listed.is_behind);
@@ -147,8 +158,10 @@ mod tests {
     use super::*;
     use crate::{Area, Order};
 
-    /// Returns the seconds without a leader after which an agent leaves a server at which a write is given up every
-    /// second. `unlimited_until` is the second of the last write that the server's limit does not cover.
+    /// Returns for how many seconds a server lacks a leader before an agent moves away from it, if the agent gives up on a write there
+    /// every second.
+    ///
+    /// `unlimited_until` is the second of the last write that the server's announced delivery time does not cover.
     fn seconds_at_a_cut_off_server(announced: Option<i64>, unlimited_until: Option<u64>) -> Option<u64> {
         let (mut directory, start) = (Directory::new("dc1", "agent", Order::Balanced, 1).sticky(), Instant::now());
         directory.keep_write_order();

@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 
 use super::PING_TIMEOUT;
 
-/// Age at which the estimate of a slow link is measured again, because the link may be fast by now.
+/// Age at which a high round-trip estimate is measured again, because the link may have become fast since.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -11,14 +11,16 @@ pub(super) struct RoundTrip {
     smoothed: Duration,
     variation: Duration,
     sampled: Option<Instant>,
-    /// The latest sample was far above the estimate. It may be a pause of the server, and not the link.
+    /// True if the latest sample was far above the estimate, and so needs a second sample to confirm it. The server may have paused once,
+    /// rather than the link being slow.
     is_unconfirmed: bool,
 }
 
 impl RoundTrip {
     pub(super) fn measured(&mut self, sample: Duration, now: Instant) {
         self.is_unconfirmed = sample > self.timeout().max(PING_TIMEOUT);
-        // Pings are much rarer than TCP's acknowledgements, so a sample of another magnitude starts the estimate afresh.
+        // Pings are much rarer than TCP's acknowledgements, so smoothing would adapt too slowly. A sample far above or below the estimate
+        // therefore restarts the estimate.
         if sample > self.timeout() || sample < self.smoothed / 4 {
             self.smoothed = sample;
             self.variation = sample / 2;
@@ -29,7 +31,7 @@ impl RoundTrip {
         self.sampled = Some(now);
     }
 
-    /// Notes a ping without a pong.
+    /// Records that a ping got no reply.
     pub(super) fn missed(&mut self, now: Instant) {
         self.is_unconfirmed = false;
         self.sampled = Some(now);

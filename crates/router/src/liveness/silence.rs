@@ -1,31 +1,39 @@
-//! Decides when a quiet server is pinged, when it is suspected, and when its connection is given up. Pure.
+//! The state machine that decides when a quiet server is pinged, when it is suspected of being unresponsive, and when its connection counts
+//! as dead. It does no I/O.
 use std::time::{Duration, Instant};
 
 use proconsul_types::internal::backoff::doubled;
 
 use super::round_trip::RoundTrip;
 
-/// Silence of a server that owes responses after which it is pinged.
+/// How long a server may send nothing, while calls are waiting for it, before it is pinged.
 pub const SILENCE: Duration = Duration::from_millis(250);
 
-/// Least time in which a server has to send anything after a ping, or it is suspected. The time grows with the measured round trip.
+/// Minimum time that a server gets to send anything after a ping. After that it is suspected of being unresponsive, and new calls avoid it.
+///
+/// The time is longer if the measured round-trip time requires that.
 pub const PING_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Least time after a ping from which a silent connection gets no more calls. It outlasts a sudden round trip of 5 s, and grows with the
-/// measured round trip.
+/// Minimum time after an unanswered ping before a connection gets no more calls.
+///
+/// It is long enough to tolerate a sudden round-trip time of 5 s, and the measured round-trip timeout is added to it.
 pub(crate) const SILENCE_TIMEOUT: Duration = Duration::from_millis(5250);
 
-/// Longest time between two pings. A query may wait for minutes, so the pings become rarer until another call begins.
+/// Maximum time between two pings while calls are waiting. A blocking query may wait for minutes, so the interval grows towards this limit
+/// until another call begins.
 pub(crate) const PING_INTERVAL_MAX: Duration = Duration::from_secs(8);
 
-/// What the silence of a connection says about its server.
+/// Whether a connection's server is responsive, judged by how long the connection has received nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Standing {
     #[default]
     Responsive,
-    /// A pong is overdue, after a silence of this length. The link may merely have become slow.
+    /// The reply to a ping is overdue, although the link may merely have become slow. The value is how long the server had sent nothing at
+    /// that point.
     Suspected(Duration),
-    /// [`SILENCE_TIMEOUT`] has passed since the ping, and since a full socket last took bytes, after a silence of this length.
+    /// The connection counts as dead. The value is how long the server had sent nothing at that point.
+    ///
+    /// [`SILENCE_TIMEOUT`] has passed both since an unanswered ping, and since the socket last accepted bytes into a full send buffer.
     Silent(Duration),
 }
 
@@ -39,20 +47,23 @@ impl Standing {
     }
 }
 
-/// Times of the pings on one connection.
+/// The settings that decide when a connection's server is pinged, and how long it has to reply.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
-    /// Silence after a new call that leads to a ping.
+    /// How long the server may send nothing after a new call has begun before it is pinged.
     pub(crate) first_ping: Duration,
-    /// That silence doubles with each pong until it reaches this length, and then becomes `interval_max`.
+    /// The interval before the next ping doubles after each answered ping while it is below this value. After that, it jumps to
+    /// `interval_max`.
     pub(crate) doubles_up_to: Duration,
     pub(crate) interval_max: Duration,
-    /// Silence without calls that leads to a ping. `None`: only a server that owes responses is pinged.
+    /// How long the server may send nothing before it is pinged although no call is waiting. With `None`, an idle connection is never
+    /// pinged.
     pub(crate) idle_ping: Option<Duration>,
     pub(crate) ping_timeout: Duration,
-    /// Time after a ping at which the connection is closed. `None`: silence does not close it.
+    /// How long after an unanswered ping the connection is closed. With `None`, it is never closed for that reason.
     pub(crate) keepalive_timeout: Option<Duration>,
-    /// That time includes the silence before the ping, so the connection is closed when Consul's gRPC keepalive would close it.
+    /// If true, `keepalive_timeout` also includes the quiet time before the ping, so that the connection closes when Consul's gRPC
+    /// keepalive would close it.
     pub(crate) counts_whole_silence: bool,
 }
 
@@ -68,32 +79,33 @@ impl Timing {
     };
 }
 
-/// Silence of one server, as long as calls wait for it.
+/// The state machine that tracks how long one server has sent nothing, and schedules the pings.
 #[derive(Debug)]
 pub(super) struct Silence {
     timing: Timing,
     pub(super) round_trip: RoundTrip,
     pub(super) standing: Standing,
-    /// [`SILENCE_TIMEOUT`] has passed since the ping, even if the server takes bytes.
+    /// True if new calls need a new connection, because [`SILENCE_TIMEOUT`] has passed since an unanswered ping. That holds even if the
+    /// server still reads from the socket.
     pub(super) needs_successor: bool,
-    /// Begin of the silence.
+    /// When the current period without input began.
     since: Instant,
-    /// Length of the silence that leads to the next ping.
+    /// How long the server may send nothing before the next ping.
     allowed: Duration,
     /// The value of `allowed` before new calls shortened it.
     allowed_before: Duration,
-    /// Time of the ping that is not answered yet.
+    /// When the unanswered ping was sent, if there is one.
     pinged: Option<Instant>,
-    /// Time of the next check of that ping.
+    /// When the unanswered ping is next checked for a timeout.
     due: Option<Instant>,
 }
 
-/// What follows a check of a server's silence.
+/// What the monitor should do after a check of the server's responsiveness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NextCheck {
-    /// Check again when a call begins, or when a silent server sends something.
+    /// No timer is needed. Check again when a call begins, or when an unresponsive server sends something.
     Rest,
-    /// No call waits. Check again when one begins, or at this time.
+    /// No call is waiting. Check again when a call begins, or at this time.
     Idle(Instant),
     /// Check again at this time.
     At(Instant),
@@ -118,7 +130,8 @@ impl Silence {
         }
     }
 
-    /// Begins anew: a call has begun, for which the next check would be too late.
+    /// Restarts the ping timer with its shortest interval, because a call has begun for which the scheduled check would be too late. Does
+    /// nothing while a ping is unanswered.
     pub(super) fn call_began(&mut self, now: Instant) {
         if self.pinged.is_none() {
             self.allowed_before = self.allowed;
@@ -127,13 +140,16 @@ impl Silence {
         }
     }
 
-    /// Returns to the earlier interval, because only the calls from before [`call_began`](Self::call_began) still wait. Otherwise each
-    /// short call beside a blocking query would cost a series of pings.
+    /// Restores the ping interval from before [`call_began`](Self::call_began), because all calls since then have been answered.
+    ///
+    /// Otherwise each short call during a blocking query would cause a series of pings.
     pub(super) fn new_calls_answered(&mut self) {
         self.allowed = self.allowed.max(self.allowed_before);
     }
 
-    /// Decides at `now`. Any input counts as the response to a ping. A full socket last took bytes at `drained`.
+    /// Updates the server's standing, and returns what the monitor should do next. Any input counts as the reply to a ping.
+    ///
+    /// `is_owed` is true if the server owes a response to a call. `drained` is when the socket last accepted bytes into a full send buffer.
     pub(super) fn check(
         &mut self,
         now: Instant,
@@ -171,18 +187,20 @@ impl Silence {
         }
     }
 
-    /// Returns whether a call that begins now has to ask for an earlier check.
+    /// Returns true if the check `next` is too late for a call that begins at `now`, so that such a call must request an earlier check.
     pub(super) fn is_late(&self, next: NextCheck, now: Instant) -> bool {
         self.pinged.is_none() && !matches!(next, NextCheck::At(due) if due <= now + self.timing.first_ping)
     }
 
     fn judge(&mut self, pinged: Instant, now: Instant, drained: Option<Instant>) -> NextCheck {
-        // This process was suspended, and may have read nothing for that reason.
+        // This check is much later than scheduled, so this process was probably suspended, and may not have read the reply yet. Ping again
+        // instead of blaming the server.
         if self.due.is_some_and(|due| due + PING_TIMEOUT <= now) {
             return self.ping(now);
         }
         let suspected_at = pinged + self.ping_timeout();
-        // A successor does no harm to a connection that is merely busy. A verdict on the server does, so it waits while the server reads.
+        // Opening a new connection is harmless if this connection is merely busy, so `successor_at` depends only on the ping. Declaring the
+        // server unresponsive is not harmless, so `silent_at` is postponed while the server keeps reading.
         let successor_at = suspected_at.max(pinged + self.round_trip.timeout() + SILENCE_TIMEOUT);
         let last_read = drained.map_or(pinged, |drained| drained.max(pinged));
         let silent_at = successor_at.max(last_read + self.round_trip.timeout() + SILENCE_TIMEOUT);
@@ -219,8 +237,10 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// Returns the milliseconds of all checks of a server that sends nothing, after these samples of its round trip: the ping, the
-    /// suspicion, the silence, and the keepalive's timeout.
+    /// Returns the times, in milliseconds, at which a server that sends nothing is pinged, is suspected, counts as silent, and has its
+    /// connection closed.
+    ///
+    /// `samples` are the round-trip times that were measured before.
     fn stages(samples: &[u32]) -> Vec<u128> {
         let begin = Instant::now();
         let mut silence = Silence::new(Timing { keepalive_timeout: Some(MS * 30_000), ..Timing::DEFAULT }, begin);

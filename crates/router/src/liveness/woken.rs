@@ -1,4 +1,4 @@
-//! Keeps a future that rarely wakes from being polled with every poll of a busy task.
+//! Avoids polling a rarely woken future every time that its busy task is polled.
 use std::{
     future::poll_fn,
     pin::Pin,
@@ -21,7 +21,7 @@ impl Wake for WakeFlag {
     }
 }
 
-/// Polls `future` only when that future has asked for it.
+/// Wraps `future` so that, after its first poll, it is polled again only if its own waker was called or the task's waker has changed.
 pub(super) fn when_woken<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
     let mut flag: Option<Arc<WakeFlag>> = None;
     poll_fn(move |cx| {

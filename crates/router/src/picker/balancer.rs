@@ -1,4 +1,4 @@
-//! Stage 4: chooses one of the servers that the earlier stages have left.
+//! Stage 4 of the picker: the load balancer, which chooses one of the servers that the earlier stages have left.
 use std::{
     fmt,
     net::SocketAddr,
@@ -9,43 +9,49 @@ use fastrand::Rng;
 
 use super::{Load, Turn};
 
-/// The policy that chooses among the healthy servers, for each call of both RPC systems. For a policy of your own, see [`Balancer`].
+/// The load balancing policy, which chooses among the healthy servers for each net/rpc or gRPC call. For a custom policy, see [`Balancer`].
 ///
 /// Under every policy, a call with a key goes to that key's server, and a watch stays with one server. A server with far more
-/// [faults](crate::is_server_fault) than the others gets few of the calls that are spread. Faults move no key, and not `FirstListed`.
+/// [faults](crate::is_server_fault) than the others gets few of the load-balanced calls. Faults do not divert calls with a key, or calls
+/// under `FirstListed`.
 ///
-/// A server that leaves a ping unanswered for about half a second is not healthy until it responds. So no policy keeps all writes from a
-/// standby, which must refuse them itself.
+/// A server that leaves a ping unanswered for about half a second counts as unhealthy until it responds, and its calls go to other servers.
+/// So no policy guarantees that writes reach only a primary server: a standby server must reject writes itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Balance {
-    /// Repeatable calls go as under [`LeastRequest`](Self::LeastRequest). The others stay with one server, chosen at random, until it
-    /// leaves, fails, is unavailable, refuses, or lets three calls time out with no success between them. So they reach a server that
-    /// is added later only if their own server closes its connection for its `max_connection_age`.
-    StickyWrites,
-    /// The servers get calls in turn, but a random other server takes the call if it is clearly faster or less busy.
+    /// Repeatable (idempotent) calls are balanced as under [`LeastRequest`](Self::LeastRequest). All other calls go to one server, which is
+    /// chosen at random.
     ///
-    /// This avoids a steadily slow server best, but it starves a server whose last calls were slow for any other reason: one that is
-    /// new, cold or restarted, or that has had two long calls in a row. Such a server can go without calls for 20 s, and a cold one
-    /// can stay cold for minutes. It also keeps feeding a server whose handlers hang, unless the calls reach their deadline.
+    /// They move when that server leaves, fails, is unavailable, rejects a call, or lets three calls time out with no success between them.
+    /// Otherwise they can reach a newly added server only when their server closes its connection for its `max_connection_age`.
+    StickyWrites,
+    /// Round robin, except that a randomly drawn second server takes the call if it is clearly faster or less busy.
+    ///
+    /// This policy is the best at avoiding a consistently slow server. But it starves a server whose last calls were slow for any other
+    /// reason, for example because the server is new, cold or restarted, or has had two long calls in a row. Such a server can go without
+    /// calls for 20 s, and a cold server can stay cold for minutes. The policy also keeps sending calls to a server whose handlers hang,
+    /// unless those calls reach their deadline.
     LatencyAndLoad,
-    /// The servers get calls in turn, and in proportion to their weights if their list has weights.
+    /// Round robin, in proportion to the servers' weights if their list has weights.
     RoundRobin,
-    /// Every call goes to the first server of the list that is healthy, and returns there when that server recovers.
+    /// Every call goes to the first healthy server of the list. Calls return to an earlier server when it recovers.
     FirstListed,
-    /// The servers get calls in turn, but a server that is drawn at random takes the call if it has fewer calls in flight and its latest
-    /// call has succeeded (gRFC A48). Latency plays no part. This is the policy for a service whose servers are interchangeable.
+    /// Round robin, except that a randomly drawn server takes the call if it has fewer calls in flight and its latest call succeeded (gRFC
+    /// A48).
+    ///
+    /// Latency plays no part. Use this policy for a service whose servers are interchangeable.
     #[default]
     LeastRequest,
 }
 
-/// A balancing policy of your own: the last of the picker's four stages.
+/// A custom load balancing policy, which makes the final choice of a server for each attempt.
 ///
 /// Splits, failover, health checks and outlier detection have already been applied, so a balancer only chooses among equally healthy
 /// servers. It is not asked for a call with a key, for a watch, or if there is only one candidate.
 ///
-/// If it chooses a server without a connection, that server is dialled, and the balancer chooses again among the connected servers.
-/// While there is none, the call waits for the chosen server.
+/// If the balancer chooses a server without a connection, that server is dialled, and the balancer is asked again with only the connected
+/// servers. If no server is connected, the call waits for the chosen server.
 ///
 /// ```
 /// use proconsul_router::{Balancer, Candidate};
@@ -62,19 +68,19 @@ pub enum Balance {
 pub trait Balancer: Send + Sync + 'static {
     /// Returns the position in `servers` of the server for one attempt. A position beyond the end means the last server.
     ///
-    /// `servers` has at least two entries, in an order that may change. The client's list is locked meanwhile, so this must be quick, and
-    /// must not call the client.
+    /// `servers` has at least two entries, in an order that may change. The client's server list is locked while this method runs, so the
+    /// method must be quick, and must not call the client.
     fn pick(&self, method: &str, servers: &[Candidate<'_>]) -> usize;
 }
 
 /// A server that a [`Balancer`] may choose.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
-    /// Position in the server's list.
+    /// The server's index in its server list.
     pub(crate) position: usize,
-    /// A number that stays the same when the list is reordered, for ties.
+    /// The server's ID, which breaks ties in round robin. Unlike `position`, it does not change when the list is reordered.
     pub(crate) number: u64,
-    /// The hash of what all clients know the server by.
+    /// The hash of the server's node ID or name, which is the same in all clients. Rendezvous hashing uses it.
     pub(crate) identity: u64,
     pub(crate) address: &'a SocketAddr,
     pub(crate) turn: &'a Turn,
@@ -83,22 +89,23 @@ pub struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    /// Returns the server's address. A Unix socket or a server in memory has a made-up one.
+    /// Returns the server's address. A Unix socket or an in-memory server has a placeholder address.
     pub fn address(&self) -> SocketAddr {
         *self.address
     }
 
-    /// Returns the weight that discovery has given the server; 1 without weights.
+    /// Returns the weight that service discovery has given the server, or 1 if the list has no weights.
     pub fn weight(&self) -> u32 {
         self.turn.weight
     }
 
-    /// Returns the number of this client's calls that wait for the server's response, without watches and uploads.
+    /// Returns the number of this client's calls that are waiting for the server's response, excluding watches and uploads.
     pub fn in_flight(&self) -> u32 {
         self.load.in_flight
     }
 
-    /// Returns the smoothed latency of successful unary calls, or `None` before the first one. It shrinks after 5 s without a sample.
+    /// Returns the smoothed latency of successful unary calls, or `None` before the first such call. After 5 s without a sample, the value
+    /// decays towards zero.
     pub fn latency(&self) -> Option<Duration> {
         self.load.latency(self.now)
     }
@@ -117,8 +124,8 @@ pub(crate) fn round_robin<'a>(servers: impl Iterator<Item = Candidate<'a>>) -> O
 
 /// Returns the better of the server whose turn it is and a random other server.
 ///
-/// This is the power of two choices, as in tower and Envoy, except that round robin makes the first choice. So equal servers get exactly
-/// equal shares, and a server gets more than its share only by [outdoing](Load::outdoes) another one.
+/// This is the "power of two choices", as in tower and Envoy, except that round robin makes the first choice. So equal servers get exactly
+/// equal shares, and a server gets more than its share only by being [clearly faster or less busy](Load::outdoes) than another server.
 pub(crate) fn latency_and_load<'a>(
     in_turn: Candidate<'a>,
     servers: impl Iterator<Item = Candidate<'a>> + Clone,
@@ -131,13 +138,13 @@ pub(crate) fn latency_and_load<'a>(
 
 /// Returns the server whose turn it is, unless a random server [is less busy](is_less_busy).
 ///
-/// As in gRFC A48, the draw includes the first choice itself. So even the busiest server keeps some of its turns.
+/// As in gRFC A48, the random draw may return `in_turn` itself. So even the busiest server keeps some of its turns.
 pub(crate) fn least_request<'a>(
     in_turn: Candidate<'a>,
     servers: impl Iterator<Item = Candidate<'a>> + Clone,
     random: &mut Rng,
 ) -> Candidate<'a> {
-    // No server has fewer calls than an idle one, which saves most calls the draw.
+    // No server can be less busy than an idle server, so most calls skip the random draw.
     if in_turn.in_flight() == 0 {
         return in_turn;
     }
@@ -152,14 +159,14 @@ pub(crate) fn any<'a>(
     servers.nth(random.usize(..servers.clone().count().max(1)))
 }
 
-/// Returns true if `drawn` should take the turn of another server.
+/// Returns true if the randomly `drawn` server should take the call instead of `in_turn`, the round robin's choice.
 fn is_less_busy(drawn: &Candidate<'_>, in_turn: &Candidate<'_>) -> bool {
-    // A server of a higher weight is meant to have more calls in flight. So the loads, each with the new call, are also compared in
-    // proportion to the weights.
+    // A server with a higher weight is meant to have more calls in flight. So the loads, each including the new call, are also compared
+    // relative to the weights. Multiplying by the other server's weight avoids a division.
     let scaled = |server: &Candidate<'_>, by: &Candidate<'_>| {
         (u64::from(server.in_flight()) + 1) * u64::from(by.weight().max(1))
     };
-    // A server that fails fast has no calls in flight, and must not attract more by that.
+    // A server that fails quickly has few calls in flight. Require a recent success, so that such a server does not attract more calls.
     drawn.load.has_latest_succeeded
         && drawn.in_flight() < in_turn.in_flight()
         && scaled(drawn, in_turn) < scaled(in_turn, drawn)

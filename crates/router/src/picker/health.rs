@@ -1,7 +1,7 @@
-//! Stage 3: ranks the servers of one priority. The balancer sees only the servers of the best rank.
+//! Stage 3 of the picker: ranks the servers of one priority by health. The balancer sees only the servers of the best rank.
 //!
-//! No rank but [`Fitness::Down`] takes a server out for certain. If all servers have the same defect, they all stay in use, which is what
-//! Envoy's panic mode is for.
+//! Only the rank [`Fitness::Down`] excludes a server unconditionally. If all servers have the same defect, they all stay in use, as in
+//! Envoy's panic mode.
 
 /// Whether a server can be reached, as far as the client knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -9,11 +9,12 @@ pub(crate) enum Reachability {
     Reachable,
     /// A ping or a dial is overdue, and no attempt has failed.
     Suspected,
-    /// It is left out because it has refused connections, and the pause between its dials is over.
+    /// The server's circuit breaker is open because it refused connections, and its reconnect backoff has expired.
     Refused,
-    /// Several attempts in a row have got no response.
+    /// The server's circuit breaker is open, typically because several attempts in a row got no response.
     LeftOut,
-    /// It has no connection. The pause after its failed dial is not over, or the call has already waited for that dial.
+    /// The server has no connection and its last dial failed. Either its reconnect backoff is still running, or this call has already
+    /// waited for that dial.
     Failed,
     /// The server must not get this attempt.
     Down,
@@ -27,31 +28,34 @@ pub(crate) struct Condition {
     pub(crate) is_serving: bool,
     /// The server is an outlier, has the weight 0, or lacks the leader that another Consul server has.
     pub(crate) is_last_resort: bool,
-    /// An earlier attempt of this call has failed there.
+    /// An earlier attempt of this call has failed at this server.
     pub(crate) is_tried: bool,
 }
 
-/// Rank of a server for an attempt. The lower, the better.
+/// A server's health rank for one attempt. The variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fitness {
-    /// It works, and this call has not tried it.
+    /// The server is healthy, and this call has not tried it.
     Fresh,
-    /// It has refused connections, and may have restarted since. Finding out costs a call one round trip and none of its attempts.
+    /// The server has refused connections, but may have restarted since. Dialling it costs the call one round trip, and does not count
+    /// against the call's attempt limit.
     Refused,
     Tried,
     /// See [`Condition::is_last_resort`].
     LastResort,
     LastResortAndTried,
-    /// It is slow to respond, and nothing else speaks against it.
+    /// A ping or a dial to the server is overdue, but nothing else is wrong with it.
     Suspected,
-    /// A server's own report outranks the client's guesses, so outliers and suspected servers get the call first.
+    /// The server reports `NOT_SERVING`. That report is more reliable than the client's guesses, so outliers and suspected servers are
+    /// preferred to this server.
     NotServing,
     NotServingAndTried,
     LeftOut,
     LeftOutAndTried,
-    /// See [`Reachability::Failed`]. Like gRPC's subchannel in `TRANSIENT_FAILURE`, it has no turn and adds nothing to its priority's share.
+    /// See [`Reachability::Failed`]. Like a gRPC subchannel in `TRANSIENT_FAILURE`, the server is skipped by round robin, and does not
+    /// count towards its priority's share of the calls.
     Failed,
-    /// It gets no attempt.
+    /// The server must not get this attempt.
     Down,
 }
 
@@ -74,7 +78,10 @@ impl Condition {
 }
 
 impl Fitness {
-    /// Returns true if the server is reachable and serving. The first two stages ask only this, so that faults steer only among siblings.
+    /// Returns true if the server is reachable and serving.
+    ///
+    /// The choice of a split and of a priority depends only on this, so outlier detection moves calls only among the servers of one
+    /// priority.
     pub(crate) fn is_usable(self) -> bool {
         self < Self::Suspected && self != Self::Refused
     }

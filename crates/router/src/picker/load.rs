@@ -1,28 +1,34 @@
 //! The latency and the calls in flight of one server, and the comparison of two servers by them.
 use std::time::{Duration, Instant};
 
-/// Time after which a sample of latency has lost most of its weight.
+/// The time constant of the latency average: after this time, a sample has 1/e of its original weight.
 const LATENCY_MEMORY: Duration = Duration::from_secs(5);
-/// Least weight of a new sample beside the earlier ones.
+/// Minimum weight of a new sample in the moving average of latency.
 const LATENCY_WEIGHT_MIN: f64 = 0.1;
-/// Time in which less than that weight fades, so that frequent calls need not compute it.
+/// A sample that follows the previous sample within this time gets the minimum weight. Exponential decay would give it less, so frequent
+/// calls can skip that computation.
 const LATENCY_WEIGHT_MIN_FOR: Duration = Duration::from_millis(500);
-/// Longest wait for a response that counts as latency. By then a frozen server is suspected, and long calls must not starve a server.
+/// Maximum time without a response that is counted as a server's expected latency.
+///
+/// A longer wait is ignored: an unresponsive server is suspected by then, and a server must not be starved of calls merely because some
+/// calls are long.
 const STALL_MAX: Duration = Duration::from_secs(1);
 /// Two latencies are alike if neither is more than this many times the other.
 const ALIKE_FACTOR: f64 = 2.0;
-/// Difference of two latencies that never counts, in seconds.
+/// A difference between two latencies of up to this many seconds is always ignored.
 const ALIKE_SECONDS: f64 = 0.001;
-/// Latency with which a server's first sample is compared. That sample includes the handshake.
+/// The latency against which a server's first sample is tested for being a long poll. It is generous, because the first sample includes the
+/// handshake.
 const INITIAL_LATENCY: Duration = Duration::from_millis(250);
-/// A server is busier than another one if it has more than this many times its calls in flight, and [`BUSIER_CALLS`] more.
+/// A server counts as busier than another server if its calls in flight exceed this multiple of the other server's calls, plus
+/// [`BUSIER_CALLS`].
 const BUSIER_FACTOR: f64 = 2.0;
-/// Calls in flight that never make a server busier.
+/// The number of extra calls in flight that is tolerated before a server counts as busier than another server.
 const BUSIER_CALLS: f64 = 4.0;
 /// Weight of a call in the moving average of errors.
 const ERROR_WEIGHT: f64 = 0.125;
 
-/// What the calls to a server show about its speed.
+/// One server's latency, calls in flight and error rate, as this client has observed them.
 #[derive(Debug, Default)]
 pub(crate) struct Load {
     /// Moving average of the latency of successful unary calls, in seconds.
@@ -34,11 +40,11 @@ pub(crate) struct Load {
     pub(crate) in_flight: u32,
     /// Time of the latest response, or the time at which `in_flight` last rose from zero if that is later.
     pub(crate) waiting_since: Option<Instant>,
-    /// Calls that have begun since then.
+    /// Number of calls that have begun since `waiting_since`.
     begun_since: u32,
     /// Moving average of the finished calls, in which a success is 0 and everything else is 1: a fault, `NOT_FOUND`, a cancellation.
     error_rate: f64,
-    /// The latest call that has ended was a success.
+    /// True if the most recently finished call succeeded.
     pub(crate) has_latest_succeeded: bool,
 }
 
@@ -56,8 +62,10 @@ impl Load {
         (self.waiting_since, self.begun_since) = (Some(now), 0);
     }
 
-    /// Returns false for a call that was much slower than both the call before it and the average. One such call may be
-    /// a long poll, whereas a server that has become slow shows that again with its next call.
+    /// Returns whether a call's latency should enter the moving average. It should not if the call was much slower than both the previous
+    /// call and the average.
+    ///
+    /// A single slow call may be a long poll, whereas a server that has become slow shows that again with its next call.
     pub(crate) fn admit_sample(&mut self, latency: Duration) -> bool {
         let previous = self.previous.replace(latency).unwrap_or(INITIAL_LATENCY);
         is_within(latency.as_secs_f64(), previous.as_secs_f64().max(self.latency))
@@ -77,7 +85,7 @@ impl Load {
         self.measured = Some(now);
     }
 
-    /// Counts a call that has not succeeded. It is no sample of latency, because an error may be fast for the worst of reasons.
+    /// Counts a call that has not succeeded. Its latency is not recorded, because a broken server that fails quickly would look fast.
     pub(crate) fn failed(&mut self) {
         self.error_rate += (1.0 - self.error_rate) * ERROR_WEIGHT;
         self.has_latest_succeeded = false;
@@ -88,7 +96,7 @@ impl Load {
         self.measured.and_then(|_| Duration::try_from_secs_f64(self.latency_seconds(now)).ok())
     }
 
-    /// The latency shrinks while there are no samples, so that a slow server is tried again.
+    /// Returns the smoothed latency in seconds. It decays while there are no samples, so that a slow server is eventually tried again.
     fn latency_seconds(&self, now: Instant) -> f64 {
         let since = self.measured.map_or(Duration::ZERO, |measured| now.saturating_duration_since(measured));
         since.checked_sub(LATENCY_MEMORY).map_or(self.latency, |idle| self.latency * fading(idle))
@@ -100,22 +108,26 @@ impl Load {
         since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }
 
-    /// Returns the latency that a new call can expect. The calls in flight show that a server has become slow before any of them returns.
+    /// Returns the latency that a new call can expect, in seconds. It includes the time that calls in flight have gone without a response,
+    /// which reveals a slowdown before any of them returns.
     fn expected_seconds(&self, now: Instant) -> f64 {
-        // One call alone shows nothing: it may be a long poll, or a stream whose headers come with its first message. Nor do the
-        // calls from before the latest response. If they counted, a server with two such streams would get no call that could clear it.
+        // A single unanswered call proves nothing: it may be a long poll, or a stream whose headers come with its first message. Calls that
+        // began before the latest response do not count either. If they did, a server with two such streams would never get another call
+        // that could show it to be fast.
         let is_unresponsive = self.begun_since.min(self.in_flight) > 1;
         let stall = Some(self.stall(now)).filter(|stall| is_unresponsive && *stall <= STALL_MAX).unwrap_or_default();
         self.latency_seconds(now).max(stall.as_secs_f64())
     }
 
-    /// Returns true if this server is so much better than `other` that it should take a call although it is the turn of `other`.
+    /// Returns true if this server is so much faster or less busy than `other` that it should take a call that round robin has assigned to
+    /// `other`.
     ///
-    /// Only successes earn that. A server that fails fast has few calls in flight, and would look idle. So its load is divided by its
-    /// rate of successes, which gives the load that it would have if each error took as long as a success. With nine errors in ten calls,
-    /// one call in flight counts as ten. A server that gives nothing but errors therefore gets only its own turns.
+    /// A server that fails quickly has few calls in flight, and would look idle. So this server's load is divided by its success rate,
+    /// which gives the load that it would have if each error took as long as a success. With nine errors in ten calls, one call in flight
+    /// counts as ten. A server that returns only errors therefore gets only its own round-robin turns.
     pub(crate) fn outdoes(&self, other: &Self, now: Instant) -> bool {
-        // A latency that has faded lets a server keep its own turn, but only a recent success takes another's.
+        // Taking another server's turn requires a recent success. A latency that is low only because it has decayed merely lets a server
+        // keep its own turn.
         let has_recent_sample = self.measured.is_some_and(|at| now.saturating_duration_since(at) <= LATENCY_MEMORY);
         if !has_recent_sample || self.stall(now) > STALL_MAX {
             return false;
@@ -125,7 +137,8 @@ impl Load {
         let load_there = f64::from(other.in_flight) + 1.0;
         let (here, there) = (self.expected_seconds(now), other.expected_seconds(now));
         if is_within(here, there) && is_within(there, here) {
-            // A server that has stopped responding keeps its latency until it is suspected, and must not collect every caller meanwhile.
+            // The latencies are similar, so compare the calls in flight. A server that has stopped responding keeps its old latency until
+            // it is suspected, and must not collect all calls meanwhile.
             load_there - 1.0 > (load_here - 1.0) * BUSIER_FACTOR + BUSIER_CALLS
         } else {
             (here + ALIKE_SECONDS) * load_here < (there + ALIKE_SECONDS) * load_there
@@ -133,12 +146,12 @@ impl Load {
     }
 }
 
-/// Returns true unless one latency, in seconds, is clearly higher than another.
+/// Returns true unless the latency `one` is clearly higher than `another`. Both are in seconds.
 fn is_within(one: f64, another: f64) -> bool {
     one <= another * ALIKE_FACTOR + ALIKE_SECONDS
 }
 
-/// Share of a sample's weight that is left after this time.
+/// Returns the fraction of a latency sample's weight that is left after this time.
 fn fading(after: Duration) -> f64 {
     (-after.as_secs_f64() / LATENCY_MEMORY.as_secs_f64()).exp()
 }

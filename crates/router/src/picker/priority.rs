@@ -1,19 +1,21 @@
-//! Stage 2: divides the calls of one split among its failover targets.
+//! Stage 2 of the picker: divides the calls of one split among its priorities, which are its primary servers and its failover targets.
 //!
 //! Source: gRFC A56, and the priority levels of Envoy.
 use std::net::SocketAddr;
 
-/// Envoy's overprovisioning factor, in percent. A priority keeps all its calls while 100 of 140 of its servers are usable.
+/// Envoy's overprovisioning factor, in percent. A priority keeps all its calls while at least 100/140 (about 71 %) of its servers are
+/// usable.
 const OVERPROVISIONING_PERCENT: usize = 140;
 
-/// The servers of one failover target of a [`Split`](crate::Split).
+/// The servers of one priority level of a [`Split`](crate::Split): its primary servers, or one failover target.
 ///
-/// A priority takes 1.4 times the fraction of its servers that are usable, and leaves the rest of the calls to the next priority. With one
-/// of two servers down, it keeps 70 %. A server is usable while the client can reach it, and it does not report `NOT_SERVING`.
+/// A priority's share of the calls is 1.4 times the fraction of its servers that are usable, and the remaining calls go to the next
+/// priority. With one of two servers down, it keeps 70 % of the calls. A server is usable while the client can reach it and it does not
+/// report `NOT_SERVING`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Priority<S = SocketAddr> {
-    /// Each server with its weight, which counts only among these servers. A server may also be in other priorities.
+    /// Each server with its weight, which is relative to the other servers of this priority. A server may also be in other priorities.
     pub servers: Vec<(S, u32)>,
     /// See [`with_unhealthy`](Self::with_unhealthy).
     pub unhealthy: usize,
@@ -25,14 +27,15 @@ impl<S> Priority<S> {
         Self { servers: servers.into_iter().collect(), unhealthy: 0 }
     }
 
-    /// Counts further servers that the target has, but that discovery has left out because their health checks fail.
+    /// Sets the number of additional servers that service discovery has omitted because their health checks fail. They count as unusable,
+    /// which lowers this priority's share.
     #[must_use]
     pub fn with_unhealthy(self, unhealthy: usize) -> Self {
         Self { unhealthy, ..self }
     }
 }
 
-/// The servers of a priority, counted for one attempt.
+/// The number of usable servers and of all servers in a priority, as seen by one attempt.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Capacity {
     pub(crate) usable: usize,
@@ -41,8 +44,8 @@ pub(crate) struct Capacity {
 
 /// Returns the position of the priority that gets a call, or `None` if none has a usable server.
 ///
-/// The priorities' shares lie side by side, and `point` is a place among them, as a fraction of 2^64. If all priorities together are
-/// worth less than 100 %, each gets proportionally more.
+/// The priorities' shares are laid end to end, and `point`, a fraction of 2^64, selects a position along them. If the shares add up to less
+/// than 100 %, they are scaled up proportionally.
 pub(crate) fn choose(priorities: impl Iterator<Item = Capacity> + Clone, point: u64) -> Option<usize> {
     let mut ends = ends_of_shares(priorities);
     let place = (u128::from(point) * ends.clone().last()? as u128) >> 64;
@@ -68,7 +71,7 @@ fn ends_of_shares(priorities: impl Iterator<Item = Capacity> + Clone) -> impl It
 mod tests {
     use super::*;
 
-    /// Each priority is its usable servers and all its servers.
+    /// Returns the percentage of calls that each priority gets. A priority is given as (usable servers, all servers).
     fn percents<const N: usize>(priorities: [(usize, usize); N]) -> [u32; N] {
         let mut percents = [0; N];
         for point in (0..100).map(|step| u64::MAX / 200 * (2 * step + 1)) {

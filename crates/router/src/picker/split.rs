@@ -1,4 +1,4 @@
-//! Stage 1: divides the calls among splits, by weight alone.
+//! Stage 1 of the picker: divides the calls among traffic splits, by weight alone.
 //!
 //! Source: gRFC A28.
 use std::{net::SocketAddr, sync::Arc};
@@ -8,9 +8,9 @@ use crate::routes::{SplitGroup, SplitHeaders};
 
 /// A share of a service's calls, such as a canary, with the servers that get it.
 ///
-/// Only its weight decides how many calls a split gets. Keys, load, faults, retries and hedged requests choose among the split's own
-/// servers. While none of them is reachable and serving, the other splits take its calls. A split of weight 0 gets only such calls, and only
-/// if no other split can take them.
+/// Only a split's weight decides how many calls it gets. Keys, load, faults, retries and hedged requests affect only the choice among the
+/// split's own servers. While none of those servers is reachable and serving, the other splits take over its calls. A split of weight 0
+/// gets only calls that are taken over in this way, and only if no other split can take them.
 ///
 /// ```
 /// use proconsul_router::{Priority, Split};
@@ -24,7 +24,7 @@ use crate::routes::{SplitGroup, SplitHeaders};
 pub struct Split<S = SocketAddr> {
     /// The split's share, relative to the weights of the other splits.
     pub weight: u32,
-    /// The servers that normally get the calls, and then each failover target.
+    /// The split's servers in priority order: first the servers that normally get the calls, and then each failover target.
     pub priorities: Vec<Priority<S>>,
     /// See [`keeping_share`](Self::keeping_share).
     pub error_when_empty: Option<Arc<str>>,
@@ -46,8 +46,9 @@ impl<S> Split<S> {
         }
     }
 
-    /// Keeps the split's calls from the other splits even while it has no usable server, as Envoy does. While it lists no server at all, its
-    /// calls fail at once with this error, and have not run.
+    /// Prevents other splits from taking over this split's calls, even while it has no usable server, as in Envoy.
+    ///
+    /// While the split lists no server at all, its calls fail immediately with `error_when_empty`, without being sent.
     #[must_use]
     pub fn keeping_share(self, error_when_empty: impl Into<Arc<str>>) -> Self {
         Self { error_when_empty: Some(error_when_empty.into()), ..self }
@@ -96,17 +97,18 @@ impl<S> SplitExt for Split<S> {
     }
 }
 
-/// Whether a split can take a call. The lower, the better.
+/// Whether a split can take a call. The variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Readiness {
-    /// A server is reachable and serving. Its faults and its load do not matter here.
+    /// At least one server is reachable and serving. That server's faults and load do not matter here.
     Usable,
-    /// No server is, and the best one has this fitness.
+    /// No server is reachable and serving. The value is the health rank of the best server.
     Unusable(Fitness),
     Empty,
 }
 
-/// Returns the position of the split whose turn it is, among the splits that are most ready.
+/// Returns the index of the split that is next in the weighted round robin, among the splits with the best readiness. Splits of weight 0
+/// come last.
 pub(crate) fn choose(splits: impl Iterator<Item = (Turn, Readiness)>) -> Option<usize> {
     let ranks = splits.map(|(turn, readiness)| (readiness, turn.weight == 0, turn.due));
     ranks.enumerate().min_by_key(|(_, rank)| *rank).map(|(position, _)| position)

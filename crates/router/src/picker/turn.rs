@@ -1,17 +1,19 @@
 //! Weighted round robin by stride scheduling, for the splits of a list and for the servers of a priority.
 use fastrand::Rng;
 
-/// Most turns that are given back at once.
+/// Maximum number of extra turns that a participant has to give back at once.
 const INHERITED_TURNS_MAX: u128 = 64;
 
-/// A place in a weighted round robin. Whoever is due first gets the call, and is due again after a stride that is inverse to its weight.
-/// So the weights 2 and 1 give `a a b a a b`.
+/// The state of one participant (a server or a split) in a weighted round robin.
+///
+/// The participant that is due first gets the call, and is then due again after a stride that is inversely proportional to its weight. So
+/// the weights 2 and 1 give `a a b a a b`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Turn {
     pub(crate) weight: u32,
-    /// A time on the virtual clock of the round robin. Zero: the turn has not been scheduled.
+    /// When the participant's next turn is due, on the round robin's virtual clock. Zero means that no turn is scheduled.
     pub(crate) due: u128,
-    /// Time on that clock which it has gained from the absence of others, and may have to give back.
+    /// The virtual time that this participant has gained because others were skipped. It may have to give that time back in `settle`.
     inherited: u128,
 }
 
@@ -26,7 +28,8 @@ impl Turn {
         (u64::MAX / u64::from(self.weight.max(1))).into()
     }
 
-    /// Sets the weight. A new weight starts at a random point of its stride, so that even the first calls of many clients follow the weights.
+    /// Sets the weight. If the weight is new, the next turn is scheduled at a random point within one stride, so that even the first calls
+    /// of many clients follow the weights.
     pub(crate) fn weigh(&mut self, weight: u32, clock: u128, random: &mut Rng) {
         if weight != self.weight || self.due == 0 {
             self.weight = weight;
@@ -34,36 +37,42 @@ impl Turn {
         }
     }
 
-    /// Takes a random place in the round that begins at `clock`.
+    /// Schedules the next turn at a random time within one stride after `clock`.
     pub(crate) fn join(&mut self, clock: u128, random: &mut Rng) {
         self.due = clock + random.u128(1..=self.stride());
     }
 
-    /// Gives up the place in the round.
+    /// Cancels the scheduled turn.
     pub(crate) fn leave(&mut self) {
         self.due = 0;
     }
 
-    /// Returns true if the turn has no place in the round, because the clock has passed it, or because it has never had one.
+    /// Returns true if the participant has no upcoming turn, because the clock has passed its turn or because none is scheduled.
     pub(crate) fn is_away(self, clock: u128) -> bool {
         self.due < clock || self.due == 0
     }
 
-    /// Takes a call, and advances the clock. Whoever was away does not make up for the turns that it has missed.
+    /// Uses this turn: advances the clock, and schedules the next turn one stride later. A participant that was skipped does not make up
+    /// for the turns that it missed.
     pub(crate) fn take(&mut self, clock: &mut u128) {
         *clock = self.due.max(*clock);
         self.due = *clock + self.stride();
     }
 
-    /// Notes by how much this turn has come too early because others are away. `absent` is their weight, and `heirs` is the weight of
-    /// those who could take over their turns.
+    /// Records how much too early this turn came because other participants are being skipped.
+    ///
+    /// `absent` is the total weight of the skipped participants, and `heirs` is the total weight of the other participants that could take
+    /// over their turns.
     pub(crate) fn inherit(&mut self, absent: u64, heirs: u64) {
         let early = (self.stride() * u128::from(absent)).checked_div(heirs.into()).unwrap_or(0);
         self.inherited = (self.inherited + early).min(self.stride() * INHERITED_TURNS_MAX);
     }
 
-    /// Keeps the inherited turns, or gives them back by postponing the next turn. With one absent and one heir, giving each of them
-    /// back turns `a b c a b c` into `a a c a a c` instead of `a c a c`.
+    /// Settles the extra turns that this participant gained while others were skipped: it keeps them or, if `gives_back`, postpones its
+    /// next turn by that much.
+    ///
+    /// For example, if `b` is skipped in `a b c a b c` and `c` gives back each extra turn, the sequence becomes `a a c a a c` instead of `a
+    /// c a c`.
     pub(crate) fn settle(&mut self, gives_back: bool) {
         let inherited = std::mem::take(&mut self.inherited);
         self.due += if gives_back { inherited } else { 0 };

@@ -1,4 +1,5 @@
-//! The body of a response of plain HTTP. It fails if it is cut, and its end gives the attempt its final status.
+//! The body of a plain HTTP response. It returns an error if it is truncated, and reports the attempt's final status to the router when it
+//! ends.
 use std::{
     pin::Pin,
     task::{Context, Poll, ready},
@@ -21,9 +22,9 @@ pub struct HttpBody {
     source: Source,
     /// The bytes that are still to come, if the response has announced its length.
     missing_bytes: Option<u64>,
-    /// `None`: the router has the final status.
+    /// The handle for reporting the final status to the router. It is `None` once the status has been reported.
     call: Option<OpenCall>,
-    /// The status so far. gRPC's trailers, or a failure, replace it.
+    /// The status code, initially from the response's head. A `grpc-status` trailer, or a failure of the body, replaces it.
     code: Code,
 }
 
@@ -53,7 +54,8 @@ impl HttpBody {
         }
     }
 
-    /// The time of a request is no sample of latency, because nothing tells a download from a short response.
+    /// Reports the final status to the router, once. No latency is reported, because a long download cannot be distinguished from a slow
+    /// response.
     fn finish(&mut self) {
         if let Some(mut call) = self.call.take() {
             call.finish_http(self.code);
@@ -111,7 +113,7 @@ impl Body for HttpBody {
     }
 }
 
-/// Many callers read only the status of a response.
+/// Reports the status known so far, because many callers read only a response's status and drop its body.
 impl Drop for HttpBody {
     fn drop(&mut self) {
         self.finish();

@@ -11,14 +11,16 @@ use crate::{
     request::Content,
 };
 
-/// A call whose request has been submitted to the connection. Dropping it cancels the call, which tells the server at once.
+/// A call whose request has been submitted to the connection. Dropping it cancels the call, and notifies the server immediately.
 pub(crate) struct PendingCall<'c> {
     session: &'c RpcSession,
     stream: StreamLease<'c>,
     in_flight: Option<InFlight<&'c Liveness>>,
     request: SentRequest<'c>,
-    /// The stream is closed after the reply. Go's decoder can take the end of a mistyped body for the next request, which would be another
-    /// caller's.
+    /// True if the body is forwarded from another caller, in which case the stream is closed after the reply instead of being reused.
+    ///
+    /// If the body has the wrong type, Go's decoder can mistake its remaining bytes for the stream's next request, which would belong to a
+    /// different caller.
     is_forwarded: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Connections as a pool needs them: sessions for calls, and byte streams for everything else.
+//! The traits through which a pool connects to servers: sessions for calls, and byte streams for everything else.
 use std::{any::Any, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -10,36 +10,40 @@ use proconsul_types::WireText;
 use super::QueuedRequest;
 use crate::{Cause, Io, Peer, RpcSession, TcpConnect, request::Content};
 
-/// Makes connections to servers. [`TcpConnect`] is the usual one; simulations have their own.
+/// Makes connections to servers. [`TcpConnect`] is the usual implementation, and simulations supply their own.
 pub trait Connect: Send + Sync + 'static {
-    /// Starts a session with a server. The pool limits the time that it takes.
+    /// Starts a session with a server. The pool applies the timeout.
     fn connect<'a>(&'a self, to: &'a Peer) -> BoxFuture<'a, Result<Arc<dyn Session>, Arc<DialError>>>;
 
-    /// Connects to a server on a route of its port, which has been announced when this returns.
+    /// Opens a raw connection to a server for the protocol that `route` selects. When this returns, the route has already been announced to
+    /// the server.
     fn open<'a>(&'a self, to: &'a Peer, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, Arc<DialError>>>;
 
-    /// Returns the [`TcpConnect`] that makes these connections, so that a router can stop their retransmissions. A connector that wraps
-    /// one returns it.
+    /// Returns the [`TcpConnect`] that makes these connections, so that a router can limit their TCP retransmissions. A connector that
+    /// wraps a `TcpConnect` should return it.
     fn as_tcp_connect(&self) -> Option<&TcpConnect> {
         None
     }
 }
 
-/// A session with one server: many calls at a time. It closes when its last handle is dropped.
+/// A connection to one server that carries many concurrent calls. It closes when its last handle is dropped.
 pub trait Session: Any + Send + Sync {
-    /// Sends a request once, and waits for its reply even if the server is suspected. Dropping the future cancels the request.
+    /// Sends a request without retries, and waits for its reply even if the server seems unresponsive. Dropping the future cancels the
+    /// request.
     fn send<'a>(&'a self, request: SessionRequest<'a>) -> BoxFuture<'a, Result<Bytes, Cause>>;
 
-    /// Returns the yamux session below this one, whose silence a router follows. A session that wraps another one returns the inner session's.
+    /// Returns the underlying yamux session, which a router monitors for an unresponsive server. A wrapper should delegate to the session
+    /// that it wraps.
     fn as_rpc_session(&self) -> Option<&RpcSession> {
         None
     }
 
-    /// Returns whether further calls need another session: this one has ended, its server is leaving, or has been given up.
-    /// Calls in progress may still be answered.
+    /// Returns true if new calls need another session, because this session has ended, or its server is shutting down or unresponsive.
+    /// Calls in flight may still get their replies.
     fn is_over(&self) -> bool;
 
-    /// Returns whether the server was given up for its silence. The next session with it has to prove that it answers.
+    /// Returns true if the session counts as dead because its server has stopped responding. The next session with that server must respond
+    /// to a ping before it gets calls.
     fn is_frozen(&self) -> bool {
         false
     }
@@ -48,14 +52,15 @@ pub trait Session: Any + Send + Sync {
     fn close(&self) -> BoxFuture<'_, ()>;
 }
 
-/// One attempt of a call, as its session gets it.
+/// The request of one attempt, as it is passed to a [`Session`].
 #[derive(Clone, Copy, Debug)]
 pub struct SessionRequest<'a> {
     pub(crate) header: &'a CallHeader<'a>,
     pub(crate) content: Content<'a>,
     pub(crate) is_repeatable: bool,
     pub(crate) time_left: Option<Duration>,
-    /// The place for a handle by which the attempt can withdraw its request.
+    /// The slot in which the session stores a handle to the queued request, so that the attempt can withdraw the request while it is
+    /// unsent.
     pub(crate) queued: Option<&'a QueuedRequest>,
 }
 
@@ -65,20 +70,22 @@ impl<'a> SessionRequest<'a> {
         self.header.method
     }
 
-    /// Returns the request, one msgpack value. It is empty for a call of `proconsul-rpc`, which an [`RpcSession`] encodes for its server.
+    /// Returns the request's body, which is one msgpack value. It is empty for a call from `proconsul-rpc`, whose argument an
+    /// [`RpcSession`] encodes in the form that its server understands.
     pub fn body(&self) -> &'a [u8] {
         self.content.encoded()
     }
 
-    /// Returns true if the call changes nothing, and may be made again elsewhere.
+    /// Returns true if the call is idempotent, and so may be retried on another server.
     pub fn is_repeatable(&self) -> bool {
         self.is_repeatable
     }
 
-    /// Returns the request for a server that has agreed on this version of the compact form of values, or on none.
+    /// Returns the request in the encoding for one server. `compact` is the version of the compact encoding that was negotiated with that
+    /// server, if any.
     ///
     /// # Errors
-    /// [`Cause::Refused`]: this server cannot be sent the argument.
+    /// [`Cause::Refused`] if the argument cannot be encoded for this server.
     #[inline]
     pub(super) fn parts(&self, compact: Option<proconsul_compact::Version>) -> Result<RequestParts<'a>, Cause> {
         let body = match self.content {

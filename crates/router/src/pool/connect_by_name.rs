@@ -1,4 +1,4 @@
-//! Connections by a [`Dialler`].
+//! Makes a pool's connections with a [`Dialler`].
 use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
@@ -34,7 +34,7 @@ impl ConnectByName {
         Self { dialler: Box::new(dialler), dial_timeout: DIAL_TIMEOUT, session: RpcSessionOptions::default() }
     }
 
-    /// Dials a route of one server.
+    /// Dials a server for the protocol that `route` selects on its port.
     ///
     /// # Errors
     /// The dialler has failed, or the time limit has expired.

@@ -12,10 +12,10 @@ use crate::DIAL_TIMEOUT;
 
 /// Mesh gateways that lead to other datacenters.
 pub trait Gateways: Send + Sync + 'static {
-    /// Returns the address of a gateway that leads to a datacenter, `HOST:PORT`; `None`: there is none.
+    /// Returns the address (`HOST:PORT`) of a gateway that leads to this datacenter, or `None` if there is no such gateway.
     fn pick(&self, datacenter: &str) -> Option<String>;
 
-    /// Learns whether a server of a datacenter was reached.
+    /// Called after each dial through a gateway, with whether the dial reached a server of the datacenter.
     fn dialled(&self, datacenter: &str, reached: bool);
 }
 
@@ -29,11 +29,12 @@ impl<G: Gateways> Gateways for Arc<G> {
     }
 }
 
-/// Cause of a dial through a mesh gateway without TLS, by whose names gateways find the way.
+/// The error for a dial through a mesh gateway while TLS is off. Gateways need TLS, because they route by its server name (SNI).
 pub(super) const NO_TLS: Cause = Cause::NoWay("way through a mesh gateway without TLS");
 
-/// Connects to a server of another datacenter through a mesh gateway, in TLS by the route's ALPN name. `node`: its node name; `*`: any
-/// server. `source`: the local address, if it matters.
+/// Connects to a server of another datacenter through a mesh gateway, over TLS with `route` selected by ALPN.
+///
+/// `node` is the server's node name, or `*` for any server. `source` is the local address to connect from, if it matters.
 ///
 /// # Errors
 /// [`DialError`]: no gateway leads there, TLS is off, or the server was not reached.

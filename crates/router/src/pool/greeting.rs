@@ -1,4 +1,4 @@
-//! The first exchange on a new session: a ping that shows that the server responds, and beside it a check of the server's health.
+//! The "greeting" of a new session: a ping that shows that the server responds, sent together with a check of the server's health.
 use std::{fmt, io, pin::pin, sync::Arc};
 
 use bytes::Bytes;
@@ -13,19 +13,19 @@ use tokio::time::{Instant, timeout};
 use super::{Inner, PING, Session, late};
 use crate::{Cause, ErrorChain, Peer, liveness::SILENCE};
 
-/// Learns the health of a service's server before a new session takes calls, as gRFC A17 has it for gRPC.
+/// Checks the health of a service's server before a new session takes calls, like gRPC's client-side health checking (gRFC A17).
 pub(crate) trait HealthCheck: Send + Sync {
-    /// Returns false if the server gets the calls whatever its health.
+    /// Returns false if the check can be skipped, because the server would get the calls whatever its health.
     fn is_needed(&self, server: &Peer) -> bool;
 
-    /// Takes the result of the server's `Status.Ping`.
+    /// Receives the result of the `Status.Ping` call that serves as the health check.
     fn report(&self, server: &Peer, result: &Result<Bytes, Cause>);
 }
 
 impl Inner {
     /// Waits until the server has responded on a new session, and has reported its health.
     ///
-    /// Both requests leave together, so the report costs no further round trip.
+    /// The ping and the health check are sent together, so the health check costs no extra round trip.
     pub(super) async fn greet(&self, to: &Peer, session: &dyn Session) -> Result<(), Cause> {
         let (began, header) = (Instant::now(), PING.header());
         let check = self.health_check.as_deref().filter(|check| check.is_needed(to));
@@ -37,7 +37,8 @@ impl Inner {
             responded = &mut responding => responded?,
             () = &mut checking => responding.await?,
         }
-        // `Status.Ping` may be a slow handler of the user's. Until it reports, the server counts as serving, as it does on gRPC.
+        // `Status.Ping` may be a slow handler that the user wrote, so wait only briefly for it. A server that has not reported its health
+        // in time counts as serving, as it does on gRPC.
         let _unreported = timeout(SILENCE + began.elapsed() * 2, checking).await;
         Ok(())
     }
@@ -65,16 +66,16 @@ impl Inner {
     }
 }
 
-/// What a new connection has delivered in place of its server's first frame.
+/// What happened on a new connection instead of the arrival of the server's first frame.
 pub(crate) enum NoGreeting<'a> {
     Silence,
-    /// A TLS alert, whose text already has its remedy.
+    /// The server sent a TLS alert. The text already says how to fix the problem.
     Alert(&'a dyn fmt::Display),
     Failure(&'a dyn fmt::Display),
 }
 
 impl NoGreeting<'_> {
-    /// Returns the cause for the calls that have waited for the connection. None of them was sent.
+    /// Returns the error for the calls that were waiting for the connection. It is a dial error, because none of those calls was sent.
     pub(crate) fn cause(self, server: String, protocol: &str) -> Cause {
         use io::ErrorKind::{ConnectionAborted, TimedOut};
         let with_remedy = |why: &dyn fmt::Display| {

@@ -1,4 +1,4 @@
-//! Connections outside of sessions.
+//! Raw connections to servers, which are not pooled sessions.
 use std::{
     fmt, io,
     pin::Pin,
@@ -13,7 +13,8 @@ use tokio::{
 
 use crate::{Io, Peer};
 
-/// A connection on a route of a server's port. It counts towards its datacenter's limit until it is dropped.
+/// A raw connection to a server, for one of the protocols on its shared port. It counts towards its datacenter's connection limit until it
+/// is dropped.
 pub struct Opened {
     /// The server.
     pub server: Arc<Peer>,

@@ -1,33 +1,35 @@
 //! Settings of a pool.
 use std::time::Duration;
 
-/// Time without calls after which a server closes its session with another one. Consul's servers have the same.
+/// Idle time after which a server closes its session with another server. Consul's servers use the same value.
 pub const SERVER_IDLE_MAX: Duration = Duration::from_secs(120);
 
-/// Time without calls after which a client agent closes its session with a server. Consul's agents have the same.
+/// Idle time after which a client agent closes its session with a server. Consul's agents use the same value.
 pub const CLIENT_IDLE_MAX: Duration = Duration::from_secs(127);
 
 /// Number of idle streams that a client agent keeps for the next calls. Consul's agents keep as many.
 pub const CLIENT_IDLE_STREAMS_MAX: usize = 32;
 
-/// Time limit for making a connection. [`TcpConnect`](crate::TcpConnect) has a shorter one, whose error says more.
+/// The pool's timeout for making a connection. [`TcpConnect`](crate::TcpConnect) applies a shorter timeout itself, with a more detailed
+/// error.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Longest wait for a connection in the making, of a call that can have another attempt. The dial goes on for later calls.
+/// How long a call that can be retried waits for a dial in progress. When the call stops waiting, the dial continues for later calls.
 pub const DIAL_PATIENCE: Duration = Duration::from_millis(900);
 
-/// Number of calls to one datacenter that are in progress at once. One more is refused.
+/// Maximum number of concurrent calls to one datacenter. Further calls are rejected.
 pub const DATACENTER_CALLS_MAX: usize = 65_536;
 
-/// Number of connections for calls to one datacenter, including those that only finish their last calls. One more takes the place of an idle
-/// session, or is refused.
+/// Maximum number of connections for calls to one datacenter, including connections that are draining. At the limit, a new connection
+/// evicts an idle session, or else is rejected.
 pub const DATACENTER_CONNECTIONS_MAX: usize = 128;
 
-/// Number of connections to one datacenter that [`Router::open`](crate::Router::open) has handed out. One more is refused. They do
-/// not count towards [`DATACENTER_CONNECTIONS_MAX`], so calls always have room for a session.
+/// Maximum number of raw connections to one datacenter from [`Router::open`](crate::Router::open). Further connections are rejected.
+///
+/// They do not count towards [`DATACENTER_CONNECTIONS_MAX`], so they never keep calls from getting a session.
 pub const DATACENTER_OPENED_MAX: usize = 128;
 
-/// Time between two looks for idle sessions.
+/// Time between two scans for idle sessions.
 pub(crate) const REAP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Settings of a pool.

@@ -6,40 +6,44 @@ use std::{
 
 use crate::{Cause, liveness::Liveness};
 
-/// Follows an attempt. An error ends the attempt before anything is sent. The defaults are for a caller that has only one server.
+/// Callbacks through which a transport reports an attempt's progress to the router, and asks for the attempt's settings.
+///
+/// If a callback returns an error, the attempt ends before anything is sent. The default implementations suit a caller that has only one
+/// server.
 pub(crate) trait Progress: Sync {
-    /// The attempt is about to start a dial. This takes no lock of the directory.
+    /// Called before the attempt starts a dial, which an error prevents. It must not lock the directory.
     fn may_dial(&self) -> Result<(), Cause> {
         Ok(())
     }
 
-    /// Returns true for a write that must not overtake earlier writes. It takes their connection even if that is silent.
+    /// Returns true for a write that must not overtake earlier writes. Such a write uses the connection of the earlier writes, even if that
+    /// connection has stopped responding.
     fn follows_writes(&self) -> bool {
         false
     }
 
-    /// The attempt waits for a dial that began at `since`.
+    /// Called when the attempt starts to wait for a dial, which began at `since`.
     fn connecting(&self, _since: Instant) -> Result<(), Cause> {
         Ok(())
     }
 
-    /// Returns the longest wait for that dial, if it is shorter than the dial's own limit.
+    /// Returns how long the attempt may wait for a dial, or `None` to wait until the dial's own timeout.
     fn patience(&self) -> Option<Duration> {
         None
     }
 
-    /// The request is about to be written.
+    /// Called just before the request is written to the connection.
     fn sending(&self, _liveness: Option<&Arc<Liveness>>) -> Result<(), Cause> {
         Ok(())
     }
 
-    /// Returns the place for the request, if the caller may want to withdraw it.
+    /// Returns the slot in which the transport stores a handle to the queued request, if the caller may want to withdraw the request.
     #[cfg(feature = "grpc")]
     fn queued(&self) -> Option<&super::QueuedRequest> {
         None
     }
 
-    /// Returns true if the caller has other servers, so that the health of this one matters.
+    /// Returns true if the caller has other servers to choose from, so that this server's health is worth checking.
     #[cfg(feature = "grpc")]
     fn has_choice(&self) -> bool {
         false
@@ -57,16 +61,17 @@ pub(crate) trait Progress: Sync {
         None
     }
 
-    /// The server reports `NOT_SERVING` for this service, or with an empty name for itself.
+    /// Called when the server reports `NOT_SERVING` for this service. An empty name means the whole server.
     #[cfg(feature = "grpc")]
     fn not_serving(&self, _service: &str) -> Result<(), Cause> {
         Ok(())
     }
 
-    /// The request could not be sent at once, so the wait for the response is not up to the server alone.
+    /// Called when the request could not be sent all at once. The time until the response then depends on the upload too, and not only on
+    /// the server.
     #[cfg(feature = "grpc")]
     fn uploading(&self) {}
 }
 
-/// A dial that belongs to no attempt.
+/// The callbacks for a dial that belongs to no attempt. They do nothing.
 impl Progress for () {}

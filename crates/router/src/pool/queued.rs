@@ -3,7 +3,9 @@ use std::sync::OnceLock;
 
 use proconsul_yamux::internal::RequestHandle;
 
-/// The transport fills this in when it queues the request. Until then, and for a foreign transport, the request cannot be withdrawn.
+/// A slot in which the transport stores a handle to an attempt's request when it queues the request.
+///
+/// The request cannot be withdrawn while the slot is empty. A custom transport never fills it.
 #[derive(Default)]
 pub(crate) struct QueuedRequest(OnceLock<Queued>);
 
@@ -14,7 +16,7 @@ pub(crate) enum Queued {
     Http2(std::sync::Arc<dyn StreamQueue>, u32),
 }
 
-/// An HTTP/2 connection, whose streams wait for their turn. See [`Queued`] for the methods.
+/// An HTTP/2 connection, in which a stream's request may still be queued. The methods correspond to the methods of [`Queued`].
 #[cfg(feature = "grpc")]
 pub(crate) trait StreamQueue: Send + Sync {
     fn is_unsent(&self, stream: u32) -> bool;
@@ -38,7 +40,7 @@ impl std::fmt::Debug for QueuedRequest {
 }
 
 impl Queued {
-    /// Returns true if no byte of the request has left so far.
+    /// Returns true if no byte of the request has been sent yet.
     pub(crate) fn is_unsent(&self) -> bool {
         match self {
             Self::NetRpc(request) => request.is_unsent(),
@@ -47,7 +49,8 @@ impl Queued {
         }
     }
 
-    /// Returns true if no byte of the request has left, and none ever will. Otherwise the request goes on.
+    /// Tries to withdraw the request. Returns true if no byte of it has been sent, and none ever will be. Otherwise the request continues
+    /// normally.
     pub(crate) fn withdraw(&self) -> bool {
         match self {
             Self::NetRpc(request) => request.withdraw(),

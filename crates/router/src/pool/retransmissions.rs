@@ -1,11 +1,13 @@
-//! Stops TCP from delivering a write that was given up, once later writes take another path.
+//! Stops TCP from delivering a write request that its caller has given up on, once later writes go to another server.
 //!
-//! Gossip or an election can move the writes to another server while such a write is still in the kernel's send buffer.
-//! When the link healed, TCP would retransmit it, and it would undo the later writes. Closing the connection would fail
-//! its other calls at a server that has only paused. A short user timeout ends it only if its packets are being lost.
+//! Gossip or an election can move the writes to another server while such a write is still in the kernel's send buffer. When the link
+//! recovers, TCP would retransmit the old write, which would then overwrite the later writes. Closing the connection would prevent that,
+//! but would also fail its other calls if the server has only paused. A short `TCP_USER_TIMEOUT` drops the connection only if its packets
+//! are being lost.
 //!
-//! Linux applies that timeout to a closed window too, which large requests to a paused server cause. So it is set only
-//! until the bytes up to the given-up write are acknowledged. After that, a drop would withhold nothing.
+//! Linux also applies that timeout while the peer's receive window is closed, which happens when large requests go to a paused server. So
+//! the timeout is set only until the bytes up to the end of the given-up write are acknowledged. After that, dropping the connection could
+//! not stop the write anyway.
 use std::{
     net::SocketAddr,
     ops::Range,
@@ -18,13 +20,14 @@ use proconsul_mux::{driver::dial::Dialled, internal::UserTimeout};
 
 use crate::{Peer, liveness::now};
 
-/// User timeout of a connection that is closed, or that later writes overtake. It allows for one lost packet.
+/// The `TCP_USER_TIMEOUT` of a connection that has been closed, or that holds a given-up write while later writes go to another server. It
+/// allows for one lost packet.
 const OVERTAKEN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Time after which a write that was given up has arrived, or the keepalive has closed its connection.
+/// Time after which a write that its caller gave up on has either arrived, or been discarded because the keepalive closed its connection.
 const IN_TRANSIT_MAX: Duration = Duration::from_secs(60);
 
-/// Most undelivered bytes with which a send buffer is sure to have room, so that no write waits in front of it.
+/// With at most this many undelivered bytes, the kernel's send buffer certainly has room, so no request can still be queued in user space.
 const ROOMY_BYTES_MAX: u64 = 4096;
 
 /// Limits the retransmissions of the connections that carry a caller's writes. See
@@ -41,18 +44,21 @@ struct Connection {
     writes: Writes,
 }
 
-/// What has become of the writes on one connection.
+/// Tracks whether one connection may hold a given-up write that later writes, sent to another server, could overtake.
 #[derive(Debug, Default)]
 struct Writes {
-    /// The time at which a write was last given up, and the offset by which its bytes end.
+    /// When a caller last gave up on a write, and the offset in the connection's byte stream by which that write ends. The offset is
+    /// `u64::MAX` if it is unknown.
     given_up: Option<(Instant, u64)>,
     go_elsewhere: bool,
     is_overtaken: bool,
 }
 
 impl Writes {
-    /// Records a write that is given up while these bytes are [undelivered](UserTimeout::undelivered).
+    /// Records that the caller has given up on a write. `undelivered` is the range of the connection's bytes that are [unsent or
+    /// unacknowledged](UserTimeout::undelivered) at that moment.
     fn give_up(&mut self, now: Instant, undelivered: Option<Range<u64>>) {
+        // If the send buffer may be full, part of the write may not have reached the kernel yet, so its end is unknown.
         let all_written = undelivered.filter(|bytes| bytes.end - bytes.start <= ROOMY_BYTES_MAX);
         self.given_up = Some((now, all_written.map_or(u64::MAX, |bytes| bytes.end)));
     }
@@ -68,7 +74,7 @@ impl Writes {
 }
 
 impl Retransmissions {
-    /// Records that nobody waits any longer for a write that was sent to this server.
+    /// Records that the caller has stopped waiting for a write that was sent to this server.
     pub fn write_given_up(&self, datacenter: &str, server: SocketAddr) {
         self.change(datacenter, |connection| {
             if connection.server == server {
@@ -82,7 +88,7 @@ impl Retransmissions {
         self.change(datacenter, |connection| connection.writes.go_elsewhere = connection.server != server);
     }
 
-    /// Follows a new connection until it is closed. The pool's quotas bound their number.
+    /// Tracks a new connection until it is closed. The pool's connection limits bound the number of tracked connections.
     pub(super) fn follow(&self, dialled: &mut Dialled, to: &Peer, usual_limit: Option<Duration>) {
         let timeout = match UserTimeout::of(dialled, OVERTAKEN_TIMEOUT) {
             Ok(timeout) => timeout,
@@ -149,7 +155,8 @@ mod tests {
 
     #[test]
     fn a_write_is_overtaken_only_while_its_bytes_may_be_undelivered() {
-        // The undelivered bytes when the write is given up, and when later writes go elsewhere.
+        // Each row has the undelivered bytes at two moments: when the caller gives up on the write, and when later writes go to another
+        // server.
         for (case, earlier, later, is_overtaken) in [
             ("later writes have closed the window", Some(500..500), Some(70_000..300_000), false),
             ("the same, and a ping was on its way", Some(500..512), Some(70_000..300_000), false),

@@ -15,8 +15,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::{Queued, SessionRequest, table::Pooled};
 use crate::{Cause, cause::response::reply_of, liveness::InFlight};
 
-/// A yamux stream for one long call, which its request opens. Its session stays open, and its server watched, until it is dropped.
-/// Dropping it cancels the call.
+/// The yamux stream of one streaming call. Dropping it cancels the call.
+///
+/// While the stream exists, its session stays open, and its server is monitored with pings.
 pub struct RpcStream {
     stream: Stream,
     compact: Option<proconsul_compact::Version>,
@@ -25,7 +26,8 @@ pub struct RpcStream {
 }
 
 impl RpcStream {
-    /// Opens a stream with a request, and waits for the response. Returns the stream, the reply, and the bytes that have followed it.
+    /// Opens a stream, sends the request, and waits for the response. Returns the stream, the reply, and any bytes that were already read
+    /// beyond the reply.
     pub(crate) async fn open(
         pooled: Arc<Pooled>,
         request: SessionRequest<'_>,
@@ -43,7 +45,7 @@ impl RpcStream {
         Ok((this, reply, read_ahead))
     }
 
-    /// Returns the version of the compact form of values on which the server has agreed.
+    /// Returns the version of the compact encoding that was negotiated with the server, if any.
     pub fn compact_version(&self) -> Option<proconsul_compact::Version> {
         self.compact
     }

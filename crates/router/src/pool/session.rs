@@ -1,4 +1,4 @@
-//! Session with one server: its streams are opened, kept and used again.
+//! A yamux session with one server, which opens streams for net/rpc calls, and keeps idle streams for reuse.
 use std::{
     convert::Infallible,
     fmt,
@@ -36,10 +36,10 @@ use crate::{
     liveness::{Liveness, PING_TIMEOUT, Standing, Timing},
 };
 
-/// Number of idle streams that are kept open for the next calls. Consul's servers keep as many, its clients 32.
+/// Maximum number of idle streams that a session keeps open for later calls. Consul's servers keep as many, and its client agents keep 32.
 ///
-/// With a server of `proconsul-rpc`, a session keeps 16 times this number. An idle stream has no goroutine there, and a call on it needs no
-/// acknowledgement and repeats no token, so a burst of that size leaves at once.
+/// With a `proconsul-rpc` server, a session keeps 16 times this number, because an idle stream costs that server no goroutine. A call on a
+/// reused stream needs no stream acknowledgement and does not repeat the token, so a burst of that many calls is sent at once.
 pub const IDLE_STREAMS_MAX: usize = 64;
 
 /// See [`IDLE_STREAMS_MAX`].
@@ -48,7 +48,7 @@ const SERVICE_IDLE_STREAMS_FACTOR: usize = 16;
 /// After a stream fails, how long to wait for the connection's own error, which carries any TLS alert.
 const END_MAX: Duration = Duration::from_secs(1);
 
-/// Result of a connection that has ended; `None`: it has not.
+/// How the connection ended, or `None` while it is still open.
 type End = Option<Result<(), Arc<ConnectionError>>>;
 
 /// Settings of a session.
@@ -58,8 +58,8 @@ pub struct RpcSessionOptions {
     pub yamux: Arc<Config>,
     /// See [`IDLE_STREAMS_MAX`].
     pub idle_streams_max: usize,
-    /// See [`PING_TIMEOUT`]. `None`: a server is not suspected for its silence, and only
-    /// yamux's own keepalive ends the connection.
+    /// See [`PING_TIMEOUT`]. With `None`, a server that sends nothing is never suspected of being unresponsive, and only yamux's own
+    /// keepalive closes the connection.
     pub ping_timeout: Option<Duration>,
 }
 
@@ -74,17 +74,17 @@ pub struct RpcSession {
     pub(super) control: Control,
     pub(super) idle: IdleStreams,
     liveness: Arc<Liveness>,
-    /// A caller without a router has given the server up.
+    /// True once `call`, which is used without a router, has failed a call because the server stopped responding.
     pub(super) is_given_up: AtomicBool,
     compact_version: AtomicU8,
-    /// The server is a user's service, and not Consul.
+    /// True if requests carry the trace's baggage. They do so only if the server is a user's service, and not a Consul server.
     pub(super) passes_baggage: AtomicBool,
     idle_streams_max: usize,
     pub(super) token: Option<Arc<Secret>>,
     /// See [`checking_port`](Self::checking_port).
     checked_server: Option<Arc<str>>,
     end: watch::Receiver<End>,
-    /// The connection's task closes it when this is gone.
+    /// Dropping this sender, together with the session, makes the connection's task close the connection.
     _held: oneshot::Sender<()>,
 }
 
@@ -104,7 +104,7 @@ impl RpcSession {
         let idle_ping = idle_ping(&options.yamux);
         let timing = options.ping_timeout.map(|ping_timeout| Timing { idle_ping, ping_timeout, ..Timing::DEFAULT });
         proconsul_budget::standby::spawn(async move {
-            // The driver comes first: what has arrived is read before the server is judged.
+            // Poll the driver first, so that input that has already arrived is read before the server is judged to be unresponsive.
             let end = tokio::select! {
                 biased;
                 end = &mut driver => end,
@@ -133,20 +133,22 @@ impl RpcSession {
     /// Puts a token into the header of every request. Consul's methods do not read it: they have their token in the argument.
     #[must_use]
     pub fn with_token(self, token: Option<Arc<Secret>>) -> Self {
-        // Idle streams have the earlier token.
+        // The idle streams were opened with the previous token, so they must not be reused.
         self.idle.clear();
         Self { token, ..self }
     }
 
-    /// Makes the calls to a port that is no RPC port fail at once, with an error that names the likely mistakes. No call
-    /// waits for this check, so a server that is slow or paused is treated as without it.
+    /// Makes calls fail immediately if the port is not an RPC port, with an error that names the likely mistakes.
+    ///
+    /// No call waits for this check, so the check makes no difference for a server that is slow or paused.
     pub(super) fn checking_port(self, server: &Arc<str>) -> Self {
         self.control.provoke_http_server();
         Self { checked_server: Some(Arc::clone(server)), ..self }
     }
 
-    /// Starts a session on the connection that `dial` makes, as [`start`](Self::start) does. The time that it takes tells how long the
-    /// answer to a ping may take.
+    /// Awaits `dial`, and starts a session on its connection as [`start`](Self::start) does.
+    ///
+    /// The dial's duration is the first estimate of the round-trip time, from which the ping timeout is derived.
     ///
     /// # Errors
     /// The dial's error.
@@ -168,7 +170,7 @@ impl RpcSession {
         !self.control.takes_streams() && self.end.borrow().is_none()
     }
 
-    /// Returns true if the connection takes new streams, however silent it is.
+    /// Returns true if the connection accepts new streams, even if its server has stopped responding.
     pub(super) fn is_open(&self) -> bool {
         self.control.takes_streams()
     }
@@ -177,7 +179,7 @@ impl RpcSession {
         self.control.unopened_stream(false)
     }
 
-    /// Returns the version of the compact form of values on which the server has agreed, in the pong of its greeting.
+    /// Returns the version of the compact encoding that the server accepted in its reply to the session's first ping, if any.
     pub(crate) fn compact_version(&self) -> Option<proconsul_compact::Version> {
         proconsul_compact::Version::from_number(self.compact_version.load(Relaxed))
     }
@@ -186,9 +188,10 @@ impl RpcSession {
         self.idle_streams_max.saturating_mul(self.compact_version().map_or(1, |_| SERVICE_IDLE_STREAMS_FACTOR))
     }
 
-    /// Waits for a pong, which shows that a server reads the connection and speaks yamux.
+    /// Pings the server until it replies, which shows that it reads the connection and speaks yamux. The exchange also negotiates the
+    /// compact encoding.
     pub(super) async fn greet(&self) -> Result<(), Cause> {
-        // As a call in flight, the greeting also makes the watch measure a slow link.
+        // Count the ping as a call in flight, so that the liveness monitor also measures the round-trip time of a slow link.
         let in_flight = self.liveness().begin();
         self.control.offer_extension(proconsul_compact::Version::LATEST.number());
         loop {
@@ -221,7 +224,8 @@ impl RpcSession {
         }
     }
 
-    /// Returns the cause of a stream's failure: the connection's error where it has one.
+    /// Returns the cause of a stream's failure. If the whole connection has failed, that is usually the connection's error, which says more
+    /// than the stream's error.
     async fn cause_of(&self, error: client::CallError) -> Cause {
         let cause = Cause::from(error);
         let has_ended = match &cause {
@@ -233,7 +237,7 @@ impl RpcSession {
             return cause;
         }
         let mut end = self.end.clone();
-        // Its task tells how it ended, or is gone with the runtime.
+        // Wait for the connection's task to report how the connection ended. That task may be gone if the runtime has shut down.
         let Ok(Ok(ended)) = timeout(END_MAX, end.wait_for(Option::is_some)).await else { return cause };
         match &*ended {
             Some(Err(below)) if !cause.is_unsent() || is_misconfigured(below) => Cause::Connection(Arc::clone(below)),
@@ -252,7 +256,7 @@ impl RpcSession {
         self.control.is_remote_gone()
     }
 
-    /// Returns whether the server was given up for its silence.
+    /// Returns true if the session counts as dead because its server has stopped responding.
     pub fn is_frozen(&self) -> bool {
         let liveness = self.liveness();
         self.is_given_up.load(Relaxed)
@@ -266,8 +270,9 @@ impl RpcSession {
     }
 }
 
-/// Returns true if the server speaks another protocol, or has sent a TLS alert. Another attempt would fail alike, so the caller needs this
-/// error more than the fact that its call was not sent.
+/// Returns true if the server speaks another protocol, or has sent a TLS alert.
+///
+/// A retry would fail in the same way, so this error is more useful to the caller than an error that says that the call was not sent.
 fn is_misconfigured(error: &ConnectionError) -> bool {
     match error {
         ConnectionError::Io(error) => error.kind() == io::ErrorKind::InvalidData,
@@ -275,16 +280,19 @@ fn is_misconfigured(error: &ConnectionError) -> bool {
     }
 }
 
-/// Returns the silence after which the server of an idle connection has missed the keepalive's ping, and has to be checked.
+/// Returns how long an idle connection may receive nothing before its server is pinged. By then the server has failed to answer a yamux
+/// keepalive ping.
 ///
-/// yamux sends no new request on such a connection, because a peer with the default [`WRITE_TIMEOUT`] may have closed it. The check
-/// begins halfway through that timeout, so that the router already avoids the server. Without a longer timeout, the connection closes instead.
+/// yamux sends no new request on a connection whose keepalive ping has gone unanswered, because a peer with the default [`WRITE_TIMEOUT`]
+/// may have closed the connection. The extra ping is sent halfway through that timeout, so that the router already avoids the server by
+/// then. Returns `None` if there is no keepalive, or if the configured write timeout is not longer than the default, because yamux then
+/// closes the connection instead.
 fn idle_ping(yamux: &Config) -> Option<Duration> {
     let interval = yamux.keepalive_interval.filter(|_| yamux.write_timeout > WRITE_TIMEOUT)?;
     Some(interval.saturating_add(WRITE_TIMEOUT / 2))
 }
 
-/// Follows the silence of a session for ever. yamux has its own keepalive, which closes the connection.
+/// Monitors whether a session's server responds, and never returns. Closing a dead connection is left to yamux's own keepalive.
 async fn watch_silence(
     liveness: &Liveness,
     control: &Control,

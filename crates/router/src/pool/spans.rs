@@ -6,7 +6,7 @@ use proconsul_trace::{ErrorType, Span, internal::error_type};
 use super::DISCARD_PREFIX;
 use crate::{Cause, Peer};
 
-/// Begins the client span of a call to this server, if the current call is recorded.
+/// Starts the client span of an attempt at this server. The span records only if the current trace is being recorded.
 pub(crate) fn attempt(to: &Peer, method: &str) -> Span {
     let mut span = Span::client(|| method.to_owned().into());
     if span.is_recording() {
@@ -39,8 +39,10 @@ pub(crate) fn set_server(span: &mut Span, server: &Peer) {
     }
 }
 
-/// Returns the host and port, or the socket's path, in the name of a server that a user has configured. Such a name is
-/// `host:port` or a URL, to which `proconsul-rpc` appends ` at ADDRESS`. `None`: it is another name, such as a node's.
+/// Parses the name of a user-configured server into a host and a port, or into a Unix socket's path.
+///
+/// Such a name is `host:port` or a URL, to which `proconsul-rpc` appends ` at ADDRESS`. Returns `None` for any other name, such as a node
+/// name.
 fn target_of(name: &str) -> Option<(&str, Option<u16>)> {
     let resolved = name.rsplit_once(" at ").filter(|(_, address)| address.parse::<SocketAddr>().is_ok());
     let target = resolved.map_or(name, |(target, _)| target);

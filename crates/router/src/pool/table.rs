@@ -1,4 +1,4 @@
-//! Sessions and dials by server, and the share of each datacenter.
+//! The pool's state: the session and the dial in progress for each server, and the quotas of each datacenter.
 use std::{
     any::Any,
     collections::BTreeMap,
@@ -21,11 +21,11 @@ use crate::{Cause, Peer, RpcSession};
 /// A session of the pool. It closes when the pool and all its calls have dropped it.
 pub(crate) struct Pooled {
     pub(crate) session: Arc<dyn Session>,
-    /// A call was made since [`Table::reap`] looked last.
+    /// True if a call has been made since [`Table::reap`] last checked this session.
     used: AtomicBool,
-    /// It has carried an ordered write.
+    /// True if the session has carried a write that later writes must not overtake.
     has_writes: AtomicBool,
-    /// Its place among the datacenter's connections.
+    /// Counts the session against its datacenter's connection limit.
     _place: OwnedSemaphorePermit,
 }
 
@@ -42,8 +42,10 @@ impl Pooled {
         }
     }
 
-    /// Returns the session if it is an [`RpcSession`], whose calls need no boxed future. Unlike `as_rpc_session`, this does not look through
-    /// a wrapper, because a wrapper's `send` must not be bypassed.
+    /// Returns the session if it is an [`RpcSession`], whose calls need no boxed future.
+    ///
+    /// Unlike `as_rpc_session`, this returns `None` for a wrapper around an `RpcSession`, because the wrapper's `send` must not be
+    /// bypassed.
     pub(crate) fn unwrapped_session(&self) -> Option<&RpcSession> {
         (&*self.session as &dyn Any).downcast_ref()
     }
@@ -52,25 +54,27 @@ impl Pooled {
         self.session.as_rpc_session().map_or_else(|| !self.session.is_over(), RpcSession::is_open)
     }
 
-    /// Returns true if an ordered write on another session could overtake a write on this session.
+    /// Returns true if ordered writes must stay on this session: it is open and has carried a write, which a write on another session could
+    /// overtake.
     fn keeps_writes(&self) -> bool {
         self.has_writes.load(Relaxed) && self.is_open()
     }
 }
 
-/// Result of a dial, or an error if its task ended without one.
+/// The result of a dial: the new session, or the reason why there is none.
 pub(super) type Dialled = Result<Arc<Pooled>, Cause>;
 
-/// A dial in progress, for all that wait for it.
+/// A dial in progress. Every call that waits for the dial holds a clone.
 #[derive(Clone)]
 pub(super) struct Dial {
     pub(super) began: std::time::Instant,
     pub(super) result: Shared<oneshot::Receiver<Dialled>>,
 }
 
-/// Calls and connections that a datacenter may have at a time.
+/// One datacenter's quotas of concurrent calls and connections.
 struct Share {
-    /// Each call holds a clone. Clones are made under the table's lock, so their number cannot pass the limit.
+    /// Counts the calls in flight: each call holds a clone. Clones are made under the table's lock, so their number cannot exceed the
+    /// limit.
     calls: Arc<()>,
     connections: Arc<Semaphore>,
     opened: Arc<Semaphore>,
@@ -79,18 +83,23 @@ struct Share {
 /// State of one server: its session, and the dial in progress.
 pub(super) struct Slot {
     session: Option<Arc<Pooled>>,
-    /// The session that `session` has replaced for its silence. Ordered writes stay there until it closes.
+    /// The previous session, which was replaced because it stopped responding. Ordered writes keep using it until it closes, so that they
+    /// cannot overtake earlier writes.
     predecessor: Option<Arc<Pooled>>,
     dial: Option<Dial>,
-    /// Its last session was silent or draining, so the next one has to prove that it answers. A proxy accepts connections in any case.
+    /// True if the server's last session was unresponsive or draining, so that the next session must respond to a ping before it gets
+    /// calls.
+    ///
+    /// A successful dial proves nothing, because a proxy accepts connections even if the server behind it is down.
     pub(super) must_answer: bool,
-    /// Time when the session was found in use last.
+    /// When the session was last found to be in use.
     used_at: Instant,
 }
 
 #[derive(Default)]
 pub(super) struct Table {
-    /// Boxed, because a node of the tree has room for eleven, and most clients have fewer servers.
+    /// The state of each server. The values are boxed, because a `BTreeMap` node allocates room for eleven values, and most clients have
+    /// fewer servers.
     slots: BTreeMap<Arc<Peer>, Box<Slot>>,
     shares: BTreeMap<Arc<str>, Share>,
     is_closed: bool,
@@ -116,7 +125,7 @@ impl Share {
 }
 
 impl Slot {
-    /// Takes the session out of use. Calls on it go on.
+    /// Takes the session out of use for new calls. Its calls in flight continue.
     fn retire(&mut self) -> Option<Arc<Pooled>> {
         let retired = self.session.take()?;
         self.must_answer |=
@@ -124,15 +133,20 @@ impl Slot {
         Some(retired)
     }
 
-    /// Retires a session that is over. A silent one stays while it has calls or ordered writes, and no successor, because
-    /// it may respond again first.
+    /// Retires the session if it takes no new calls.
+    ///
+    /// An unresponsive session stays while it has calls in flight or has carried ordered writes, because it may respond again before a
+    /// replacement has connected.
     fn retire_if_over(&mut self) -> Option<Arc<Pooled>> {
         let pooled = self.session.as_ref().filter(|pooled| pooled.session.is_over())?;
         let stays = pooled.session.is_frozen() && Arc::strong_count(pooled) > 1 || pooled.keeps_writes();
         if stays { None } else { self.retire() }
     }
 
-    /// Returns to one session once the predecessor has closed or responds again, and returns the other session.
+    /// Ends the period with two sessions once the predecessor has closed or responds again. A predecessor that responds becomes the current
+    /// session again.
+    ///
+    /// Returns the session that is not needed any more.
     fn settle_predecessor(&mut self) -> Option<Arc<Pooled>> {
         let predecessor = self.predecessor.take_if(|it| !it.is_open() || !it.session.is_frozen())?;
         if predecessor.is_open() { self.session.replace(predecessor) } else { Some(predecessor) }
@@ -153,7 +167,7 @@ impl Slot {
 }
 
 impl Table {
-    /// Returns the share of a datacenter, for a call or a connection.
+    /// Returns a datacenter's quotas, and creates them on first use. Fails if the pool is closed.
     fn share(&mut self, datacenter: &Arc<str>, options: &PoolOptions) -> Result<&Share, Cause> {
         if self.is_closed {
             return Err(Cause::Closed);
@@ -161,7 +175,7 @@ impl Table {
         Ok(self.shares.entry(Arc::clone(datacenter)).or_insert_with(|| Share::new(options)))
     }
 
-    /// Takes a place for a call, until it is dropped.
+    /// Counts a call against its datacenter's limit on concurrent calls, until the returned token is dropped.
     pub(super) fn call(&mut self, datacenter: &Arc<str>, options: &PoolOptions) -> Result<Arc<()>, Cause> {
         match self.shares.get(datacenter) {
             Some(share) if !self.is_closed => share.enter(options.calls_max),
@@ -174,7 +188,8 @@ impl Table {
         self.slots.get(of)?.session.clone()
     }
 
-    /// Returns the session that takes a new call. Silence does not keep an ordered write from a session.
+    /// Returns the session for a new call. An ordered write (`follows_writes`) gets the oldest open session, even if that session has
+    /// stopped responding.
     pub(super) fn session_for(&self, of: &Peer, follows_writes: bool) -> Option<Arc<Pooled>> {
         let slot = self.slots.get(of)?;
         if follows_writes {
@@ -190,7 +205,8 @@ impl Table {
         self.slots.get(of)?.dial.clone().filter(|dial| dial.result.peek().is_none())
     }
 
-    /// Takes a place among a datacenter's connections, if necessary from an idle session.
+    /// Takes a permit from a datacenter's connection quota. If none is free, closes the session that has been idle longest to free its
+    /// permit.
     pub(super) fn connection(
         &mut self,
         datacenter: &Arc<str>,
@@ -209,7 +225,7 @@ impl Table {
         connections.try_acquire_owned().map_err(|_| Cause::TooManyConnections(options.connections_max))
     }
 
-    /// Takes a place among the connections that are handed out to callers.
+    /// Takes a permit from a datacenter's quota of raw connections, which is separate from the quota of sessions.
     pub(super) fn opened(
         &mut self,
         datacenter: &Arc<str>,
@@ -219,7 +235,7 @@ impl Table {
         opened.try_acquire_owned().map_err(|_| Cause::TooManyConnections(options.opened_max))
     }
 
-    /// Notes that a server is dialled. Returns whether it has to prove that it answers.
+    /// Records the start of a dial. Returns true if the new session must respond to a ping before it gets calls.
     pub(super) fn begin(&mut self, to: &Arc<Peer>, dial: Dial) -> bool {
         let unused = || {
             Box::new(Slot { session: None, predecessor: None, dial: None, must_answer: false, used_at: Instant::now() })
@@ -231,7 +247,7 @@ impl Table {
         slot.must_answer
     }
 
-    /// Notes the end of a dial, and returns what its waiters are told.
+    /// Records the result of a dial, and returns the result for the calls that are waiting for that dial.
     pub(super) fn end(&mut self, to: &Peer, dialled: Dialled) -> Dialled {
         if self.is_closed {
             return Err(Cause::Closed);
@@ -253,7 +269,7 @@ impl Table {
         dialled
     }
 
-    /// Takes this session out of use, if it is the current session. Calls on it go on.
+    /// Takes this session out of use for new calls, if it is the server's current session or its predecessor. Its calls in flight continue.
     pub(super) fn forget(&mut self, to: &Peer, session: &Arc<Pooled>) -> Option<Arc<Pooled>> {
         let slot = self.slots.get_mut(to)?;
         let is_used = slot.session.as_ref().is_some_and(|used| Arc::ptr_eq(used, session));
@@ -265,7 +281,7 @@ impl Table {
         self.slots.remove(peer)?.session
     }
 
-    /// Takes sessions out of use that nobody uses, or that are over. Returns them, to be dropped without the table's lock.
+    /// Removes the sessions that are idle or have ended. Returns them, so that the caller can drop them after releasing the table's lock.
     pub(super) fn reap(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! Connections to servers over TCP: in clear, in TLS, or through mesh gateways.
+//! Connections to servers over TCP: in plaintext, over TLS, or through mesh gateways.
 use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
@@ -28,8 +28,8 @@ use crate::{DIAL_TIMEOUT, Io, Peer};
 
 /// Connects to the server ports of a cluster, as its servers and client agents do.
 ///
-/// With TLS settings that verify outgoing connections, every connection is in TLS, after type byte 3. A connection
-/// fails once a reload of the settings would refuse it.
+/// If the TLS settings verify outgoing connections, every connection sends the type byte 3 and then starts TLS. An open connection fails
+/// when the TLS settings are reloaded and the new settings would reject it.
 pub struct TcpConnect {
     datacenter: Arc<str>,
     tls: Option<Tls>,
@@ -44,7 +44,7 @@ pub struct TcpConnect {
 }
 
 impl TcpConnect {
-    /// Connects from this datacenter; `tls`: `None` for connections in clear.
+    /// Creates a connector for a node in `datacenter`. If `tls` is `None`, connections are in plaintext.
     pub fn new(datacenter: impl Into<Arc<str>>, tls: Option<Tls>) -> Self {
         Self {
             datacenter: datacenter.into(),
@@ -87,7 +87,8 @@ impl TcpConnect {
     }
 
     fn limit_delivery(&self, mut dialled: Dialled, to: &Peer, route: Route) -> Dialled {
-        // The timeout also ends a transfer whose reader pauses, as the reader of a snapshot may.
+        // Raft and snapshot connections get no `TCP_USER_TIMEOUT`. That timeout also closes a connection whose reader pauses, as the reader
+        // of a snapshot may.
         let carries_calls = !matches!(route, Route::Raft | Route::Snapshot);
         if let Some(retransmissions) = self.retransmissions.as_ref().filter(|_| carries_calls) {
             let usual_limit = self.local_user_timeout.filter(|_| to.datacenter == self.datacenter);
@@ -135,24 +136,30 @@ impl TcpConnect {
 
 /// The settings of a [`TcpConnect`] that only Consul's own agents and servers need.
 pub trait TcpConnectExt {
-    /// Reaches other datacenters through mesh gateways, in TLS by an ALPN name. Only servers may do so.
+    /// Connects to other datacenters through mesh gateways, over TLS with the protocol selected by ALPN. Only servers may do so.
     #[cfg(feature = "tls")]
     #[must_use]
     fn through(self, gateways: impl Gateways) -> Self;
 
-    /// Gives the servers of the own datacenter at least this long to respond to a ping. It is for a caller that has to reach one
-    /// particular server, such as a follower its leader: if that server is merely slow, a new session only adds more slow round trips.
+    /// Gives the servers of the local datacenter at least this long to respond to a ping.
+    ///
+    /// Use this for a caller that must reach one particular server, such as a follower that forwards to its leader. If that server is
+    /// merely slow, replacing the session only adds more slow round trips.
     #[must_use]
     fn with_local_ping_timeout(self, timeout: Duration) -> Self;
 
-    /// Stops retransmitting a write that was given up, once its connection is closed or later writes go to another
-    /// server. A router with the policy of Consul's agents or servers reports those writes. Each connection for calls
-    /// then takes two file descriptors. It has an effect only on Linux.
+    /// Stops TCP from retransmitting a write that its caller has given up on, once the write's connection is closed or later writes go to
+    /// another server.
+    ///
+    /// A router with the policy of Consul's agents or servers reports such writes. Each connection for calls then takes two file
+    /// descriptors. This has an effect only on Linux.
     #[must_use]
     fn with_ordered_writes(self) -> Self;
 
-    /// Drops a connection for calls within the own datacenter once sent data has been unacknowledged for `timeout`, so
-    /// that no request arrives later than that. It implies [`with_ordered_writes`](Self::with_ordered_writes).
+    /// Sets `TCP_USER_TIMEOUT` on connections for calls within the local datacenter.
+    ///
+    /// Such a connection is dropped once sent data has been unacknowledged for `timeout`, so that no request arrives later than that. This
+    /// implies [`with_ordered_writes`](Self::with_ordered_writes).
     #[must_use]
     fn with_local_user_timeout(self, timeout: Duration) -> Self;
 }

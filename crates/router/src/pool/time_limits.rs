@@ -4,19 +4,19 @@ use std::time::Duration;
 use proconsul_msgpack::Wire;
 use proconsul_types::MethodRow;
 
-/// Part of a query's wait that servers add at most, as jitter: queries which began together end apart.
+/// A server adds up to 1/16 of a blocking query's wait time as jitter, so that queries that began together do not end together.
 const JITTER_PART: u32 = 16;
 
-/// Time limits of calls. Consul's connection pool has the same rule.
+/// The settings from which a call's default timeout is computed, by the same rule as in Consul's connection pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeLimits {
-    /// Of a call that does not block; zero: none. Consul's `limits.rpc_client_timeout`.
+    /// The timeout of a call that is not a blocking query, or zero for no timeout. This is Consul's `limits.rpc_client_timeout`.
     pub call_timeout: Duration,
-    /// On top of a query's wait, for a change of leader. Consul's `rpc_hold_timeout`.
+    /// The time that is added to a blocking query's wait time, to allow for a leader election. This is Consul's `rpc_hold_timeout`.
     pub hold: Duration,
-    /// Wait of a query that sets none. Consul's `default_query_time`.
+    /// The wait time of a blocking query that does not set one. This is Consul's `default_query_time`.
     pub default_query_time: Duration,
-    /// Longest wait of a query. Consul's `max_query_time`.
+    /// The maximum wait time of a blocking query. This is Consul's `max_query_time`.
     pub max_query_time: Duration,
 }
 
@@ -36,7 +36,7 @@ impl Default for TimeLimits {
 #[derive(Wire, Clone, Debug, Default)]
 struct WaitOptions {
     min_query_index: u64,
-    /// In nanoseconds; zero or less: not set.
+    /// The requested wait time in nanoseconds. Zero or less means that it is not set.
     max_query_time: i64,
 }
 
@@ -44,14 +44,16 @@ fn wait_options(body: &[u8]) -> WaitOptions {
     proconsul_msgpack::from_slice(body).unwrap_or_default()
 }
 
-/// Returns whether a call of `row` with this body is a blocking query: it names the index of an earlier answer.
+/// Returns true if a call is a blocking query: its method (`row`) supports blocking, and its body sets `MinQueryIndex` to the index of an
+/// earlier response.
 pub fn waits_for_news(row: &MethodRow, body: &[u8]) -> bool {
     row.blocking && wait_options(body).min_query_index > 0
 }
 
 impl TimeLimits {
-    /// Returns the time limit of a call of `row` with this body; `None`: no limit. A blocking query gets its wait, the
-    /// server's jitter, and the hold time.
+    /// Returns the timeout for a call of the method `row` with this body, or `None` for no timeout.
+    ///
+    /// A blocking query's timeout is the sum of its wait time, the server's maximum jitter, and `hold`.
     pub fn of(&self, row: &MethodRow, body: &[u8]) -> Option<Duration> {
         let waits = row.blocking.then(|| wait_options(body));
         match waits {

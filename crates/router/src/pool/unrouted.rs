@@ -17,12 +17,13 @@ pub struct Call<'a> {
     pub method: &'a str,
     /// The request, one msgpack value.
     pub body: &'a [u8],
-    /// Time that the caller waits. A server of this program is told; Consul's ignore it.
+    /// The caller's timeout, which is sent with the request. A proconsul server reads it, and Consul's servers ignore it.
     pub timeout: Option<Duration>,
-    /// The call changes nothing, and may be made again elsewhere. It fails with [`Cause::Frozen`] once the server is given up,
-    /// while other calls wait on.
+    /// True if the call is idempotent, and so may be retried on another server.
+    ///
+    /// Such a call fails with [`Cause::Frozen`] as soon as a ping to the server is overdue, whereas other calls keep waiting.
     pub repeatable: bool,
-    /// Address of the program that made the call, if it is forwarded for another. A server of this program logs it.
+    /// The address of the original caller, if the call is being forwarded. A proconsul server logs it.
     pub caller: Option<SocketAddr>,
 }
 
@@ -45,7 +46,8 @@ impl fmt::Debug for Call<'_> {
 }
 
 impl RpcSession {
-    /// Makes a call. Dropping the future cancels it: a request that has not left never leaves, and otherwise the server is told.
+    /// Makes a call. Dropping the future cancels the call: a request that is still queued is never sent, and otherwise the server is
+    /// notified.
     ///
     /// # Errors
     /// [`Cause`].
@@ -62,7 +64,7 @@ impl RpcSession {
     }
 }
 
-/// Makes one call on a separate connection, without yamux, as the route for callers without a certificate has none.
+/// Makes one call on a dedicated connection, without yamux. This is for callers without a certificate, whose protocol does not use yamux.
 ///
 /// # Errors
 /// [`Cause`].
@@ -70,8 +72,8 @@ pub async fn call_alone(io: impl Io, call: Call<'_>) -> Result<Bytes, Cause> {
     send_alone(io, call.request(&call.header())).await
 }
 
-/// Sends a request on a separate connection. The methods of such a route have their credentials in the argument, so the header gets no
-/// token and no metadata.
+/// Sends a request on a dedicated connection, without yamux. The methods that are called this way carry their credentials in the argument,
+/// so the header gets no token and no metadata.
 pub(crate) async fn send_alone(io: impl Io, request: SessionRequest<'_>) -> Result<Bytes, Cause> {
     let header = CallHeader { token: None, metadata: Metadata::NONE, ..*request.header };
     reply_of(RequestParts { header: &header, ..request.parts(None)? }.send_on(&mut Client::new(io)).await?)

@@ -1,4 +1,5 @@
-//! The errors of a connection that has ended before its server has said a word of yamux.
+//! Explains the errors of a connection that ended before its server sent any yamux frame, which usually means a wrong port or wrong
+//! settings.
 use std::{io, sync::Arc};
 
 use proconsul_mux::driver::dial::{Cause as DialCause, DialError, Step};
@@ -10,7 +11,9 @@ const CHECK_PORT: &str = "give the server's RPC port (8300 for Consul, 4647 for 
 const CHECK_SETTINGS: &str =
     "check that the type byte is the server's, and that the client uses TLS if the server requires it";
 
-/// Adds the likely mistake to the cause of a call on such a connection. What it proves about the call stays the same.
+/// Adds the likely configuration mistake to the error of a call whose connection ended before the first yamux frame.
+///
+/// The new error says the same as `cause` about whether the call may have been sent.
 pub(super) fn explain(server: &str, cause: Cause) -> Cause {
     let closed = || {
         let text = format!("the server has closed the connection without a response: {CHECK_PORT}, {CHECK_SETTINGS}");
@@ -31,7 +34,7 @@ pub(super) fn explain(server: &str, cause: Cause) -> Cause {
                 invalid(format!("the server speaks another protocol: {CHECK_PORT}, {CHECK_SETTINGS}"))
             }
             _ if cause.is_closed() => closed(),
-            // A TLS alert has a better text of its own.
+            // Keep any other error, such as a TLS alert, whose own text is more precise.
             _ => return cause,
         },
         Cause::ClosedByPeer => closed(),

@@ -6,20 +6,20 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SplitHeaders {
-    /// The changes of each request.
+    /// The changes to the headers of each request.
     #[cfg(feature = "grpc")]
     pub request: HeaderChanges,
-    /// The changes of the head of each response.
+    /// The changes to the headers of each response.
     #[cfg(feature = "grpc")]
     pub response: HeaderChanges,
 }
 
-/// The changes in one direction.
+/// The header changes for either requests or responses.
 #[cfg(feature = "grpc")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HeaderChanges {
-    /// Headers that lose all their values.
+    /// Headers that are removed, with all their values.
     pub removed: Vec<HeaderName>,
     /// Values that replace their header's existing values.
     pub set: Vec<(HeaderName, HeaderValue)>,
@@ -34,7 +34,7 @@ impl HeaderChanges {
         for name in &self.removed {
             headers.remove(name);
         }
-        // A map is full only at 32,768 headers, which no server accepts.
+        // The errors below are ignored: they occur only when the map is full at 32,768 headers, and no server accepts that many.
         for (name, value) in &self.set {
             let _full = headers.try_insert(name, value.clone());
         }
