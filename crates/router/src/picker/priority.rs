@@ -76,7 +76,9 @@ mod tests {
         let mut percents = [0; N];
         for point in (0..100).map(|step| u64::MAX / 200 * (2 * step + 1)) {
             let capacities = priorities.into_iter().map(|(usable, all)| Capacity { usable, all });
-            choose(capacities, point).into_iter().for_each(|chosen| percents[chosen] += 1);
+            if let Some(chosen) = choose(capacities, point) {
+                percents[chosen] += 1;
+            }
         }
         percents
     }

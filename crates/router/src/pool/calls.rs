@@ -48,7 +48,9 @@ impl PendingCall<'_> {
         let session = self.session;
         let explaining = match self.request.response(self.stream.client(&session.control, None)).await {
             Ok(response) => {
-                self.in_flight.take().into_iter().for_each(InFlight::finish);
+                if let Some(in_flight) = self.in_flight.take() {
+                    in_flight.finish();
+                }
                 let is_reusable = response.error.is_empty() && !self.is_forwarded;
                 self.stream.release(if is_reusable { session.idle_streams_max() } else { 0 });
                 return reply_of(response);
