@@ -39,7 +39,7 @@ impl Inner {
         }
         // `Status.Ping` may be a slow handler that the user wrote, so wait only briefly for it. A server that has not reported its health
         // in time counts as serving, as it does on gRPC.
-        let _unreported = timeout(SILENCE + began.elapsed() * 2, checking).await;
+        let _ = timeout(SILENCE + began.elapsed() * 2, checking).await;
         Ok(())
     }
 

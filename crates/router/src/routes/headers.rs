@@ -36,10 +36,10 @@ impl HeaderChanges {
         }
         // The errors below are ignored: they occur only when the map is full at 32,768 headers, and no server accepts that many.
         for (name, value) in &self.set {
-            let _full = headers.try_insert(name, value.clone());
+            let _ = headers.try_insert(name, value.clone());
         }
         for (name, value) in &self.added {
-            let _full = headers.try_append(name, value.clone());
+            let _ = headers.try_append(name, value.clone());
         }
     }
 }
