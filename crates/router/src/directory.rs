@@ -140,10 +140,10 @@ pub struct Pick {
     pub(crate) passed_over: Option<ServerId>,
     /// The call has waited for a connection.
     pub(crate) has_waited: bool,
-    /// While this clone is held, the attempt counts among its server's [sticky calls](server_list::Usage::sticky_calls) in flight.
+    /// While this clone is held, the attempt counts among its server's [sticky calls](server_list::ServerUsage::sticky_calls) in flight.
     pub(crate) sticky_call: Option<Arc<()>>,
     is_trial: bool,
-    /// The attempt counts among [the watches](server_list::Usage::watches) of its server.
+    /// The attempt counts among [the watches](server_list::ServerUsage::watches) of its server.
     is_watch: bool,
     /// True if the call does not count towards its server's load, as for a blocking query. It is set during a call that turns out to be an
     /// upload.

@@ -13,8 +13,8 @@ use futures_util::future::BoxFuture;
 use http::{Request, Response, Version};
 use tonic::{Status, body::Body};
 
+use self::body::BodySource;
 pub use self::body::HttpBody;
-use self::body::Source;
 use crate::{
     Cause, Outgoing, Peer, Router, SendError, SendOptions,
     http2::{
@@ -153,7 +153,7 @@ struct HttpCall<'a> {
 }
 
 impl HttpCall<'_> {
-    async fn over_http1(&self, attempt: &Attempt<'_>) -> Result<Response<Source>, Cause> {
+    async fn over_http1(&self, attempt: &Attempt<'_>) -> Result<Response<BodySource>, Cause> {
         let Self { channel, request } = self;
         let head = request.changed_head(attempt)?.map_or_else(|| request.parts.clone(), |changed| *changed);
         let connection = match channel.http1.idle(attempt.server()) {
@@ -173,7 +173,7 @@ impl HttpCall<'_> {
         let mut response =
             ResponseTimer::head(&mut timer, sending).await?.map_err(|cause| request.blame_body(cause))?;
         change_response(attempt, response.headers_mut());
-        Ok(response.map(|body| Source::Http1(body, timer)))
+        Ok(response.map(|body| BodySource::Http1(body, timer)))
     }
 }
 
@@ -193,7 +193,7 @@ impl Exchange for HttpCall<'_> {
         let Self { channel: HttpChannel { router, http2, .. }, request } = self;
         let response = if request.parts.version == Version::HTTP_2 {
             let connections = router.0.grpc.connections(attempt.server(), &router.0, http2);
-            request.attempt(&connections, attempt).await?.map(Source::Http2)
+            request.attempt(&connections, attempt).await?.map(BodySource::Http2)
         } else {
             self.over_http1(attempt).await?
         };

@@ -47,7 +47,7 @@ use proconsul_yamux::OpenError;
 pub use retransmissions::Retransmissions;
 pub use session::{IDLE_STREAMS_MAX, RpcSession, RpcSessionOptions};
 pub(crate) use table::Pooled;
-use table::{Dial, Dialled, Table};
+use table::{DialResult, PendingDial, PoolTable};
 pub use tcp::{TcpConnect, TcpConnectExt};
 pub use time_limits::{TimeLimits, waits_for_news};
 use tokio::{
@@ -96,7 +96,7 @@ struct Inner {
     health_check: Option<Box<dyn HealthCheck>>,
     /// Setting this to true cancels all dials in progress.
     is_abandoned: watch::Sender<bool>,
-    table: Mutex<Table>,
+    table: Mutex<PoolTable>,
 }
 
 /// A session that one attempt has borrowed from the pool.
@@ -313,10 +313,10 @@ impl Inner {
 
     /// Starts a dial in a separate task, because the call that first needs the session may be cancelled while other calls still wait for
     /// it.
-    fn begin_dial(this: &Arc<Self>, table: &mut Table, to: &Arc<Peer>) -> Result<Dial, Cause> {
+    fn begin_dial(this: &Arc<Self>, table: &mut PoolTable, to: &Arc<Peer>) -> Result<PendingDial, Cause> {
         let place = table.connection(&to.datacenter, &this.options)?;
         let (tell, told) = oneshot::channel();
-        let dial = Dial { began: now(), result: told.shared() };
+        let dial = PendingDial { began: now(), result: told.shared() };
         let must_answer = table.begin(to, dial.clone()) || this.greets();
         let (pool, to) = (Arc::clone(this), Arc::clone(to));
         this.spawn_dial(async move {
@@ -328,7 +328,7 @@ impl Inner {
         Ok(dial)
     }
 
-    async fn dial(&self, to: &Peer, must_answer: bool, place: OwnedSemaphorePermit) -> Dialled {
+    async fn dial(&self, to: &Peer, must_answer: bool, place: OwnedSemaphorePermit) -> DialResult {
         let session = self.within(to, self.connect.connect(to)).await?;
         if let Some(session) = session.as_rpc_session() {
             session.passes_baggage.store(self.greets(), std::sync::atomic::Ordering::Relaxed);

@@ -6,7 +6,7 @@ use fastrand::Rng;
 use super::{
     Directory, Listed, NoRoute, Pick, SERVERS_MAX, ServerId, ServerList,
     connectivity::{Connectivity, DialScope, Protocol, Unready},
-    faults::Routing,
+    faults::SelectionMode,
 };
 use crate::picker::{
     Balance, Balancer, Candidate, Fitness, Order, balancer,
@@ -360,9 +360,9 @@ impl ServerList {
     /// Stage 3: returns the position and the health rank of each server that the call may go to.
     fn rated<'a>(&'a self, choice: Choice<'a>, now: Instant) -> impl Iterator<Item = (usize, Fitness)> + Clone + 'a {
         let routing = match balance_for(self.balance, choice) {
-            _ if self.has_fixed_order(choice) => Routing::Fixed,
-            Balance::StickyWrites | Balance::FirstListed => Routing::Sticky,
-            _ => Routing::Spread,
+            _ if self.has_fixed_order(choice) => SelectionMode::Fixed,
+            Balance::StickyWrites | Balance::FirstListed => SelectionMode::Sticky,
+            _ => SelectionMode::Spread,
         };
         let fitness_of = move |listed: &Listed| {
             let is_outlier = listed.repels(routing, self.calls, choice.method, now);

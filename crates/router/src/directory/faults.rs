@@ -83,7 +83,7 @@ impl Origin {
 
 /// How a call chooses its server. This decides which of a server's marks (outlier, unavailable, missing method) divert the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Routing {
+pub(super) enum SelectionMode {
     /// The call is load balanced.
     Spread,
     /// The call goes to the same server as the client's other sticky calls.
@@ -200,14 +200,14 @@ pub(super) struct MissingMethod {
 
 impl Listed {
     /// Returns true if outlier detection diverts this call to other servers. `attempt` is the current value of the list's attempt counter.
-    pub(super) fn repels(&self, routing: Routing, attempt: u64, method: &str, now: Instant) -> bool {
+    pub(super) fn repels(&self, routing: SelectionMode, attempt: u64, method: &str, now: Instant) -> bool {
         let faults = &self.faults;
         let is_ejected = faults.outlier.is_some_and(|outlier| outlier.is_ejected(now));
         let lacks_method = || faults.missing_methods.iter().any(|it| it.calls_to_trial > 0 && *it.name == *method);
         match routing {
-            Routing::Spread => is_ejected || lacks_method(),
-            Routing::Sticky => faults.unavailable_since.is_some() && attempt < faults.trial_at || lacks_method(),
-            Routing::Fixed => is_ejected && faults.proxy_failures_in_a_row >= PROXY_FAILURES_MAX,
+            SelectionMode::Spread => is_ejected || lacks_method(),
+            SelectionMode::Sticky => faults.unavailable_since.is_some() && attempt < faults.trial_at || lacks_method(),
+            SelectionMode::Fixed => is_ejected && faults.proxy_failures_in_a_row >= PROXY_FAILURES_MAX,
         }
     }
 }

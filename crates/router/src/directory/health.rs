@@ -61,7 +61,7 @@ pub(crate) struct Health {
     /// Time of the last response.
     answered: Option<Instant>,
     /// The current run of failures, if there is one.
-    failing: Option<Failing>,
+    failing: Option<FailureRun>,
     breaker: Option<Breaker>,
     /// True if the server is suspected of being unresponsive, because the reply to a ping, or a dial, is overdue.
     pub(crate) is_suspected: bool,
@@ -72,14 +72,14 @@ pub(crate) struct Health {
 
 /// An unbroken series of failures.
 #[derive(Clone, Copy, Debug)]
-struct Failing {
+struct FailureRun {
     since: Instant,
     latest: Instant,
     /// The latest failure was a refused connection, which costs a caller one round trip rather than a timeout.
     is_refused: bool,
 }
 
-impl Failing {
+impl FailureRun {
     fn is_long(self) -> bool {
         self.since + SILENT_AFTER <= self.latest
     }
@@ -181,7 +181,7 @@ impl Health {
                 // regularly. Otherwise the server may have worked between two failures that are far apart.
                 let series = self.failing.filter(|failing| self.is_left_out() || began <= failing.latest + TRIAL_TIME);
                 let failing =
-                    Failing { since: series.map_or(now, |series| series.since), latest: now, is_refused: false };
+                    FailureRun { since: series.map_or(now, |series| series.since), latest: now, is_refused: false };
                 self.failing = Some(failing);
                 if is_trial || self.failures >= FAILURES_MAX || outcome == Outcome::Frozen || failing.is_long() {
                     self.leave_out(is_trial, now);

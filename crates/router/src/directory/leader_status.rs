@@ -30,14 +30,14 @@ const URGENT_FOR: Duration = Duration::from_secs(30);
 /// What a client knows about whether one server has a Raft leader. It does no I/O: the caller passes in the time, and makes the checks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaderStatus {
-    finding: Finding,
+    finding: LeaderReport,
     /// Start of the latest check.
     checked_at: Option<Instant>,
     is_checking: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-enum Finding {
+enum LeaderReport {
     #[default]
     Unknown,
     Leader {
@@ -72,48 +72,48 @@ impl LeaderStatus {
     pub(crate) fn checked(&mut self, has_leader: Option<bool>, now: Instant) {
         self.is_checking = false;
         match has_leader {
-            Some(true) => self.finding = Finding::Leader { at: now },
+            Some(true) => self.finding = LeaderReport::Leader { at: now },
             Some(false) => self.reported_no_leader(now),
-            None => self.finding = Finding::Unknown,
+            None => self.finding = LeaderReport::Unknown,
         }
     }
 
     /// Records that the server has failed a call with `No cluster leader`.
     pub(crate) fn reported_no_leader(&mut self, now: Instant) {
-        let since = if let Finding::NoLeader { since, .. } = self.finding { since } else { now };
-        self.finding = Finding::NoLeader { since, until: now };
+        let since = if let LeaderReport::NoLeader { since, .. } = self.finding { since } else { now };
+        self.finding = LeaderReport::NoLeader { since, until: now };
     }
 
     /// Returns true if the server had no leader at its latest report.
     pub(crate) fn lacks_leader(&self) -> bool {
-        matches!(self.finding, Finding::NoLeader { .. })
+        matches!(self.finding, LeaderReport::NoLeader { .. })
     }
 
     /// If the server has no leader, returns the times at which it first and last reported that.
     pub(super) fn leaderless_period(&self) -> Option<(Instant, Instant)> {
-        if let Finding::NoLeader { since, until } = self.finding { Some((since, until)) } else { None }
+        if let LeaderReport::NoLeader { since, until } = self.finding { Some((since, until)) } else { None }
     }
 
     /// Returns true if the server lost its leader less than `URGENT_FOR` ago, so that it is checked at the shorter interval.
     pub(crate) fn is_urgent(&self, now: Instant) -> bool {
-        matches!(self.finding, Finding::NoLeader { since, .. } if now < since + URGENT_FOR)
+        matches!(self.finding, LeaderReport::NoLeader { since, .. } if now < since + URGENT_FOR)
     }
 
     /// Returns true if the server has lacked a leader for two checks, so that the other servers should be checked too. One check is not
     /// enough, or every short election would make all agents connect to all servers.
     pub(crate) fn needs_alternative(&self) -> bool {
-        matches!(self.finding, Finding::NoLeader { since, until } if since + TICK_TOLERANCE <= until)
+        matches!(self.finding, LeaderReport::NoLeader { since, until } if since + TICK_TOLERANCE <= until)
     }
 
     /// Returns true if new calls should prefer `other`, because `other` has reported a leader since this server began to report none.
     pub(crate) fn is_behind(&self, other: &Self) -> bool {
-        matches!((self.finding, other.finding), (Finding::NoLeader { since, .. }, Finding::Leader { at }) if since <= at)
+        matches!((self.finding, other.finding), (LeaderReport::NoLeader { since, .. }, LeaderReport::Leader { at }) if since <= at)
     }
 
     /// Returns true if blocking queries and streams should move to `other`: this server had no leader both before and after `other` had one.
     pub(crate) fn is_cut_off(&self, other: &Self) -> bool {
         match (self.finding, other.finding) {
-            (Finding::NoLeader { since, until }, Finding::Leader { at }) => since <= at && at < until,
+            (LeaderReport::NoLeader { since, until }, LeaderReport::Leader { at }) => since <= at && at < until,
             _ => false,
         }
     }

@@ -44,7 +44,7 @@ pub(crate) struct Listed {
     /// whole server.
     pub(crate) not_serving: Vec<(Box<str>, Instant)>,
     pub(crate) turn: Turn,
-    pub(crate) usage: Usage,
+    pub(crate) usage: ServerUsage,
     /// The server's metric handles, which the router caches here so that a call does not have to look them up.
     #[cfg(feature = "driver")]
     pub(crate) series: Option<Arc<super::Series>>,
@@ -52,7 +52,7 @@ pub(crate) struct Listed {
 
 /// How calls currently use a server. This decides how often the server gets leader checks and health checks.
 #[derive(Debug, Default)]
-pub(crate) struct Usage {
+pub(crate) struct ServerUsage {
     /// Number of blocking queries and streams in flight.
     pub(crate) waiting: u32,
     /// Number of watches in flight. Unlike other waiting calls, a watch moves to another server if its server reports `NOT_SERVING`.
@@ -291,7 +291,7 @@ impl Listed {
             is_behind: false,
             not_serving: Vec::new(),
             turn: Turn::default(),
-            usage: Usage::default(),
+            usage: ServerUsage::default(),
             #[cfg(feature = "driver")]
             series: None,
         }

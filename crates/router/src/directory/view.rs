@@ -1,7 +1,7 @@
 //! A snapshot of the servers' state, for display and debugging.
 use std::{net::SocketAddr, sync::Arc, time::Duration, time::Instant};
 
-use super::{Area, Directory, Listed, ServerList, faults::Routing};
+use super::{Area, Directory, Listed, ServerList, faults::SelectionMode};
 
 /// The state of a server, as its client knows it. A client with a plain list of servers has one area and one datacenter.
 #[derive(Clone, Debug, PartialEq)]
@@ -87,18 +87,18 @@ impl Directory {
             }
         }
         // Outlier detection diverts calls only if the list has another server to take them.
-        let routing = if self.has_fixed_order() { Routing::Fixed } else { Routing::Spread };
+        let routing = if self.has_fixed_order() { SelectionMode::Fixed } else { SelectionMode::Spread };
         if let Some(outlier) = faults.outlier
             && list.servers.len() > 1
             && listed.repels(routing, list.calls, "", now)
         {
             remark_since("it has far more faults than the other servers", outlier.since);
         }
-        if list.servers.len() > 1 && routing != Routing::Fixed {
+        if list.servers.len() > 1 && routing != SelectionMode::Fixed {
             // Once the sticky calls have moved permanently, no call clears `unavailable_since`. So report it only until the server is due
             // for a probe call.
             if let Some(since) =
-                faults.unavailable_since.filter(|_| listed.repels(Routing::Sticky, list.calls, "", now))
+                faults.unavailable_since.filter(|_| listed.repels(SelectionMode::Sticky, list.calls, "", now))
             {
                 remark_since("it is unavailable, refuses or times out, so sticky calls avoid it", since);
             }

@@ -19,7 +19,7 @@ use crate::{
 
 /// The body of an [`HttpChannel`](super::HttpChannel)'s response.
 pub struct HttpBody {
-    source: Source,
+    source: BodySource,
     /// The bytes that are still to come, if the response has announced its length.
     missing_bytes: Option<u64>,
     /// The handle for reporting the final status to the router. It is `None` once the status has been reported.
@@ -28,18 +28,18 @@ pub struct HttpBody {
     code: Code,
 }
 
-pub(super) enum Source {
+pub(super) enum BodySource {
     Http1(Http1Body, Option<Box<ResponseTimer>>),
     Http2(AnswerBody),
     Failed,
 }
 
 impl HttpBody {
-    pub(super) fn wrap(response: Response<Source>, method: &Method) -> Response<Self> {
+    pub(super) fn wrap(response: Response<BodySource>, method: &Method) -> Response<Self> {
         let (status, headers) = (response.status().as_u16(), response.headers());
         let code = grpc_code(headers).unwrap_or(Code::of_http(status));
         let missing_bytes = match response.body() {
-            Source::Http1(body, _) => body.size_hint().exact(),
+            BodySource::Http1(body, _) => body.size_hint().exact(),
             // These responses may announce the length of a body that they do not have (RFC 9113, 8.1.1).
             _ if method == Method::HEAD || matches!(status, 204 | 304) => None,
             _ => headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok()),
@@ -79,11 +79,11 @@ impl Body for HttpBody {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let frame = match &mut self.source {
-            Source::Http1(body, timer) => {
+            BodySource::Http1(body, timer) => {
                 ready!(ResponseTimer::limit(timer, body.as_mut().poll_frame(cx), cx)).and_then(Option::transpose)
             }
-            Source::Http2(body) => ready!(Pin::new(body).poll_frame(cx)).transpose(),
-            Source::Failed => return Poll::Ready(None),
+            BodySource::Http2(body) => ready!(Pin::new(body).poll_frame(cx)).transpose(),
+            BodySource::Failed => return Poll::Ready(None),
         };
         let frame = frame.and_then(|frame| self.check_length(frame.as_ref()).map(|()| frame));
         match &frame {
@@ -93,7 +93,7 @@ impl Body for HttpBody {
                 self.finish();
             }
             Err(status) => {
-                (self.code, self.source) = (Cause::code_of_status(status), Source::Failed);
+                (self.code, self.source) = (Cause::code_of_status(status), BodySource::Failed);
                 self.finish();
             }
         }
@@ -102,9 +102,9 @@ impl Body for HttpBody {
 
     fn is_end_stream(&self) -> bool {
         match &self.source {
-            Source::Http1(body, _) => body.is_end_stream(),
-            Source::Http2(body) => body.is_end_stream() && self.missing_bytes.unwrap_or(0) == 0,
-            Source::Failed => false,
+            BodySource::Http1(body, _) => body.is_end_stream(),
+            BodySource::Http2(body) => body.is_end_stream() && self.missing_bytes.unwrap_or(0) == 0,
+            BodySource::Failed => false,
         }
     }
 

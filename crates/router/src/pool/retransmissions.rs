@@ -33,10 +33,10 @@ const ROOMY_BYTES_MAX: u64 = 4096;
 /// Limits the retransmissions of the connections that carry a caller's writes. See
 /// [`with_ordered_writes`](super::TcpConnectExt::with_ordered_writes).
 #[derive(Debug, Default)]
-pub struct Retransmissions(Mutex<Vec<Connection>>);
+pub struct Retransmissions(Mutex<Vec<TrackedConnection>>);
 
 #[derive(Debug)]
-struct Connection {
+struct TrackedConnection {
     datacenter: Arc<str>,
     server: SocketAddr,
     timeout: UserTimeout,
@@ -98,14 +98,15 @@ impl Retransmissions {
             }
         };
         let datacenter = Arc::clone(&to.datacenter);
-        let connection = Connection { datacenter, server: to.address, timeout, usual_limit, writes: Writes::default() };
+        let connection =
+            TrackedConnection { datacenter, server: to.address, timeout, usual_limit, writes: Writes::default() };
         connection.set_limit();
         let mut connections = self.0.lock();
         connections.retain(|connection| !connection.timeout.is_closed());
         connections.push(connection);
     }
 
-    fn change(&self, datacenter: &str, change: impl Fn(&mut Connection)) {
+    fn change(&self, datacenter: &str, change: impl Fn(&mut TrackedConnection)) {
         let now = now();
         for connection in self.0.lock().iter_mut().filter(|connection| &*connection.datacenter == datacenter) {
             change(connection);
@@ -118,7 +119,7 @@ impl Retransmissions {
     }
 }
 
-impl Connection {
+impl TrackedConnection {
     fn set_limit(&self) {
         let limit = if self.writes.is_overtaken { Some(OVERTAKEN_TIMEOUT) } else { self.usual_limit };
         if let Err(error) = self.timeout.set(limit) {

@@ -49,7 +49,7 @@ const SERVICE_IDLE_STREAMS_FACTOR: usize = 16;
 const END_MAX: Duration = Duration::from_secs(1);
 
 /// How the connection ended, or `None` while it is still open.
-type End = Option<Result<(), Arc<ConnectionError>>>;
+type ConnectionResult = Option<Result<(), Arc<ConnectionError>>>;
 
 /// Settings of a session.
 #[derive(Clone, Debug)]
@@ -83,7 +83,7 @@ pub struct RpcSession {
     pub(super) token: Option<Arc<Secret>>,
     /// See [`checking_port`](Self::checking_port).
     checked_server: Option<Arc<str>>,
-    end: watch::Receiver<End>,
+    end: watch::Receiver<ConnectionResult>,
     /// Dropping this sender, together with the session, makes the connection's task close the connection.
     _held: oneshot::Sender<()>,
 }

@@ -21,7 +21,7 @@ use crate::{Cause, Peer, RpcSession};
 /// A session of the pool. It closes when the pool and all its calls have dropped it.
 pub(crate) struct Pooled {
     pub(crate) session: Arc<dyn Session>,
-    /// True if a call has been made since [`Table::reap`] last checked this session.
+    /// True if a call has been made since [`PoolTable::reap`] last checked this session.
     used: AtomicBool,
     /// True if the session has carried a write that later writes must not overtake.
     has_writes: AtomicBool,
@@ -62,17 +62,17 @@ impl Pooled {
 }
 
 /// The result of a dial: the new session, or the reason why there is none.
-pub(super) type Dialled = Result<Arc<Pooled>, Cause>;
+pub(super) type DialResult = Result<Arc<Pooled>, Cause>;
 
 /// A dial in progress. Every call that waits for the dial holds a clone.
 #[derive(Clone)]
-pub(super) struct Dial {
+pub(super) struct PendingDial {
     pub(super) began: std::time::Instant,
-    pub(super) result: Shared<oneshot::Receiver<Dialled>>,
+    pub(super) result: Shared<oneshot::Receiver<DialResult>>,
 }
 
 /// One datacenter's quotas of concurrent calls and connections.
-struct Share {
+struct DatacenterQuota {
     /// Counts the calls in flight: each call holds a clone. Clones are made under the table's lock, so their number cannot exceed the
     /// limit.
     calls: Arc<()>,
@@ -81,12 +81,12 @@ struct Share {
 }
 
 /// State of one server: its session, and the dial in progress.
-pub(super) struct Slot {
+pub(super) struct ServerSessions {
     session: Option<Arc<Pooled>>,
     /// The previous session, which was replaced because it stopped responding. Ordered writes keep using it until it closes, so that they
     /// cannot overtake earlier writes.
     predecessor: Option<Arc<Pooled>>,
-    dial: Option<Dial>,
+    dial: Option<PendingDial>,
     /// True if the server's last session was unresponsive or draining, so that the next session must respond to a ping before it gets
     /// calls.
     ///
@@ -97,15 +97,15 @@ pub(super) struct Slot {
 }
 
 #[derive(Default)]
-pub(super) struct Table {
+pub(super) struct PoolTable {
     /// The state of each server. The values are boxed, because a `BTreeMap` node allocates room for eleven values, and most clients have
     /// fewer servers.
-    slots: BTreeMap<Arc<Peer>, Box<Slot>>,
-    shares: BTreeMap<Arc<str>, Share>,
+    slots: BTreeMap<Arc<Peer>, Box<ServerSessions>>,
+    shares: BTreeMap<Arc<str>, DatacenterQuota>,
     is_closed: bool,
 }
 
-impl Share {
+impl DatacenterQuota {
     fn new(options: &PoolOptions) -> Self {
         let places = |max: usize| Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS)));
         Self { calls: Arc::default(), connections: places(options.connections_max), opened: places(options.opened_max) }
@@ -124,7 +124,7 @@ impl Share {
     }
 }
 
-impl Slot {
+impl ServerSessions {
     /// Takes the session out of use for new calls. Its calls in flight continue.
     fn retire(&mut self) -> Option<Arc<Pooled>> {
         let retired = self.session.take()?;
@@ -166,13 +166,13 @@ impl Slot {
     }
 }
 
-impl Table {
+impl PoolTable {
     /// Returns a datacenter's quotas, and creates them on first use. Fails if the pool is closed.
-    fn share(&mut self, datacenter: &Arc<str>, options: &PoolOptions) -> Result<&Share, Cause> {
+    fn share(&mut self, datacenter: &Arc<str>, options: &PoolOptions) -> Result<&DatacenterQuota, Cause> {
         if self.is_closed {
             return Err(Cause::Closed);
         }
-        Ok(self.shares.entry(Arc::clone(datacenter)).or_insert_with(|| Share::new(options)))
+        Ok(self.shares.entry(Arc::clone(datacenter)).or_insert_with(|| DatacenterQuota::new(options)))
     }
 
     /// Counts a call against its datacenter's limit on concurrent calls, until the returned token is dropped.
@@ -200,7 +200,7 @@ impl Table {
     }
 
     /// Returns the dial of a server that is in progress.
-    pub(super) fn dial(&self, of: &Peer) -> Option<Dial> {
+    pub(super) fn dial(&self, of: &Peer) -> Option<PendingDial> {
         // If a dial is still listed although it has a result, its task has died.
         self.slots.get(of)?.dial.clone().filter(|dial| dial.result.peek().is_none())
     }
@@ -236,9 +236,15 @@ impl Table {
     }
 
     /// Records the start of a dial. Returns true if the new session must respond to a ping before it gets calls.
-    pub(super) fn begin(&mut self, to: &Arc<Peer>, dial: Dial) -> bool {
+    pub(super) fn begin(&mut self, to: &Arc<Peer>, dial: PendingDial) -> bool {
         let unused = || {
-            Box::new(Slot { session: None, predecessor: None, dial: None, must_answer: false, used_at: Instant::now() })
+            Box::new(ServerSessions {
+                session: None,
+                predecessor: None,
+                dial: None,
+                must_answer: false,
+                used_at: Instant::now(),
+            })
         };
         let slot = self.slots.entry(Arc::clone(to)).or_insert_with(unused);
         drop(slot.retire_if_over());
@@ -248,7 +254,7 @@ impl Table {
     }
 
     /// Records the result of a dial, and returns the result for the calls that are waiting for that dial.
-    pub(super) fn end(&mut self, to: &Peer, dialled: Dialled) -> Dialled {
+    pub(super) fn end(&mut self, to: &Peer, dialled: DialResult) -> DialResult {
         if self.is_closed {
             return Err(Cause::Closed);
         }
@@ -311,7 +317,7 @@ impl Table {
 
     /// Returns the servers that have a session, each with its number of calls.
     pub(super) fn sessions(&self) -> impl Iterator<Item = (&Arc<Peer>, usize)> {
-        let calls = |slot: &Slot| slot.session.as_ref().map(|pooled| Arc::strong_count(pooled) - 1);
+        let calls = |slot: &ServerSessions| slot.session.as_ref().map(|pooled| Arc::strong_count(pooled) - 1);
         self.slots.iter().filter_map(move |(peer, slot)| Some((peer, calls(slot)?)))
     }
 }
