@@ -226,11 +226,11 @@ struct Plan {
     /// The type byte to send first, before any TLS handshake.
     first: Option<u8>,
     #[cfg(feature = "tls")]
-    handshake: Option<Handshake>,
+    handshake: Option<HandshakePlan>,
 }
 
 #[cfg(feature = "tls")]
-struct Handshake {
+struct HandshakePlan {
     dial: Dial,
     /// The type byte to send after the handshake.
     inner: Option<u8>,
@@ -245,7 +245,7 @@ fn plan(route: Route, via: &Via) -> Result<Plan, Cause> {
     #[cfg(feature = "tls")]
     let in_tls = |first, dial: &Dial, inner, is_named| Plan {
         first,
-        handshake: Some(Handshake { dial: dial.clone(), inner, is_named }),
+        handshake: Some(HandshakePlan { dial: dial.clone(), inner, is_named }),
     };
     Ok(match via {
         Via::Plain if insecure => return Err(Cause::NoWay("way without TLS")),
@@ -291,7 +291,7 @@ async fn connect(
 }
 
 #[cfg(feature = "tls")]
-impl Handshake {
+impl HandshakePlan {
     async fn perform(self, tcp: TcpStream, step: &mut Step) -> Result<Io, Cause> {
         *step = Step::Handshake;
         let mut io = ClientTlsStream::connect(self.dial, tcp).await?;

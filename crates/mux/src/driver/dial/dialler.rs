@@ -3,7 +3,7 @@ use std::{fmt::Display, time::Duration};
 
 #[cfg(feature = "tls")]
 use {
-    super::Handshake,
+    super::HandshakePlan,
     proconsul_tls::Dial,
     std::sync::Arc,
     tokio_rustls::rustls::{ClientConfig, pki_types::ServerName},
@@ -96,7 +96,10 @@ impl Dialler {
             (Some(_), Some(_)) if is_named => return Err(Cause::NoWay("type byte, which `tls_after_byte` needs")),
             (Some(_), _) if !self.route.is_valid() => return Err(Cause::NoWay("ALPN name of 1 to 255 bytes")),
             (Some(dial), first) => {
-                return Ok(Plan { first, handshake: Some(Handshake { dial: dial.clone(), inner: byte, is_named }) });
+                return Ok(Plan {
+                    first,
+                    handshake: Some(HandshakePlan { dial: dial.clone(), inner: byte, is_named }),
+                });
             }
         }
         if is_named {

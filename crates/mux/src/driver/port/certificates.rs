@@ -23,17 +23,17 @@ use crate::driver::tls::servable;
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug)]
-pub struct PortTls(Source);
+pub struct PortTls(TlsSource);
 
 #[derive(Clone, Debug)]
-enum Source {
+enum TlsSource {
     Fixed(Arc<ServerConfig>),
     Reloadable(Tls),
 }
 
 impl From<ServerConfig> for PortTls {
     fn from(config: ServerConfig) -> Self {
-        Self(Source::Fixed(Arc::new(servable(config))))
+        Self(TlsSource::Fixed(Arc::new(servable(config))))
     }
 }
 
@@ -45,21 +45,21 @@ impl From<Arc<ServerConfig>> for PortTls {
 
 impl From<Tls> for PortTls {
     fn from(tls: Tls) -> Self {
-        Self(Source::Reloadable(tls))
+        Self(TlsSource::Reloadable(tls))
     }
 }
 
 impl PortTls {
     pub(super) fn reloadable(&self) -> Option<Tls> {
-        if let Source::Reloadable(tls) = &self.0 { Some(tls.clone()) } else { None }
+        if let TlsSource::Reloadable(tls) = &self.0 { Some(tls.clone()) } else { None }
     }
 
     /// Returns the rustls configuration for a handshake, with the ALPN names of `routes` added. Returns `None` if the server has no
     /// certificate.
     pub(super) fn config(&self, routes: &RouteTable) -> Option<Arc<ServerConfig>> {
         let mut config = match &self.0 {
-            Source::Fixed(config) => Arc::clone(config),
-            Source::Reloadable(tls) => tls.incoming(Incoming::TypeByte)?,
+            TlsSource::Fixed(config) => Arc::clone(config),
+            TlsSource::Reloadable(tls) => tls.incoming(Incoming::TypeByte)?,
         };
         let names = &mut Arc::make_mut(&mut config).alpn_protocols;
         // The routes decide which versions of HTTP are offered, and in which order.

@@ -18,7 +18,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 #[cfg(feature = "tonic")]
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-use super::flusher::{self, Flusher, Handle, Role};
+use super::flusher::{self, Flusher, Handle, TaskRole};
 use crate::driver::{Stream, dial::Dialled};
 
 /// A connection of a route, after its type byte and its TLS handshake. It comes from an [`Incoming`](super::Incoming)
@@ -126,13 +126,13 @@ impl Connected for Connection {
 
 impl AsyncRead for Connection {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.io.poll(Role::Reader, cx, |io, cx| io.poll_read(cx, into))
+        self.io.poll(TaskRole::Reader, cx, |io, cx| io.poll_read(cx, into))
     }
 }
 
 impl AsyncWrite for Connection {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.io.poll(Role::Writer, cx, |io, cx| io.poll_write(cx, bytes))
+        self.io.poll(TaskRole::Writer, cx, |io, cx| io.poll_write(cx, bytes))
     }
 
     fn poll_write_vectored(
@@ -140,7 +140,7 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.io.poll(Role::Writer, cx, |io, cx| io.poll_write_vectored(cx, parts))
+        self.io.poll(TaskRole::Writer, cx, |io, cx| io.poll_write_vectored(cx, parts))
     }
 
     /// Returns true only for a plaintext TCP connection.
@@ -149,11 +149,11 @@ impl AsyncWrite for Connection {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.io.poll(Role::Writer, cx, |io, cx| io.poll_flush(cx))
+        self.io.poll(TaskRole::Writer, cx, |io, cx| io.poll_flush(cx))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.io.poll(Role::Writer, cx, |io, cx| io.poll_shutdown(cx))
+        self.io.poll(TaskRole::Writer, cx, |io, cx| io.poll_shutdown(cx))
     }
 }
 

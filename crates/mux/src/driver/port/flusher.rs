@@ -25,7 +25,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The tasks that can wait for a stream at the same time.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum TaskRole {
     Reader,
     Writer,
     Flusher,
@@ -58,7 +58,7 @@ struct State {
 impl State {
     fn poll<T>(
         &mut self,
-        role: Role,
+        role: TaskRole,
         task: &Waker,
         operation: impl FnOnce(Pin<&mut dyn Io>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
@@ -75,7 +75,7 @@ impl State {
     /// Sends the buffered records. If some remain, the flusher is woken when the socket becomes writable.
     fn flush(&mut self, flusher: Waker) {
         // A flush error can be ignored here, because the application's next read or write also fails.
-        if self.poll(Role::Flusher, &flusher, |io, cx| io.poll_flush(cx)).is_ready() {
+        if self.poll(TaskRole::Flusher, &flusher, |io, cx| io.poll_flush(cx)).is_ready() {
             self.idle_flusher = Some(flusher);
         }
     }
@@ -96,13 +96,13 @@ pub(super) struct Handle(Arc<Mutex<State>>);
 impl Handle {
     pub(super) fn poll<T>(
         &self,
-        role: Role,
+        role: TaskRole,
         cx: &Context<'_>,
         operation: impl FnOnce(Pin<&mut dyn Io>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         let mut state = self.0.lock();
         let polled = state.poll(role, cx.waker(), operation);
-        if let Some(flusher) = state.idle_flusher.take_if(|_| role == Role::Writer) {
+        if let Some(flusher) = state.idle_flusher.take_if(|_| role == TaskRole::Writer) {
             state.flush(flusher);
         }
         polled
