@@ -1,14 +1,14 @@
-//! The methods of a service with their types, for tools and for a test of compatibility.
-mod compare; // the changes between two schemas that break a peer
-mod hidden; // the parts of types whose changes cannot be found
-mod lossy; // the places whose values can change on their way
-mod probe; // asks a type's `Deserialize` what it expects
-mod sample; // a value without a type
+//! Describes a service's methods and types, for tools and for tests that detect breaking changes.
+mod compare; // finds the changes between two schemas that would break a peer
+mod hidden; // records the Rust types whose changes a comparison cannot detect
+mod lossy; // warns about `Option`s whose `Some` can fail a call
+mod probe; // a deserializer that discovers what a type's `Deserialize` expects
+mod sample; // a dynamically typed value
 mod sampler; // finds values that a type accepts
-mod scalars; // the values that a scalar is tried with
-pub(crate) mod text; // the model of a schema, and its text
+mod scalars; // the test values for each scalar type
+pub(crate) mod text; // the data model of a schema, and its text format
 mod tracer; // describes types by probing them
-mod written; // asks a type's `Serialize`
+mod written; // discovers what a type's `Serialize` writes
 
 use std::{env, fmt, fs, io::Write, path::Path, str::FromStr};
 
@@ -22,7 +22,7 @@ use crate::method::Signature;
 /// The built-in method that returns the text of a server's schema.
 pub const SCHEMA_METHOD: &str = "Rpc.Schema";
 
-/// The variable that lets [`Schema::assert_compatible`] write its file.
+/// The environment variable that makes [`Schema::assert_compatible`] write the schema file instead of checking it.
 const UPDATE: &str = "UPDATE_SCHEMA";
 
 /// A description of a service trait's methods and types, like a protobuf descriptor. Use it to
@@ -50,17 +50,18 @@ const UPDATE: &str = "UPDATE_SCHEMA";
 pub struct Schema {
     /// The methods, and then the structs and enums.
     definitions: Vec<Definition>,
-    /// False for a text in format 1, which does not say what `Serialize` writes, nor which values are refused.
+    /// False if the schema was parsed from a file in the older format 1, which records neither what `Serialize` writes nor which values
+    /// a type rejects.
     is_format_2: bool,
     unchecked: Vec<String>,
-    /// Empty for a schema that was read from a text.
+    /// The Rust type names of the parts that cannot be checked. The text format omits them, so a parsed schema has none.
     notes: Notes,
 }
 
 /// A client that [`service`](crate::service) has generated, such as `GreeterClient`. It identifies the service in [`Schema::of`].
 #[diagnostic::on_unimplemented(note = "for a trait `Greeter`, write `Schema::of::<GreeterClient>()`")]
 pub trait ServiceClient {
-    /// The methods.
+    /// The signatures of the service's methods.
     #[doc(hidden)]
     const SIGNATURES: &'static [Signature];
 }
@@ -77,8 +78,11 @@ impl Schema {
         Self { definitions, is_format_2: true, unchecked: Vec::new(), notes }
     }
 
-    /// Stops the comparison from reporting something that it cannot check. `place` is one field, argument or reply, such as
-    /// `"Order.price"`, or a Rust type wherever it occurs, such as `"Decimal"`. The comparison's message gives both names.
+    /// Exempts a field or a type whose compatibility cannot be checked, so that [`breaking_changes`](Self::breaking_changes) does not
+    /// report it.
+    ///
+    /// `place` is either one field, argument or reply, such as `"Order.price"`, or a Rust type wherever it occurs, such as `"Decimal"`.
+    /// The message that reports the problem shows which names you can pass.
     ///
     /// ```
     /// let schema: proconsul_rpc::Schema = "method Shop.Note\n  argument event any\n  reply unit".parse()?;
@@ -92,14 +96,18 @@ impl Schema {
         self
     }
 
-    /// Lists the changes since `earlier` that would break a client or a server of that version. The list also has each place whose
-    /// compatibility cannot be checked.
+    /// Lists the changes since `earlier` that would break a client or a server of that version.
+    ///
+    /// The list also includes each field, argument or reply whose compatibility cannot be checked.
     pub fn breaking_changes(&self, earlier: &Self) -> Vec<String> {
         compare::breaking_changes(earlier, self)
     }
 
-    /// Lists each `Option` whose `Some` of null, such as `Some(None)`, can fail a call between peers of this version. That happens only
-    /// beside a type of `proconsul-msgpack`, such as `GoStr`. Use an enum for such a value, or [exempt](Self::allow_unchecked) its place.
+    /// Returns a warning for each `Option` that can hold a value like `Some(None)`, if sending such a value could fail the call.
+    ///
+    /// The affected values are those whose content serializes as null, such as `Some(None)` and `Some(())`. Between peers with this
+    /// version of the library, they fail only in a call that also uses a type of `proconsul-msgpack`, such as `GoStr`. Use an enum
+    /// instead of the `Option`, or [exempt](Self::allow_unchecked) the field.
     ///
     /// ```
     /// #[proconsul_rpc::service]
@@ -127,7 +135,8 @@ impl Schema {
     pub fn assert_compatible(&self, file: impl AsRef<Path>) {
         let file = file.as_ref();
         for warning in self.warnings() {
-            // The test harness would hide what `eprintln!` prints in a test that passes.
+            // Write to stderr directly, because the test harness hides the output of `eprintln!` in a passing test. A warning that
+            // cannot be written is no reason to fail the test.
             let _nobody_reads_it = writeln!(std::io::stderr(), "warning: {}: {warning}", file.display());
         }
         if let Err(error) = self.check(file) {
@@ -150,7 +159,7 @@ impl Schema {
     }
 }
 
-/// The model of a [`Schema`], for the command `proconsul rpc`.
+/// Gives access to the definitions in a [`Schema`]. The command `proconsul rpc` uses it.
 pub trait SchemaExt {
     /// Returns the methods, and then the structs and enums.
     fn definitions(&self) -> &[Definition];

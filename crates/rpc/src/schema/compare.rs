@@ -1,7 +1,7 @@
-//! The changes between two schemas that break a peer. `docs/develop/versions.md` has the rules.
+//! Finds the changes between two schemas that would break a peer. `docs/develop/versions.md` has the rules.
 //!
-//! In a rolling upgrade old clients call new servers, and new clients call old servers. So every type is written by one version and read
-//! by the other in both directions. Types are compared by their content, because their names are not on the wire.
+//! During a rolling upgrade, old clients call new servers, and new clients call old servers. So each version must be able to read every
+//! type as the other version writes it. Types are compared by structure, because type names are not sent on the wire.
 use std::collections::BTreeSet;
 
 use super::{
@@ -12,7 +12,7 @@ use super::{
     },
 };
 
-/// Deepest nesting of the structs whose defaults are compared for a skipped field.
+/// How many levels of nested structs are searched for changed default values when a field can be skipped.
 const DEFAULTS_DEPTH_MAX: usize = 4;
 
 pub(super) fn breaking_changes(old: &Schema, new: &Schema) -> Vec<String> {
@@ -33,9 +33,10 @@ pub(super) fn breaking_changes(old: &Schema, new: &Schema) -> Vec<String> {
 struct Comparison<'s> {
     old: &'s Schema,
     new: &'s Schema,
-    /// The pairs of structs and enums that have been in `due`.
+    /// The pairs of old and new type names that have already been queued in `due`, so that recursive types are compared only once.
     seen: BTreeSet<(&'s str, &'s str, bool)>,
-    /// Pairs of an old and a new struct or enum, and whether they are a part of a typed error.
+    /// The pairs of an old and a new struct or enum that remain to be compared. The `bool` is true if the type is part of a method's
+    /// typed error.
     due: Vec<(&'s Definition, &'s Definition, bool)>,
     changes: Vec<String>,
 }
@@ -48,7 +49,7 @@ impl<'s> Comparison<'s> {
         }
     }
 
-    /// Reports the places whose types hide their content. Equal texts prove nothing there.
+    /// Reports the members whose types serde does not fully describe. For these, identical schemas do not prove compatibility.
     fn opaque_types(&mut self) {
         for definition in &self.new.definitions {
             for member in &definition.members {
@@ -79,9 +80,12 @@ impl<'s> Comparison<'s> {
         self.new.unchecked.iter().any(|allowed| allowed == place)
     }
 
-    /// Reports a place, unless it is allowed or each of its hidden parts is. `types` has the Rust names that stand for each part.
+    /// Reports that `place` cannot be checked, unless the user has exempted `place` itself or all of its uncheckable parts.
+    ///
+    /// `types` has a list of Rust type names for each such part. Exempting any name in a list exempts that part.
     fn unchecked(&mut self, place: &str, types: &[Vec<&str>], why: &str) {
-        // A type may be allowed with its path, which often is not the path of its definition.
+        // The user may name a type with a module path. Compare only the last segment, because that path is often a re-export and not
+        // where the type is defined.
         let is_allowed = |name: &&str| self.new.unchecked.iter().any(|it| it.rsplit("::").next() == Some(name));
         let missing = types.iter().find(|names| !names.iter().any(is_allowed));
         if self.is_allowed(place) || missing.is_none() && !types.is_empty() {
@@ -93,7 +97,9 @@ impl<'s> Comparison<'s> {
         self.report(place, &format!("changes cannot be found, because {why}; {advice}"));
     }
 
-    /// Returns true if two versions of a struct differ in a default, also of a struct within them. A skipped struct gets all of these.
+    /// Returns true if a field's default value differs between two versions of a struct, including in nested structs.
+    ///
+    /// That matters when the sender skips the whole struct, because the receiver then fills in its own defaults for all fields.
     fn have_other_defaults(&self, old: &Type, new: &Type, depth: usize) -> bool {
         let (Some(old), Some(new)) = (self.old.find(&old.name), self.new.find(&new.name)) else { return false };
         let mut shared = old.all(Role::Field).filter_map(|before| Some((before, new.member(&before.name)?)));
@@ -141,7 +147,8 @@ impl<'s> Comparison<'s> {
             } else if before.name != now.name && old.member(&now.name).is_some() {
                 self.report(place, &format!("the argument `{}` has moved", now.name));
             } else {
-                // Removing an `Option` is safe, and so is adding one. Together they would deliver the old value as the new argument.
+                // Removing a trailing `Option` argument is safe, and so is adding one. Doing both is not: arguments are matched by
+                // position, so the old argument's value would arrive in the new argument.
                 let may_be_replaced = before.name != now.name && (before.is_optional() || before.ty.name == "option");
                 if may_be_replaced && !self.is_allowed(&format!("{} to {}", before.place_in(place), now.name)) {
                     self.report(
@@ -162,7 +169,8 @@ impl<'s> Comparison<'s> {
         }
     }
 
-    /// Compares what two versions read and write at one place.
+    /// Compares the old and the new version of one argument, field, variant or reply: its type, the values that it accepts, and how it
+    /// is serialized.
     fn members(&mut self, place: &str, what: &str, old: &Member, new: &Member, is_error: bool) {
         if !self.types(place, what, &old.ty, &new.ty, is_error)
             || !self.has_all_flags()
@@ -193,7 +201,7 @@ impl<'s> Comparison<'s> {
         self.old.is_format_2 && self.new.is_format_2
     }
 
-    /// Returns false after it has reported that two types differ.
+    /// Returns true if the two types have the same shape. Otherwise reports the change, and returns false.
     fn types(&mut self, place: &str, what: &str, old: &Type, new: &Type, is_error: bool) -> bool {
         let have_one_shape = self.have_one_shape(old, new, is_error);
         if !have_one_shape {
@@ -208,7 +216,8 @@ impl<'s> Comparison<'s> {
         have_one_shape
     }
 
-    /// Compares two types down to their structs and enums, which are compared later.
+    /// Returns true if two types have the same built-in structure. Structs and enums inside them are not compared here, but are queued
+    /// in `due`.
     fn have_one_shape(&mut self, old: &Type, new: &Type, is_error: bool) -> bool {
         if let (Some(old), Some(new)) = (self.old.find(&old.name), self.new.find(&new.name)) {
             if old.role == new.role && self.seen.insert((&old.name, &new.name, is_error)) {
@@ -221,7 +230,8 @@ impl<'s> Comparison<'s> {
             && old.parts.iter().zip(&new.parts).all(|(old, new)| self.have_one_shape(old, new, is_error))
     }
 
-    /// Returns true if a value of one type could be meant as a value of the other, whatever the types are named.
+    /// Returns true if two types are so similar that a removed member of the type `old` and an added member of the type `new` look like
+    /// a rename.
     fn resemble(&self, old: &Type, new: &Type) -> bool {
         let (old, new) = (without_option(old), without_option(new));
         match (self.old.find(&old.name), self.new.find(&new.name)) {
@@ -253,7 +263,7 @@ impl<'s> Comparison<'s> {
                     self.report(place, &format!("the {what} is now skipped for some values, and old peers require it"));
                 }
             } else if let Some(now) = only_in(new, old).find(|now| self.resemble(&before.ty, &now.ty)) {
-                // Also where both are optional, the value would be lost without an error.
+                // Report a rename even if both fields are optional, because the value would then be lost silently.
                 if !self.is_allowed(&format!("{} to {}", before.place_in(place), now.name)) {
                     self.report(place, &format!("the {what} seems renamed to `{}`", now.name));
                 }
@@ -283,10 +293,12 @@ fn without_option(ty: &Type) -> &Type {
     ty.parts.first().filter(|_| ty.name == "option").unwrap_or(ty)
 }
 
-/// Says what goes wrong with a field or a variant that the version `other` does not have.
+/// Returns what goes wrong because `member`, a field or a variant, exists in one version but not in the version `other`. Returns `None`
+/// if that is harmless.
 fn harm_of_absence(member: &Member, other: &Definition, is_error: bool) -> Option<&'static str> {
     match member.role {
-        // An error that cannot be decoded arrives as its text.
+        // An unknown variant is harmless in a typed error, which then reaches the client as text. An unknown unit variant is also
+        // harmless if the enum has `#[serde(other)]`.
         Role::Variant if is_error || (other.has(OTHER) && !member.has_content()) => None,
         Role::Variant => Some("cannot be decoded by a peer without it"),
         _ if !member.is_optional() => Some("has no default"),

@@ -1,7 +1,7 @@
-//! The parts of types whose changes cannot be found, with the names of their Rust types.
+//! Records the "hidden" parts of a schema, whose changes a comparison cannot detect, together with the names of their Rust types.
 //!
-//! These notes are not in a schema's text, because a type may be renamed freely. The tracer carries them as flags, and they are taken
-//! out when it has finished.
+//! The notes are left out of the schema's text, because renaming a Rust type is not a breaking change. The tracer stores them as
+//! temporary flags on each member, and `Notes::take_from` removes those flags after tracing.
 use std::collections::BTreeMap;
 
 use super::{
@@ -9,24 +9,27 @@ use super::{
     text::{Definition, values},
 };
 
-/// The flag of a note. Its value is the names of the part's types, with spaces between them.
+/// The temporary flag that marks a part whose changes cannot be detected. Its value is a space-separated list of the Rust types of that
+/// part and its containers.
 const NOTE: &str = "hidden";
 
-/// A note of a field whose default is never written: it is one of several values that are skipped, or its whole struct is skipped then.
+/// The temporary flag for a field whose default value cannot be observed, because `Serialize` never writes it.
+///
+/// Either the field is skipped for several values, or the whole struct is skipped when the field has its default.
 pub(super) const UNKNOWN_DEFAULT: &str = "hidden-default";
 
-/// Types that stand for their first parameter.
+/// Wrapper types that a note looks through, so that it names the wrapped type instead.
 const WRAPPERS: [&str; 5] = ["Option", "Box", "Arc", "Rc", "NamedContext"];
 
 #[derive(Clone, Debug, Default, Eq)]
 pub(super) struct Notes {
-    /// The notes of each place, such as `Order.price`.
+    /// The notes for each field, argument or reply, keyed by a name such as `Order.price`.
     places: BTreeMap<String, Vec<String>>,
-    /// Some part has a type of `proconsul-msgpack`.
+    /// The service uses at least one type of `proconsul-msgpack`.
     pub(super) has_dialect: bool,
 }
 
-/// A schema equals the one that is read from its text.
+/// All notes compare as equal. The text format omits them, and a schema must equal the result of parsing its text.
 impl PartialEq for Notes {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -45,7 +48,8 @@ impl Notes {
         Self { places: notes, has_dialect }
     }
 
-    /// Returns, for each hidden part at this place, the names of its Rust type and of the types around it, from the inside.
+    /// Returns one list of Rust type names for each part at `place` whose changes cannot be detected. A list starts with the part's
+    /// type, followed by its containers from the inside out.
     pub(super) fn types_at(&self, place: &str) -> Vec<Vec<&str>> {
         let notes = self.places.get(place).into_iter().flat_map(|notes| values(notes, NOTE));
         notes.map(|names| names.split_whitespace().collect()).collect()
@@ -66,7 +70,8 @@ fn probed_name(place: &Place, step: Step) -> Option<&'static str> {
     if let Finding::TypeName(name) = place.then(step).probe() { Some(name) } else { None }
 }
 
-/// Returns the note for the part at `place`. `outer` has the Rust types of the containers around it.
+/// Returns the flag that marks the value at `place` as impossible to check, and names its Rust types. `outer` lists the Rust types of
+/// the enclosing containers.
 pub(super) fn note(place: &Place, outer: &[&'static str]) -> String {
     let probed = |step| probed_name(place, step);
     let declared = match place.parent() {
@@ -74,7 +79,8 @@ pub(super) fn note(place: &Place, outer: &[&'static str]) -> String {
         Some((_, Step::Inner)) => outer.last().copied(),
         Some(_) => probed(Step::TypeName),
     };
-    // Behind `with`, the declared type is a wrapper of serde's, and only the visitor has the user's type.
+    // With `#[serde(with = "…")]`, the declared type is a wrapper that serde generates, and only the visitor reveals the user's type.
+    // So collect both names, and drop serde's, which start with `__`.
     let types = declared.into_iter().chain(probed(Step::VisitedTypeName)).chain(outer.iter().rev().copied());
     let names = types.filter_map(plain_name).filter(|name| !name.starts_with("__"));
     format!("{NOTE}={}", Vec::from_iter(names).join(" "))
@@ -82,11 +88,12 @@ pub(super) fn note(place: &Place, outer: &[&'static str]) -> String {
 
 /// Returns `Decimal` for `core::option::Option<rust_decimal::decimal::Decimal>`.
 fn plain_name(rust: &str) -> Option<&str> {
-    // The path of a type within a function may have the parameters of that function's `impl`.
+    // A type that is declared inside a method can have the generic parameters of the method's `impl` in its path. Take the name after
+    // those parameters.
     if rust.contains(">::") {
         return rust.rsplit(">::").next()?.split('<').next()?.rsplit("::").next().map(|it| it.trim_end_matches('>'));
     }
-    // A tuple is not the type of its first part.
+    // Stop at a parenthesis, so that a tuple is not named after its first element.
     let paths = rust.split('(').next()?.split('<');
     let mut names = paths.filter_map(|path| path.split([',', '>', ';']).next()?.rsplit("::").next());
     names.find(|name| !WRAPPERS.contains(name))

@@ -1,5 +1,7 @@
-//! Finds each `Option` whose `Some` can fail a call between peers of this version. Only the compact form carries `Some` of null, and a
-//! message with a type of `proconsul-msgpack` is not in that form.
+//! Warns about each `Option` that can hold a `Some` whose content serializes as null, such as `Some(None)`.
+//!
+//! Only the compact encoding (`proconsul-compact`) can represent such a value. A message that contains a type of `proconsul-msgpack` is
+//! sent as MessagePack instead, so the value fails the call even between peers with this version of the library.
 use super::{Schema, text::Type};
 
 pub(super) fn warnings(schema: &Schema) -> Vec<String> {
@@ -19,7 +21,9 @@ pub(super) fn warnings(schema: &Schema) -> Vec<String> {
     warnings
 }
 
-/// `has_json_value`: a part of the type `any` is a `serde_json::Value`, which can be null.
+/// Returns true if `ty` contains an `Option` whose content can serialize as null.
+///
+/// `has_json_value` says that the schema type `any` stands for a `serde_json::Value` here, which can be null.
 fn loses_some(ty: &Type, has_json_value: bool) -> bool {
     let can_be_null =
         |content: &Type| matches!((&*content.name, has_json_value), ("option" | "unit", _) | ("any", true));

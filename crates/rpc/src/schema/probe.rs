@@ -1,8 +1,9 @@
-//! A deserializer that asks a type what it expects, and what it accepts.
+//! A deserializer that discovers which structure a type's `Deserialize` expects, and which values it accepts.
 //!
-//! A probe follows a path into the type, such as "the field `jobs`, then an element". At the end of the path it notes which method the
-//! type calls, or gives it a sample, and stops with its finding as the error. It reaches a field without making the values of the other
-//! fields, so a type that validates its input does not hide its neighbours.
+//! A probe follows a path into the type, such as "the field `jobs`, then an element". At the end of the path, it either records which
+//! `Deserializer` method the type calls, or supplies a sample value. It then aborts the deserialization, and returns its result as the
+//! error. A probe reaches a field without supplying values for the other fields, so a field that validates its input cannot prevent the
+//! other fields from being examined.
 use std::{any::type_name, fmt::Display, panic::catch_unwind};
 
 use serde::de::{self, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
@@ -10,7 +11,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqA
 use super::sample::Sample;
 use crate::{Message, codec::Codec};
 
-/// A type that can be probed.
+/// A type-erased handle to a message type, through which a schema runs the type's `Deserialize` and `Serialize`.
 #[derive(Clone, Copy, Debug)]
 pub struct Traced {
     rewrite: fn(Probe<'_>) -> Result<Option<Vec<u8>>>,
@@ -27,11 +28,11 @@ impl Traced {
     }
 }
 
-/// A place inside a type.
+/// A position inside a type, given as the root type and a path of steps such as fields and elements.
 #[derive(Clone)]
 pub(super) struct Place {
     root: Traced,
-    /// The type is read as in JSON and in the compact form, and not as in MessagePack.
+    /// The value of `is_human_readable`. It is true for JSON and the compact encoding, and false for MessagePack.
     pub(super) is_readable: bool,
     pub(super) path: Vec<Step>,
 }
@@ -49,7 +50,7 @@ impl Place {
         Self { path: [&self.path[..], &[step]].concat(), ..*self }
     }
 
-    /// Returns the place around this one, and the step from there.
+    /// Returns the enclosing position, and the step that leads from there to this position. Returns `None` at the root.
     pub(super) fn parent(&self) -> Option<(Self, &Step)> {
         self.path.split_last().map(|(last, path)| (Self { path: path.to_vec(), ..*self }, last))
     }
@@ -66,7 +67,8 @@ impl Place {
         matches!(self.give(sample), Finding::Accepted)
     }
 
-    /// Reads a sample of the whole type. Returns `None` if it is refused, and otherwise what `Serialize` writes, unless that fails.
+    /// Deserializes `sample` as the root type, and serializes the result again. Returns `None` if the sample is rejected, `Some(None)`
+    /// if serializing fails, and otherwise the output.
     pub(super) fn rewrite_root(&self, sample: &Sample) -> Option<Option<Sample>> {
         let written = self.run(At::Within(sample)).ok()?;
         Some(written.and_then(|message| Codec::Compact.decode(&message).ok()))
@@ -84,20 +86,21 @@ pub(super) enum Step {
     Inner,
     /// An element of a list.
     Element,
-    /// The part of a tuple that follows these samples.
+    /// An element of a tuple. The samples are the values to supply for the elements before it.
     After(Vec<Sample>),
     Key,
-    /// A value of a map, with a sample of its key if there is one.
+    /// The value of a map entry. The sample, if one was found, is supplied as the entry's key.
     Value(Option<Sample>),
     Field(&'static str),
     Variant(&'static str),
-    /// A last step: the place gets this sample.
+    /// Ends a path by supplying this sample as the value at the current position.
     Give(Sample),
-    /// A last step: a struct gets these fields. A conversion of the whole struct, which may refuse them, does not run.
+    /// Ends a path by supplying these fields to a struct. The probe stops before any conversion of the whole struct, such as
+    /// `try_from`, could reject them.
     GiveFields(Sample),
-    /// A last step, after a field: finds the name of its Rust type.
+    /// Ends a path at a field, and reports the name of the field's Rust type.
     TypeName,
-    /// A last step, at a scalar: finds the name of the Rust type that its visitor makes.
+    /// Ends a path at a scalar, and reports the name of the Rust type that the scalar's visitor produces.
     VisitedTypeName,
 }
 
@@ -106,13 +109,13 @@ pub(super) enum Step {
 #[error("the probe has ended")]
 pub(super) enum Finding {
     Scalar(&'static str),
-    /// `name` is empty for a newtype.
+    /// The type expects an option, a list, a tuple, a map or a newtype. `name` says which, and is empty for a newtype.
     Container {
         name: &'static str,
         parts: usize,
         rust: &'static str,
     },
-    /// `name` is empty for the content of a variant.
+    /// The type expects a struct. `name` is empty for the fields of a struct variant.
     Struct {
         name: &'static str,
         fields: &'static [&'static str],
@@ -123,14 +126,14 @@ pub(super) enum Finding {
         variants: &'static [&'static str],
         rust: &'static str,
     },
-    /// A key of a struct with a flattened field.
+    /// The type expects an identifier, as the keys of a struct with a `#[serde(flatten)]` field do.
     Identifier,
     TypeName(&'static str),
     Accepted,
     MissingField(&'static str),
     DuplicateField(&'static str),
     UnknownField,
-    /// With the variants that there are.
+    /// The type has rejected a variant's name. This lists the variants that it knows.
     UnknownVariant(&'static [&'static str]),
     Nothing,
 }
@@ -168,7 +171,7 @@ struct Probe<'p> {
 #[derive(Clone, Copy)]
 enum At<'p> {
     Along(&'p [Step]),
-    /// Inside a sample.
+    /// The probe is supplying this sample, or this part of a larger sample, to the type.
     Within(&'p Sample),
 }
 
@@ -188,7 +191,8 @@ impl<'p> Probe<'p> {
         }
     }
 
-    /// Returns the next step and the probe behind it. At the end of the path, the finding is a container.
+    /// Enters a container: returns the path's next step, and a probe for the rest of the path. If the path ends here, returns
+    /// `Finding::Container` as the error.
     fn enter<T>(self, name: &'static str, parts: usize) -> Result<(&'p Step, Self)> {
         match self.at {
             At::Along([step, rest @ ..]) => Ok((step, self.along(rest))),
@@ -196,7 +200,8 @@ impl<'p> Probe<'p> {
         }
     }
 
-    /// Reads a part of a container. The probe ends as soon as the part on its path is accepted.
+    /// Deserializes one element, key or value of a container. If that part is on the probe's path and is accepted, the probe stops with
+    /// `Finding::Accepted`.
     fn read<'de, T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value> {
         match self.at {
             At::Along([Step::TypeName]) => Err(Finding::TypeName(type_name::<T::Value>())),
@@ -205,7 +210,8 @@ impl<'p> Probe<'p> {
         }
     }
 
-    /// Passes the sample as it is, or reports that the type wants a scalar.
+    /// Passes the current sample to `visitor` without conversion. If there is no sample, stops the probe with the finding that the type
+    /// expects the scalar `name`.
     fn scalar<'de, V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
         if let At::Along([Step::VisitedTypeName]) = self.at {
             return Err(Finding::TypeName(type_name::<V::Value>()));
@@ -357,10 +363,11 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 }
 
-/// The elements of a list, the keys and values of a map in turn, or the name and the content of a variant.
+/// The probes that supply a container's contents to a visitor: a list's elements, a map's alternating keys and values, or a variant's
+/// name and payload.
 struct Parts<'p> {
     parts: std::vec::IntoIter<Probe<'p>>,
-    /// The only part is the value of a map whose key has no sample.
+    /// True if `parts` holds only a map's value, because no sample was found for the map's key type.
     lacks_key: bool,
 }
 
@@ -393,7 +400,8 @@ impl<'de> MapAccess<'de> for Parts<'_> {
         self.next()?.read(value)
     }
 
-    /// The standard library's maps come here, so their keys need no sample.
+    /// Skips the key if it has no sample. The standard library's maps call this method, so their value type can be probed even without
+    /// a valid key.
     fn next_entry_seed<K: DeserializeSeed<'de>, V: DeserializeSeed<'de>>(
         &mut self,
         key: K,

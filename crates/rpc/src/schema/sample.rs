@@ -1,4 +1,4 @@
-//! A value without a type: what is given to a type's `Deserialize`, and what its `Serialize` has written.
+//! A dynamically typed value, used as input to a type's `Deserialize` and to hold the output of its `Serialize`.
 use std::fmt::{self, Display};
 
 use serde::{
@@ -23,7 +23,7 @@ impl Sample {
         Self::Text(text.to_owned())
     }
 
-    /// Returns a map with one entry, as for a variant.
+    /// Returns a map with the single entry `name: value`, which is how an enum variant with a payload is represented.
     pub(super) fn named(name: &str, value: Self) -> Self {
         Self::Map(vec![(Self::text(name), value)])
     }
@@ -40,13 +40,13 @@ impl Sample {
         self.entries().iter().find(|(key, _)| key.as_text() == Some(name)).map(|(_, value)| value)
     }
 
-    /// Returns this map with another value for a field, or without that field.
+    /// Returns a copy of this map in which the field `name` is set to `value`, or is removed if `value` is `None`.
     pub(super) fn with_field(&self, name: &str, value: Option<Self>) -> Self {
         let others = self.entries().iter().filter(|(key, _)| key.as_text() != Some(name)).cloned();
         Self::Map(others.chain(value.map(|value| (Self::text(name), value))).collect())
     }
 
-    /// Returns true for what `Default` gives for most types.
+    /// Returns true for a zero or empty value, which is what `Default` returns for most types.
     pub(super) fn is_empty(&self) -> bool {
         match self {
             Self::Nil | Self::Bool(false) | Self::Int(0) | Self::Float(0.0) => true,

@@ -1,4 +1,4 @@
-//! Finds values that a type accepts.
+//! Constructs sample values that a type's `Deserialize` accepts.
 use std::collections::BTreeMap;
 
 use super::{
@@ -7,44 +7,50 @@ use super::{
     scalars,
 };
 
-/// Longest path to a part of a sample.
+/// Maximum nesting depth at which the sampler still looks for a value.
 const PATH_MAX: usize = 64;
 
-/// Places that are visited for one sample, at most. Types that contain each other could otherwise take for ever.
+/// Maximum number of positions in a type that are visited to build one sample. Mutually recursive types could otherwise make the search
+/// take too long.
 const VISITS_MAX: usize = 5000;
 
-/// Deepest nesting of the maps that are [guessed](guess).
+/// Maximum nesting depth of the maps that [`guess`] builds.
 const GUESSED_DEPTH_MAX: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Sampler {
-    /// The least samples of structs and enums, by the names that Rust and serde give them.
+    /// Cache of the minimal samples of structs and enums, keyed by the Rust type name and the names of the fields or variants.
     known: BTreeMap<(&'static str, &'static [&'static str]), Sample>,
-    /// The types whose samples are being made. A container has no names.
+    /// The stack of types whose samples are being built, which detects recursion. For a container, the list of field names is empty.
     outer: Vec<(&'static str, &'static [&'static str])>,
     visits: usize,
 }
 
 impl Sampler {
-    /// Returns a sample with as little in it as the type allows.
+    /// Returns a minimal value that the type at `place` accepts, such as zero, `None` or an empty list.
     pub(super) fn least(&mut self, place: &Place) -> Option<Sample> {
         self.visits = 0;
         self.find(place, false)
     }
 
-    /// Returns a sample that is not empty, down to the next struct or enum.
+    /// Returns a value that the type at `place` accepts, preferring non-empty containers and non-zero scalars. Structs and enums in the
+    /// value still get minimal samples.
     pub(super) fn filled(&mut self, place: &Place) -> Option<Sample> {
         self.visits = 0;
         self.find(place, true)
     }
 
-    /// Returns the places of a container's parts. A tuple's list ends after the first part without a sample.
+    /// Returns the positions inside a container: a list's element, a map's key and value, a tuple's elements, or the content of an
+    /// option or a newtype.
+    ///
+    /// To reach an element of a tuple, all earlier elements need samples. So the result ends with the first element for which no sample
+    /// is found.
     pub(super) fn parts(&mut self, place: &Place, container: &str, count: usize) -> Vec<Place> {
         self.visits = 0;
         self.find_parts(place, container, count)
     }
 
-    /// Returns a sample of the whole type that has `sample` at `place`.
+    /// Builds a value of the root type that contains `sample` at `place`.
     pub(super) fn embedded(&mut self, place: &Place, sample: Sample) -> Option<Sample> {
         let Some((parent, step)) = place.parent() else { return Some(sample) };
         let around = match step {
@@ -92,7 +98,7 @@ impl Sampler {
         let accepted = |sample: Sample| Some(sample).filter(|sample| place.accepts(sample));
         match place.probe() {
             Finding::Scalar(name) if name != "any" => {
-                // The long list of integers is rarely needed.
+                // For an integer, try 0 or 1 first. That nearly always succeeds, and avoids building the long list of test values.
                 scalars::integer_range(name).and_then(|_| accepted(Sample::Int(is_filled.into()))).or_else(|| {
                     let mut values = scalars::values(name);
                     values.rotate_left(is_filled.into());
@@ -130,7 +136,8 @@ impl Sampler {
         })
     }
 
-    /// Returns the sample of a struct or an enum, unless that would contain itself.
+    /// Returns the cached sample of a struct or an enum, or builds one with `make`. Returns `None` on recursion, that is, if a sample
+    /// of the same type is already being built.
     fn named(
         &mut self,
         place: &Place,
@@ -150,7 +157,7 @@ impl Sampler {
         sample
     }
 
-    /// Adds the fields that serde misses, one by one.
+    /// Builds a struct's sample by starting with an empty map, and adding each field that serde reports as missing.
     fn required_fields(&mut self, place: &Place) -> Option<Sample> {
         let mut fields = Sample::Map(Vec::new());
         while let Finding::MissingField(name) = place.give(&fields) {
@@ -173,7 +180,8 @@ impl Sampler {
     }
 }
 
-/// Returns true for a struct with a flattened field, which asks for a map.
+/// Returns true if the map at `place` is really a struct with a `#[serde(flatten)]` field. serde deserializes such a struct as a map
+/// whose keys are identifiers.
 pub(super) fn is_flattened(place: &Place, container: &str) -> bool {
     container == "map" && matches!(place.then(Step::Key).probe(), Finding::Identifier)
 }
@@ -187,7 +195,10 @@ pub(super) fn empty_container(name: &str) -> Option<Sample> {
     }
 }
 
-/// Finds a value for a type that does not say what it expects, such as an enum with a tag, from the errors that `test` returns.
+/// Finds a value by trial and error for a type that does not reveal its structure, such as an internally tagged enum.
+///
+/// `test` deserializes a candidate, and its errors guide the search. At a `depth` greater than 0, the candidate is one field of a map
+/// that is still incomplete. So the candidate also counts as valid if serde then reports another field as missing.
 ///
 /// Below depth 0 the value is one field of a map that is still incomplete. It is right if serde goes on to miss another field.
 fn guess(test: &dyn Fn(&Sample) -> Finding, depth: usize) -> Option<Sample> {
@@ -209,7 +220,7 @@ fn guess(test: &dyn Fn(&Sample) -> Finding, depth: usize) -> Option<Sample> {
     while let Finding::MissingField(name) = test(&map) {
         let with = |value: &Sample| test(&map.with_field(name, Some(value.clone())));
         if map.field(name).is_some() || matches!(with(&Sample::Nil), Finding::MissingField(still) if still == name) {
-            // The field belongs to a map around this one.
+            // Adding the field here does not help, so the missing field belongs to an enclosing map.
             break;
         }
         let value = (depth < GUESSED_DEPTH_MAX).then(|| guess(&with, depth + 1))??;

@@ -1,9 +1,11 @@
 //! The values that a scalar is tried with, and which of them its type accepts.
 //!
-//! Committed schemas record the results. So a change of these values needs a new version of the schema's format.
+//! Users commit schema files that record which of these values a type accepts. So changing the values requires a new version of the
+//! schema format.
 use super::{probe::Place, sample::Sample};
 
-/// Strings that the usual types with a syntax accept, each with its name in a schema.
+/// Test strings in common formats, such as URLs and UUIDs, for types that parse a string. Each is paired with the name under which a
+/// schema records it.
 const TEXTS: [(&str, &str); 19] = [
     ("empty", ""),
     ("letter", "a"),
@@ -26,13 +28,14 @@ const TEXTS: [(&str, &str); 19] = [
     ("socket6", "[::1]:1"),
 ];
 
-/// Lengths of strings and byte strings: of IDs, hashes and keys, and on both sides of the usual limits.
+/// The lengths of the test strings and byte strings. They cover common sizes of IDs, hashes and keys, and fall on both sides of common
+/// length limits.
 const LENGTHS: [usize; 9] = [4, 8, 16, 20, 32, 64, 128, 256, 4096];
 
-/// Integers up to this magnitude are all tried, for a type that refuses one of the others.
+/// If an integer type rejects any value in a first quick test, every integer from `-SMALL_MAX` to `SMALL_MAX` is tested.
 const SMALL_MAX: i128 = 1024;
 
-/// Returns the least and the greatest value of an integer type, within 64 bits.
+/// Returns the minimum and maximum of the integer type `name`, or `None` for another type. A 128-bit type gets the 64-bit range.
 pub(super) fn integer_range(name: &str) -> Option<(i128, i128)> {
     let (sign, bits) = name.split_at_checked(1)?;
     let bits = bits.parse::<u32>().ok()?.min(64);
@@ -43,7 +46,8 @@ pub(super) fn integer_range(name: &str) -> Option<(i128, i128)> {
     }
 }
 
-/// Returns the values to try for the scalar `name`, each with its name in a schema. The empty value comes first.
+/// Returns the test values for the scalar type `name`, each with the name under which a schema records it. The zero or empty value
+/// comes first.
 pub(super) fn values(name: &str) -> Vec<(String, Sample)> {
     let by_text = |samples: Vec<Sample>| samples.into_iter().map(|sample| (sample.to_string(), sample)).collect();
     let of_length = |sample: fn(usize) -> Sample| LENGTHS.map(|length| (format!("{length}-bytes"), sample(length)));
@@ -67,14 +71,17 @@ pub(super) fn values(name: &str) -> Vec<(String, Sample)> {
     }
 }
 
-/// The values that a scalar accepts, if it refuses some.
+/// Describes which test values a scalar type accepts, for a type that rejects some of them.
 pub(super) struct Restriction {
     pub(super) accepted: String,
-    /// It may be an enum that travels as a number or a string. Nothing shows which variant a value stands for.
+    /// The type may be an enum that is encoded as a number or a string. Probing cannot tell which variant each value stands for.
     pub(super) hides_meaning: bool,
 }
 
-/// Returns true for the [`Restriction::accepted`] of a string that takes no sample with a syntax. It is a list of names, as of flags.
+/// Returns true if a string type accepts no test string other than `""` and `"a"`. Such a type probably parses a list of names, as a
+/// set of flags does.
+///
+/// `accepted` is the type's [`Restriction::accepted`].
 pub(super) fn takes_only_names(accepted: &str) -> bool {
     accepted.split('+').all(|sample| matches!(sample, "empty" | "letter"))
 }

@@ -1,4 +1,4 @@
-//! The model of a schema, and its text.
+//! The data model of a schema, and its text format.
 //!
 //! ```text
 //! # format 2
@@ -9,53 +9,60 @@
 //!   field labels map<string,u8> default
 //! ```
 //!
-//! A line is a word that says what it declares, a name, a type, and flags. In a name, `%` and two hex digits stand for a byte that has a
-//! meaning in this text or in a terminal. Unknown flags are kept, so that a later version can add some. A flag may have a value after
-//! `=`. Format 1 has no first line, and only the first five flags below.
+//! Each line has a keyword, then a name and a type where the keyword needs them, and then flags. A flag may have a value after `=`. The
+//! parser preserves unknown flags, so that later versions can add flags. Bytes that are special in this format or in a terminal are
+//! percent-encoded.
+//!
+//! The older format 1 has no `# format` line, and only the flags `repeatable`, `standard_msgpack`, `default`, `deny_unknown_fields` and
+//! `other`.
 #![expect(missing_docs, reason = "the names are the words of the text")]
 use std::fmt::{self, Display, Write};
 
 pub(super) const REPEATABLE: &str = "repeatable";
 pub const STANDARD_MSGPACK: &str = "standard_msgpack";
-/// A field may be missing.
+/// Flag for a field or an argument that the sender may omit.
 pub(super) const DEFAULT: &str = "default";
 pub(super) const DENY_UNKNOWN_FIELDS: &str = "deny_unknown_fields";
-/// An enum takes unknown variants without content.
+/// Flag for an enum that accepts unknown unit variants, as with `#[serde(other)]`.
 pub(super) const OTHER: &str = "other";
-/// The type in JSON and in the compact form, if it differs.
+/// Flag that gives a member's type in human-readable encodings (JSON and the compact encoding), if that differs from its type in
+/// MessagePack.
 pub(super) const JSON: &str = "json";
-/// The [tried values](super::scalars) that a part of the type accepts, if it refuses some.
+/// Flag for a type that rejects some values. It lists the [test values](super::scalars) that the type accepts.
 pub(super) const ACCEPTS: &str = "accepts";
-/// The type may be an enum that travels as a number or a string.
+/// Flag for a number or a string that may be an encoded enum, whose variants probing cannot discover.
 pub(super) const OPAQUE: &str = "opaque";
-/// A value in JSON that the type accepts.
+/// Flag that gives, as JSON, an example of a value that the type accepts.
 pub(super) const EXAMPLE: &str = "example";
-/// A variant has content, although its type is `unit`.
+/// Flag for a variant whose payload has the type `unit`, such as `Done(())`. It distinguishes that variant from one without a payload.
 pub(super) const CONTENT: &str = "content";
-/// `Serialize` leaves a field out for some value.
+/// Flag for a field that `Serialize` omits for some values, as with `skip_serializing_if`.
 pub(super) const SKIPPED: &str = "skipped";
-/// `Serialize` leaves a field out for every value, or refuses a variant.
+/// Flag for a field that `Serialize` omits for all sample values, or for a variant that it fails to serialize.
 pub(super) const UNWRITTEN: &str = "unwritten";
-/// The kind of value that `Serialize` writes, if `Deserialize` reads another.
+/// Flag that gives the kind of value that `Serialize` writes, such as `string`, if `Deserialize` reads a different kind.
 pub(super) const WRITTEN: &str = "written";
-/// A field that a struct writes and does not read, or the name that a variant is written with.
+/// On a struct, this flag names a field that is serialized but not deserialized. On a variant, it gives the serialized name if that
+/// differs from the deserialized name.
 pub(super) const WRITES: &str = "writes";
-/// The default of a field, unless it is empty: a number, a bool, a checksum, or `?`.
+/// Flag that gives a field's default value, unless the default is zero or empty.
+///
+/// A number or a bool is recorded as it is, any other value as a checksum, and a default that cannot be determined as `?`.
 pub(super) const PRESET: &str = "preset";
-/// No value of a struct could be made, so its `Serialize` was not asked.
+/// Flag for a struct whose `Serialize` could not be examined, because no sample value could be built and serialized.
 pub(super) const UNASKED: &str = "unasked";
 
-/// The first line of a schema that has all these flags.
+/// The header line of format 2, the current format, which supports all flags.
 pub(super) const FORMAT_2: &str = "# format 2";
 
-/// The types that have no definition, except numbers.
+/// The names of the built-in types, which need no definition in a schema. The numeric types are also built in, but are not listed.
 pub(super) const BUILT_IN: [&str; 10] =
     ["any", "unit", "bool", "char", "string", "bytes", "option", "list", "map", "tuple"];
 
-/// Deepest nesting of `<…>`.
+/// Maximum nesting depth of a type such as `list<option<u8>>`.
 pub(super) const DEPTH_MAX: usize = 32;
 
-/// The first word of a line.
+/// The keyword at the start of a line of a schema, which says what the line declares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Method,
@@ -86,7 +93,8 @@ const ROLES: [(Role, &str); 11] = [
 ];
 
 impl Role {
-    /// Returns the definition that has such members, or `None` for a definition.
+    /// Returns the kind of definition that a line with this role belongs to, such as `Struct` for `Field`. Returns `None` if this role
+    /// is itself a definition.
     fn parent(self) -> Option<Self> {
         match self {
             Self::Method | Self::Struct | Self::Enum => None,
@@ -113,13 +121,13 @@ pub struct Definition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub role: Role,
-    /// Empty unless [`Role::has_name`].
+    /// The name of an argument, a field or a variant. It is empty for other members, for which [`Role::has_name`] is false.
     pub name: String,
     pub ty: Type,
     pub flags: Vec<String>,
 }
 
-/// A built-in type with its parts, or the name of a struct or an enum.
+/// A type in a schema: either a built-in type with its type parameters in `parts`, or the name of a struct or an enum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Type {
     pub name: String,
@@ -131,12 +139,12 @@ impl Definition {
         self.flags.iter().any(|own| own == flag)
     }
 
-    /// Returns a value in JSON, for a struct that does not accept every combination of its fields.
+    /// Returns an example of a valid value as JSON. Only a struct that rejects some combinations of field values has an example.
     pub fn example(&self) -> Option<&str> {
         values(&self.flags, EXAMPLE).next()
     }
 
-    /// Returns true for a field that the struct writes, and does not read.
+    /// Returns true if the struct serializes a field called `name`, but does not deserialize it.
     pub fn only_writes(&self, name: &str) -> bool {
         values(&self.flags, WRITES).any(|written| written == name)
     }
@@ -155,7 +163,7 @@ impl Definition {
 }
 
 impl Member {
-    /// Returns the name by which reports refer to this member of a definition.
+    /// Returns the name that messages use for this member of `definition`, such as `Order.price` or `Shop.Price.reply`.
     pub(super) fn place_in(&self, definition: &str) -> String {
         if self.role.has_name() { format!("{definition}.{}", self.name) } else { format!("{definition}.{}", self.role) }
     }
@@ -174,13 +182,14 @@ impl Member {
         self.ty.name != "unit" || self.has(CONTENT)
     }
 
-    /// Returns the type that it has in JSON and in the compact form.
+    /// Returns the member's type in human-readable encodings (JSON and the compact encoding).
     pub fn json_type(&self) -> Type {
         let parsed = values(&self.flags, JSON).find_map(|text| parse_type(text, 0));
         parsed.map_or_else(|| self.ty.clone(), |(ty, _)| ty)
     }
 
-    /// Returns a value in JSON, if the type does not show which values it accepts.
+    /// Returns an example of a valid value as JSON. A member has an example only if its type alone does not show which values are
+    /// valid.
     pub fn example(&self) -> Option<&str> {
         values(&self.flags, EXAMPLE).next()
     }
@@ -239,7 +248,8 @@ impl Display for Type {
 /// The punctuation that is escaped in a name.
 const IN_NAMES: &str = "%<>,";
 
-/// Writes a word, with this punctuation escaped. The empty word is a `%` alone.
+/// Displays the first field with percent-encoding for whitespace, non-printable characters, and the punctuation in the second field. An
+/// empty string is displayed as a single `%`.
 struct Escaped<'a>(&'a str, &'static str);
 
 impl Display for Escaped<'_> {

@@ -1,7 +1,8 @@
 //! Describes methods and their types, by [probing](super::probe) every part of each type.
 //!
-//! A type may have two forms: a UUID is bytes in MessagePack, and a string in JSON and in the compact form. So each type is traced twice.
-//! The first trace gives the lines of the schema, and the second adds flags to them.
+//! A type may have two representations. For example, a UUID is bytes in MessagePack, but a string in JSON and in the compact encoding.
+//! So each type is traced twice. The first trace, with `is_human_readable` false, produces the definitions. The second, with it true,
+//! adds flags to them.
 use std::collections::BTreeMap;
 
 use super::{
@@ -24,7 +25,9 @@ use crate::{
 /// A name that no field or variant has.
 const UNKNOWN: &str = "\0";
 
-/// Returns the methods in their order, and then their structs and enums by name. Also returns whether a type of `proconsul-msgpack` is among them.
+/// Returns the definitions of the methods, in declaration order, followed by the structs and enums that they use.
+///
+/// The `bool` is true if the methods use any type of `proconsul-msgpack`.
 pub(super) fn describe(signatures: &[Signature]) -> (Vec<Definition>, bool) {
     let mut has_dialect = false;
     let [mut definitions, readable] = [false, true].map(|is_readable| {
@@ -42,7 +45,8 @@ pub(super) fn describe(signatures: &[Signature]) -> (Vec<Definition>, bool) {
     (definitions, has_dialect)
 }
 
-/// Adds what the second trace has found to a definition of the first. A field is optional only if it is so in both.
+/// Merges a definition from the human-readable trace, `second`, into the same definition from the binary trace, `first`. A field is
+/// optional only if it is optional in both.
 fn merge(first: &mut Definition, second: Definition) {
     first.flags = second.flags;
     for member in &mut first.members {
@@ -62,7 +66,7 @@ struct Tracer {
     is_readable: bool,
     has_dialect: bool,
     sampler: Sampler,
-    /// Names in the schema, by the names that Rust and serde give a type.
+    /// The name that each struct or enum has in the schema, keyed by its Rust type name and its serde name.
     names: BTreeMap<(&'static str, String), String>,
     types: BTreeMap<String, Definition>,
 }
@@ -101,7 +105,8 @@ impl Tracer {
         Definition { role: Role::Method, name: signature.name.to_owned(), flags, members }
     }
 
-    /// Describes the type at `place`. It gets an example if its line does not show which values it accepts.
+    /// Describes the argument, field, variant or reply at `place`. Adds an example value if the type alone does not show which values
+    /// are valid.
     fn member(&mut self, role: Role, name: &str, place: &Place, variant: &str, is_optional: bool) -> Member {
         self.has_dialect = self.has_dialect || hidden::is_of_dialect(place);
         let mut found = Vec::new();
@@ -112,9 +117,12 @@ impl Tracer {
         Member { role, name: name.to_owned(), ty, flags: [flags([(is_optional, DEFAULT)]), found].concat() }
     }
 
-    /// Returns the type at `place`, and adds a flag to `found` for each part that refuses values. `variant` names a struct that has no
-    /// name of its own. `outer` has the containers since the last struct or enum: one that contains itself has no name to refer to, so it
-    /// is `any` there.
+    /// Returns the schema type of the value at `place`. Adds flags to `found` for each part that rejects some values or cannot be
+    /// checked.
+    ///
+    /// `variant` is the name to use for the fields of a struct variant, which have no type name. `outer` lists the containers that were
+    /// entered since the nearest struct or enum. A container that contains itself has no name by which the schema could refer to it, so
+    /// its inner occurrence becomes `any`.
     fn trace(&mut self, place: &Place, variant: &str, outer: &[&'static str], found: &mut Vec<String>) -> Type {
         match place.probe() {
             Finding::Scalar(name) => {
@@ -139,7 +147,8 @@ impl Tracer {
                 if self.is_readable && empty_container(name).is_some_and(|empty| !place.accepts(&empty)) {
                     found.push(format!("{ACCEPTS}=non-empty"));
                 }
-                // A set would drop the repeated elements of a peer's list.
+                // Record that this list is a set. Changing a list to a set is a breaking change, because the set would drop duplicates
+                // that a peer sends.
                 if self.is_readable && name == "list" && rust.split('<').next().is_some_and(|it| it.ends_with("Set")) {
                     found.push(format!("{ACCEPTS}=distinct"));
                 }
@@ -173,7 +182,8 @@ impl Tracer {
         }
     }
 
-    /// Returns the name of a struct or an enum, and describes it at its first use. A second type of one name gets a number.
+    /// Returns a reference to a struct or an enum, and calls `describe` to define it on first use. If another type already has the
+    /// name, a suffix such as `#2` is added.
     fn define(
         &mut self,
         rust: &'static str,
@@ -198,7 +208,8 @@ impl Tracer {
 
     fn structure(&mut self, place: &Place, name: String, fields: &[&'static str]) -> Definition {
         let given = |fields: &Sample| place.then(Step::GiveFields(fields.clone())).probe();
-        // Serde complains about a field that is given twice, by its own name and not by an alias, once it has accepted the sample.
+        // `fields` includes aliases, which must be filtered out. To detect an alias, supply the field twice: serde's "duplicate field"
+        // error uses the field's primary name. That works only for a field whose sample serde accepts.
         let mut samples = BTreeMap::new();
         let mut own_names = Vec::new();
         for &field in fields {
@@ -209,7 +220,9 @@ impl Tracer {
                 samples.extend(sample.map(|sample| (field, sample)));
             }
         }
-        // Serde names the first required field that is missing. Behind a required field without a sample, only the type can tell.
+        // Find the required fields by adding each field that serde reports as missing. serde reports only the first missing field, so
+        // the search stops at a required field that has no sample. From that position on, a field counts as optional only if its type
+        // is an `Option`.
         let mut required = Sample::Map(Vec::new());
         let unknown_from = loop {
             match given(&required) {
@@ -223,7 +236,8 @@ impl Tracer {
         };
         let member = |(position, &field): (usize, &&'static str)| {
             let place = place.then(Step::Field(field));
-            // With `deserialize_with` the type is a wrapper, and serde requires the field.
+            // An `Option` with `deserialize_with` does not count: the probe sees serde's wrapper type, and serde does require such a
+            // field.
             let is_option = || matches!(place.then(Step::TypeName).probe(), Finding::TypeName(it) if it.starts_with("core::option::"));
             let has_default = required.field(field).is_none() && (position < unknown_from || is_option());
             self.member(Role::Field, field, &place, "", has_default)
@@ -234,7 +248,8 @@ impl Tracer {
         let mut definition = Definition { role: Role::Struct, name, flags, members };
         if self.is_readable {
             written::of_struct(&mut self.sampler, place, &own_names, &mut definition);
-            // The fields of an enum with `tag` and `content` are valid only together.
+            // An adjacently tagged enum (`tag` and `content`) looks like a struct, but only matching values of its two fields are
+            // valid. Record an example if the independently chosen field values are rejected.
             if !place.accepts(&required) {
                 definition.flags.extend(self.sampler.least(place).map(|sample| format!("{EXAMPLE}={sample}")));
             }

@@ -1,4 +1,5 @@
-//! Asks a type's `Serialize`: a sample is read as the whole type, written again, and compared with what was given.
+//! Discovers what a type's `Serialize` writes, by deserializing a sample, serializing the result, and comparing the output with the
+//! sample.
 use super::{
     hidden::UNKNOWN_DEFAULT,
     probe::{Finding, Place, Step},
@@ -8,7 +9,9 @@ use super::{
     text::{Definition, PRESET, SKIPPED, UNASKED, UNWRITTEN, WRITES, WRITTEN},
 };
 
-/// Returns what is written at `place` after `sample` was read there. `Some(None)`: `Serialize` has failed.
+/// Round-trips a value of the root type that has `sample` at `place`, and returns what `Serialize` writes at `place`.
+///
+/// Returns `Some(None)` if `Serialize` fails. Returns `None` if the sample is rejected, or if the output has nothing at `place`.
 fn rewritten(sampler: &mut Sampler, place: &Place, sample: Sample) -> Option<Option<Sample>> {
     let Some(whole) = place.rewrite_root(&sampler.embedded(place, sample)?)? else { return Some(None) };
     let part = place.path.iter().try_fold(&whole, |outer, step| match (step, outer) {
@@ -23,13 +26,15 @@ fn rewritten(sampler: &mut Sampler, place: &Place, sample: Sample) -> Option<Opt
     part.map(|part| Some(part.clone()))
 }
 
-/// Returns the flag for a value that is written as another kind than it is read as, if there is one.
+/// Returns a `written=…` flag if a value was deserialized from one kind of data and serialized as another, such as an integer that
+/// became a string.
 pub(super) fn other_kind(given: &Sample, written: &Sample) -> Option<String> {
     let differs = match (given, written) {
         (Sample::List(given), Sample::List(written)) => {
             return given.iter().zip(written).find_map(|(given, written)| other_kind(given, written));
         }
-        // Bytes and a list of numbers are read as each other, and `Some(())` is written as nil.
+        // These differences are harmless: bytes and a list of numbers can be deserialized as each other, and `Some(())` is serialized
+        // as nil.
         (Sample::List(_) | Sample::Bytes(_), Sample::List(_) | Sample::Bytes(_))
         | (Sample::Nil, _)
         | (_, Sample::Nil) => false,
@@ -38,29 +43,33 @@ pub(super) fn other_kind(given: &Sample, written: &Sample) -> Option<String> {
     differs.then(|| format!("{WRITTEN}={}", written.kind()))
 }
 
-/// Returns the flag of [`other_kind`] for an argument or a reply.
+/// Round-trips a sample of an argument or a reply, and returns the flag from [`other_kind`] if it is serialized as a different kind of
+/// value.
 pub(super) fn of_root(sampler: &mut Sampler, place: &Place) -> Option<String> {
     let given = sampler.filled(place)?;
     other_kind(&given, &rewritten(sampler, place, given.clone())??)
 }
 
-/// Returns true if an integer is accepted and then written as another one, as by an enum with a variant for all unknown numbers.
+/// Returns true if an arbitrary integer comes back from a round trip as a different integer. That indicates an enum with a catch-all
+/// variant for unknown numbers.
 pub(super) fn changes_number(sampler: &mut Sampler, place: &Place) -> bool {
     const UNUSUAL: i128 = 101;
     matches!(rewritten(sampler, place, Sample::Int(UNUSUAL)), Some(Some(Sample::Int(written))) if written != UNUSUAL)
 }
 
-/// Returns true if different strings are accepted and then written as one, as by an enum with a variant for all unknown names.
+/// Returns true if two different strings come back from a round trip as the same string. That indicates an enum with a catch-all
+/// variant for unknown names.
 pub(super) fn merges_texts(sampler: &mut Sampler, place: &Place) -> bool {
     let given = ["unusual", "Two words"];
     let [one, other] = given.map(|text| rewritten(sampler, place, Sample::text(text)).flatten());
     one.as_ref().is_some_and(|written| written.as_text().is_some()) && one == other
 }
 
-/// Adds the flags that say how a struct's fields are written. `names` has them in the order of the members.
+/// Adds flags to `definition` that describe how the struct's fields are serialized. `names` lists the fields in the order of
+/// `definition.members`.
 pub(super) fn of_struct(sampler: &mut Sampler, place: &Place, names: &[&'static str], definition: &mut Definition) {
     let Some(least) = sampler.least(place) else { return definition.flags.push(UNASKED.to_owned()) };
-    // A struct that is all empty may be skipped as a whole by the struct around it.
+    // Prefer a sample with non-empty fields, because an enclosing struct may skip this struct entirely if all its fields are empty.
     let filled = names.iter().fold(least.clone(), |fields, name| {
         let more = fields.with_field(name, sampler.filled(&place.then(Step::Field(name))));
         if place.accepts(&more) { more } else { fields }
@@ -79,15 +88,18 @@ pub(super) fn of_struct(sampler: &mut Sampler, place: &Place, names: &[&'static 
 
 struct Field<'a> {
     sampler: &'a mut Sampler,
-    /// The place of the struct.
+    /// The position of the struct that contains this field.
     place: &'a Place,
     name: &'static str,
-    /// Samples of the struct.
+    /// Valid samples of the whole struct, into which test values for this field are substituted.
     bases: &'a [Sample],
 }
 
 impl Field<'_> {
-    /// Returns what is written for this value, or for a field that was left out. `Some(None)`: it is skipped.
+    /// Round-trips the struct with this field set to `value`, or omitted if `value` is `None`, and returns what is serialized for the
+    /// field.
+    ///
+    /// Returns `Some(None)` if `Serialize` skips the field, and `None` if the round trip fails.
     fn written(&mut self, value: Option<&Sample>) -> Option<Option<Sample>> {
         let whole = self
             .bases
@@ -118,14 +130,15 @@ impl Field<'_> {
         }
         let default = match of_default {
             None => {
-                // If the struct is skipped for the least value too, then that value is the default.
+                // The round trip without this field gave no output for the struct, which an enclosing struct may have skipped. If the
+                // same happens with the field's minimal value, that value is taken to be the default. Otherwise the default is unknown.
                 let is_accepted = |base: &Sample| self.place.accepts(&base.with_field(self.name, None));
                 if is_optional && of_least.is_some() && self.bases.iter().any(is_accepted) {
                     flags.push(UNKNOWN_DEFAULT.to_owned());
                 }
                 return flags;
             }
-            // A default such as the current time has no value to compare.
+            // Deserialize the default a second time. A default that changes, such as the current time, cannot be recorded.
             Some(Some(written)) => Some(written).filter(|first| self.written(None).flatten().as_ref() == Some(first)),
             Some(None) => self.skipped_value(&place, least),
         };
@@ -138,13 +151,13 @@ impl Field<'_> {
         flags
     }
 
-    /// Returns true if the field is written for the last of its samples, such as the greatest number.
+    /// Returns true if `Serialize` writes the field when it holds the last of its test values, such as the maximum of an integer type.
     fn writes_greatest(&mut self, place: &Place) -> bool {
         let Finding::Scalar(name) = place.probe() else { return false };
         scalars::values(name).pop().is_some_and(|(_, value)| matches!(self.written(Some(&value)), Some(Some(_))))
     }
 
-    /// Searches the value that the field is skipped for.
+    /// Searches for a value for which `Serialize` skips this field. The caller takes that value to be the field's default.
     fn skipped_value(&mut self, place: &Place, least: Option<Sample>) -> Option<Sample> {
         if self.written(least.as_ref()) == Some(None) {
             return least;
@@ -160,12 +173,15 @@ impl Field<'_> {
     }
 }
 
-/// FNV-1a. A server shows its schema to callers, who need not learn the text of a default.
+/// Returns the 32-bit FNV-1a hash of `text`.
+///
+/// A schema records a hash of a default value, because a server exposes its schema to callers, who need not see the value itself.
 fn checksum(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, |sum, byte| (sum ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
-/// Returns the flags that say how a variant is written.
+/// Returns a flag if a variant does not round-trip: it fails to serialize, or is serialized under another name or as another kind of
+/// value.
 pub(super) fn of_variant(sampler: &mut Sampler, place: &Place, variant: &'static str) -> Option<String> {
     let given = sampler.variant(place, variant)?;
     let Some(written) = rewritten(sampler, place, given.clone())? else { return Some(UNWRITTEN.to_owned()) };
