@@ -1,4 +1,4 @@
-//! Reads the trait of a service. Every mistake becomes an error at the tokens that cause it.
+//! Parses and validates a service's trait. Each mistake is reported as a compile error at the tokens that cause it.
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, quote_spanned};
 use syn::{
@@ -7,32 +7,32 @@ use syn::{
     spanned::Spanned,
 };
 
-/// Several arguments travel as a tuple, and serde has none that is longer.
+/// Maximum number of arguments of a method. Arguments are sent as a tuple, and serde supports tuples of up to 16 elements.
 const ARGUMENTS_MAX: usize = 16;
 
 pub(crate) struct Service {
     /// The trait, without its methods.
     pub(crate) item: ItemTrait,
     pub(crate) methods: Vec<Method>,
-    /// The place of the option `standard_msgpack`.
+    /// The span of the option `standard_msgpack`, if the service has that option.
     pub(crate) standard_msgpack: Option<Span>,
 }
 
 pub(crate) struct Method {
-    /// The declaration, without the attribute `rpc`.
+    /// The method's declaration, with its `#[rpc(…)]` attributes removed.
     pub(crate) item: TraitItemFn,
-    /// `Service.Method`.
+    /// The method's name on the wire, in the form `Service.Method`.
     pub(crate) wire_name: String,
     pub(crate) is_repeatable: bool,
     /// The receiver is `self: Arc<Self>`.
     pub(crate) takes_arc: bool,
-    /// Its calls run in their connection's task.
+    /// The server runs this method's calls in the connection's task, instead of spawning a task for each call.
     pub(crate) is_inline: bool,
     pub(crate) returns: Returns,
     pub(crate) parameters: Vec<Parameter>,
     /// The whole return type.
     pub(crate) output: Type,
-    /// The trait that turns the return type into a `Result`.
+    /// The path of the `Outcome` trait that converts the method's return value into a `Result`.
     pub(crate) outcome: TokenStream,
     /// The type that the client receives.
     pub(crate) reply: Type,
@@ -42,9 +42,10 @@ pub(crate) struct Method {
 /// How a handler's error reaches the client.
 pub(crate) enum ErrorForm {
     Text,
-    /// As a value of this type.
+    /// The error is serialized as a value of this type.
     Typed(Box<Type>),
-    /// As a value, if the return type is an alias of `Result`. This is the path `<Output as TypedOutcome<…>>`.
+    /// The error is serialized as a value if the return type turns out to be a `Result`, which the macro cannot see through an alias.
+    /// The tokens are the path `<Output as TypedOutcome<…>>`.
     TypedIfResult(TokenStream),
 }
 
@@ -62,7 +63,7 @@ pub(crate) enum Returns {
     Watched,
 }
 
-/// The options in a method's attributes `rpc`.
+/// The options from a method's `#[rpc(…)]` attributes.
 #[derive(Default)]
 struct Options {
     name: Option<String>,
@@ -180,7 +181,10 @@ impl Method {
     }
 }
 
-/// Returns true for a return type that is evidently no `Result`. For these, the client's documentation shows the user's own type.
+/// Returns true if the syntax alone shows that a return type is not a `Result`.
+///
+/// The generated client can then use the type as the user wrote it, so the client's documentation shows that type and not a trait
+/// projection.
 fn is_plain(output: &Type) -> bool {
     const NAMES: &str =
         "Streaming Watched Option Vec String bool char f32 f64 i8 i16 i32 i64 i128 isize u8 u16 u32 u64 u128 usize";
@@ -188,13 +192,14 @@ fn is_plain(output: &Type) -> bool {
         || NAMES.split(' ').any(|name| is_named(output, name))
 }
 
-/// Returns the trait that turns a return type into a `Result`.
+/// Returns the path of the `Outcome` trait that converts a value of the type `output` into a `Result`.
 fn outcome(output: &Type) -> TokenStream {
     let is_result = is_result(output);
     quote_spanned!(output.span()=> ::proconsul_rpc::__private::Outcome<#is_result>)
 }
 
-/// Returns a constant that is true for a `Result`. Only the compiler can tell an alias of `Result` from a plain value.
+/// Returns a constant expression that is true if `output` is a `Result`. If `output` might be a type alias, the expression lets the
+/// compiler decide.
 fn is_result(output: &Type) -> TokenStream {
     let private = quote_spanned!(output.span()=> ::proconsul_rpc::__private);
     if is_plain(output) {
@@ -210,7 +215,7 @@ fn is_result(output: &Type) -> TokenStream {
     }
 }
 
-/// Returns what a method returns, and the type of each reply.
+/// Determines whether a method returns one reply, a stream of replies or a watched value. Also returns the type of each reply.
 fn returned(output: &Type, options: &Options, is_typed: bool) -> Result<(Returns, Type)> {
     let first = generic_types(output).next().filter(|_| !is_plain(output)).unwrap_or(output);
     match (options.watch, first_type_in(first, "Watched"), first_type_in(first, "Streaming")) {
@@ -236,7 +241,7 @@ fn returned(output: &Type, options: &Options, is_typed: bool) -> Result<(Returns
     }
 }
 
-/// Removes the attributes `rpc`, and returns their options.
+/// Removes the `#[rpc(…)]` attributes from `attributes`, and returns the options that they set.
 fn take_options(attributes: &mut Vec<Attribute>) -> Result<Options> {
     let mut options = Options::default();
     for attribute in attributes.extract_if(.., |attribute| attribute.path().is_ident("rpc")) {
@@ -355,7 +360,7 @@ fn generic_types(ty: &Type) -> impl Iterator<Item = &Type> {
         .filter_map(|argument| if let GenericArgument::Type(ty) = argument { Some(ty) } else { None })
 }
 
-/// Removes the invisible brackets around a type that a `macro_rules` has passed in.
+/// Removes the invisible delimiters that the compiler puts around a type when a `macro_rules!` macro substitutes it.
 fn ungrouped(ty: &Type) -> &Type {
     if let Type::Group(group) = ty { ungrouped(&group.elem) } else { ty }
 }

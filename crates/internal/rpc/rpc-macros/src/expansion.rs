@@ -1,4 +1,4 @@
-//! Writes the trait of a service, its server and its client.
+//! Generates the code for a service: the rewritten trait, its server type and its client type.
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, format_ident, quote, quote_spanned};
 use syn::{Attribute, Ident, Type, ext::IdentExt, parse_quote, spanned::Spanned};
@@ -19,7 +19,8 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
     let visibility = &item.vis;
     let server = format_ident!("{name}Server");
     let client = format_ident!("{name}Client");
-    // The parameter would hide a type of the user's with the same name.
+    // The generated code has a type parameter called `Implementation`. If the trait mentions that name, add a prefix so that the
+    // parameter does not shadow the user's type.
     let is_taken = item.to_token_stream().to_string().contains("Implementation");
     let implementation = format_ident!("{}Implementation", if is_taken { "__" } else { "" });
     let lints = allowed_lints(&item.attrs);
@@ -33,7 +34,8 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
         let constant = signature_name(method);
         quote!(#(#conditions)* *Self::#constant)
     });
-    // A method of the service keeps its name. `Client` has both functions too.
+    // Omit the helpers `with_options` and `mock` if the service has a method of the same name. Users can still call those helpers on
+    // `Client`.
     let is_free = |function| service.methods.iter().all(|method| method.item.sig.ident != function);
     let with_options = is_free("with_options").then(|| {
         quote! {
@@ -54,7 +56,7 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
             }
         }
     });
-    // A program often uses only one side of a service.
+    // The generated items allow `dead_code`, because a program often uses only the client or only the server.
     quote! {
         #[allow(dead_code)]
         #item
@@ -108,7 +110,8 @@ pub(crate) fn expand(service: &Service) -> TokenStream {
     }
 }
 
-/// Returns the method with a future that is `Send`. #implementations still write `async fn`.
+/// Rewrites a trait method from `async fn` to a function that returns `impl Future + Send`. Implementations of the trait can still use
+/// `async fn`.
 fn declaration(method: &Method) -> TokenStream {
     let attributes = &method.item.attrs;
     let output = &method.output;
@@ -123,11 +126,11 @@ fn signature_name(method: &Method) -> Ident {
     format_ident!("SIGNATURE_{}", method.item.sig.ident, span = Span::call_site())
 }
 
-/// Returns the constant that describes a method to its server, its client and its schema.
+/// Generates the method's `Signature` constant, which the server, the client and the schema all use.
 fn signature(service: &Service, method: &Method) -> TokenStream {
     let Method { wire_name, is_repeatable, .. } = method;
     let private = quote!(::proconsul_rpc::__private);
-    // A type without serde's traits is reported here, at the user's own tokens.
+    // Use the span of the user's type, so that the compiler points there if the type lacks `Serialize` or `Deserialize`.
     let traced = |ty: &Type| quote_spanned!(ty.span()=> ::proconsul_rpc::__private::Traced::of::<#ty>());
     let optional = |ty: Option<&Type>| {
         ty.map(traced).map_or(quote!(::core::option::Option::None), |ty| quote!(::core::option::Option::Some(#ty)))
@@ -178,9 +181,11 @@ fn signature(service: &Service, method: &Method) -> TokenStream {
     }
 }
 
-/// Returns the expression of the method's row and handler.
+/// Generates the expression that builds the server's `Method`: the method's signature, with a handler that calls the user's
+/// implementation.
 fn handler(service: &Ident, implementation: &Ident, client: &Ident, method: &Method) -> TokenStream {
-    // These names cannot clash with the names of the user's arguments. Errors about them point at the user's return type.
+    // Mixed-site hygiene keeps these variables from clashing with the user's argument names. The span is located at the user's return
+    // type, so that type errors point there.
     let at_output = Span::mixed_site().located_at(method.output.span());
     let [this, context, requests, result, error] =
         ["service", "context", "requests", "result", "error"].map(|name| Ident::new(name, at_output));
@@ -204,7 +209,8 @@ fn handler(service: &Ident, implementation: &Ident, client: &Ident, method: &Met
             quote_spanned!(at_output=> |#error| ::proconsul_rpc::__private::typed_error::<#ty>(#error))
         }
         ErrorForm::TypedIfResult(outcome) => quote_spanned!(at_output=> #outcome::boxed),
-        // The error of a plain reply is `!`, so a closure would give users a warning about unreachable code.
+        // Use a function and not a closure. A method that returns no `Result` has the error type `!`, for which a closure would cause
+        // an "unreachable code" warning in the user's crate.
         ErrorForm::Text => quote_spanned!(at_output=> ::proconsul_rpc::__private::boxed_error),
     };
     let (constructor, convert_items) = match method.returns {
@@ -248,7 +254,8 @@ fn client_method(method: &Method) -> TokenStream {
         Parameter::Argument(name, ty) => Some(quote!(#name: #ty)),
         Parameter::Requests(name, item) => Some(quote!(#name: ::proconsul_rpc::Streaming<#item>)),
     });
-    // The compiler reports an unfit type at the call and at the `await` too.
+    // The compiler also reports an unsuitable reply type at the generated call and at its `await`. This span makes those errors point
+    // at the user's return type.
     let at_output = Span::call_site().located_at(method.output.span());
     let argument = argument_type(method);
     let value = argument_value(method);
@@ -288,7 +295,7 @@ fn client_method(method: &Method) -> TokenStream {
     }
 }
 
-/// Returns the name and the item of the stream of requests.
+/// Returns the name and the item type of the method's `Streaming` parameter, if it has one.
 fn requests(method: &Method) -> Option<(&Ident, &Type)> {
     method.parameters.iter().find_map(|parameter| match parameter {
         Parameter::Requests(name, item) => Some((name, &**item)),
@@ -296,7 +303,8 @@ fn requests(method: &Method) -> Option<(&Ident, &Type)> {
     })
 }
 
-/// Returns the one type that carries all arguments. An error about a tuple points at the method.
+/// Returns the type in which all arguments are sent together: `NoArgument`, the only argument's type, or a tuple. Compiler errors about
+/// the tuple point at the method's name.
 fn argument_type(method: &Method) -> TokenStream {
     match &Vec::from_iter(arguments(method).1.into_iter().map(sent_type))[..] {
         [] => quote!(::proconsul_rpc::__private::NoArgument),
@@ -305,7 +313,10 @@ fn argument_type(method: &Method) -> TokenStream {
     }
 }
 
-/// Returns the type in which an argument is sent. Only the compiler can tell a `Context` of the user's from the one of `proconsul-rpc`.
+/// Returns the type in which an argument is sent, which is normally its declared type.
+///
+/// A type named `Context` is wrapped in `NamedContext`. It may be the user's own type, or `proconsul_rpc::Context` passed by value by
+/// mistake. The macro sees only the name, so the wrapper lets the compiler tell the two apart.
 fn sent_type(ty: &Type) -> TokenStream {
     if !is_named(ty, "Context") {
         return quote!(#ty);
@@ -317,7 +328,8 @@ fn sent_type(ty: &Type) -> TokenStream {
     }>)
 }
 
-/// Returns the value of [`argument_type`], which is also its pattern.
+/// Returns the expression that packs the arguments into a value of [`argument_type`]. The same tokens serve as the pattern that unpacks
+/// them on the server.
 fn argument_value(method: &Method) -> TokenStream {
     let (names, types) = arguments(method);
     let value = |(name, ty): (&Ident, &Type)| match is_named(ty, "Context") {
@@ -343,7 +355,8 @@ fn attributes<'m>(method: &'m Method, names: &'m [&str]) -> impl Iterator<Item =
     method.item.attrs.iter().filter(|attribute| names.iter().any(|name| attribute.path().is_ident(name)))
 }
 
-/// Returns the attributes `allow` and `expect`, for generated code that repeats the user's names. That code need not fulfil an expectation.
+/// Copies the user's `#[allow]` and `#[expect]` attributes for generated code that repeats the user's names. Each `expect` becomes an
+/// `allow`, because the generated code may not trigger the lint.
 fn allowed_lints(attributes: &[Attribute]) -> TokenStream {
     let lints = attributes.iter().filter(|it| it.path().is_ident("allow") || it.path().is_ident("expect"));
     let lists = lints.filter_map(|attribute| Some(&attribute.meta.require_list().ok()?.tokens));

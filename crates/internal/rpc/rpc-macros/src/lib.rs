@@ -1,6 +1,6 @@
-//! The attribute `service` of `proconsul-rpc`, which documents it.
-mod declaration; // reads a trait, and finds its mistakes
-mod expansion; // writes the trait, its server and its client
+//! Implements the attribute macro `#[service]`. The crate `proconsul-rpc` re-exports and documents it.
+mod declaration; // parses and validates the annotated trait
+mod expansion; // generates the trait, its server and its client
 
 use proc_macro::TokenStream;
 
