@@ -137,7 +137,7 @@ impl Schema {
         for warning in self.warnings() {
             // Write to stderr directly, because the test harness hides the output of `eprintln!` in a passing test. A warning that
             // cannot be written is no reason to fail the test.
-            let _nobody_reads_it = writeln!(std::io::stderr(), "warning: {}: {warning}", file.display());
+            let _ = writeln!(std::io::stderr(), "warning: {}: {warning}", file.display());
         }
         if let Err(error) = self.check(file) {
             panic!(
