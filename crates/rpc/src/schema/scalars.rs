@@ -1,4 +1,4 @@
-//! The values that a scalar is tried with, and which of them its type accepts.
+//! The test values for each scalar type, which reveal whether a type restricts its values.
 //!
 //! Users commit schema files that record which of these values a type accepts. So changing the values requires a new version of the
 //! schema format.
