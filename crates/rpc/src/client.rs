@@ -1,12 +1,12 @@
 //! A client of a group of equivalent servers.
 mod body; // large arguments and replies, without copies
 pub(crate) mod builder; // collects servers and settings, and checks them
-mod changes; // blocking queries as a stream
+mod changes; // the client's side of a watch
 #[cfg(feature = "grpc")]
 mod channel; // the channel for tonic's clients
 mod connected; // the wait for a first connection
-mod connector; // connections that the user or a server in memory makes
-mod dial; // connections over TCP or a Unix socket, in clear or with TLS
+mod connector; // opens the router's connections, with the dialler or a custom connector
+mod dial; // connections over TCP or a Unix socket, with or without TLS
 mod discovery; // keeps the router's list of servers current
 #[cfg(feature = "grpc")]
 mod grpc_settings; // settings of gRPC connections
@@ -15,8 +15,8 @@ mod method_config; // retries and timeouts of single methods
 mod netrpc; // a net/rpc call, from its argument to the router
 mod options; // deadline, metadata, token and key of a call
 mod outgoing; // a call as layers see it
-mod streams; // calls with streams
-mod target; // the ways to write the address of a server
+mod streams; // streaming calls
+mod target; // parses the addresses of servers
 mod time_limits; // the deadlines and timeouts of a call
 
 use std::{
@@ -56,19 +56,19 @@ use crate::{BoxError, BuildError, CallError, Message, Next, error::Expired, erro
 /// The client connects lazily, and multiplexes calls over its connections. Cloning it is cheap. Clones share the connections, which close
 /// when the last clone is dropped.
 ///
-/// By default, every call is balanced over the connected, healthy servers. [`Balance`](crate::Balance) has the other policies, and
-/// [the guide to calls](crate::guide::calls) has the rules.
+/// By default, every call is balanced over the connected, healthy servers. [`Balance`](crate::Balance) lists the other policies, and
+/// [the guide to calls](crate::guide::calls) explains the rules.
 #[derive(Clone)]
 pub struct Client(Arc<Shared>, Option<Arc<CallOptions>>);
 
 struct Shared {
     servers: Arc<Servers>,
     layers: Option<Next<Outgoing>>,
-    /// Pings servers, and follows their list.
+    /// The background task that health-checks the servers, updates the list of servers, and reloads the certificates.
     maintenance: JoinHandle<()>,
-    /// The server of [`Client::mock`].
+    /// Keeps the in-memory server of a [`Client::mock`] running for as long as the client lives.
     mock: OnceLock<crate::Server>,
-    /// Its sender is dropped with the connection of [`ClientBuilder::build_on`].
+    /// Set only for a client from [`ClientBuilder::build_on`]. The channel closes when that client's connection is dropped.
     closed: OnceLock<tokio::sync::watch::Receiver<()>>,
 }
 
@@ -78,7 +78,8 @@ impl Drop for Shared {
     }
 }
 
-/// What calls go to after the layers.
+/// Everything that is needed to send a call once it has passed through the client's layers: the router, which picks a server and retries,
+/// and the client's settings.
 struct Servers {
     router: Router,
     datacenter: Arc<str>,
@@ -90,9 +91,9 @@ struct Servers {
     token: RwLock<Option<Arc<Secret>>>,
     message_bytes_max: usize,
     cancels_upload_with_replies: bool,
-    /// The session of [`ClientBuilder::build_on`].
+    /// The net/rpc session on the connection that was passed to [`ClientBuilder::build_on`], if the client was built that way.
     given: Option<Arc<proconsul_router::RpcSession>>,
-    /// Knows each server's proxy, which a [`ConnectError`] names.
+    /// Used to look up a server's proxy, so that a [`ConnectError`] can mention the proxy.
     #[cfg(feature = "http-proxy")]
     dialler: Arc<dial::Dialler>,
     #[cfg(feature = "grpc")]
@@ -110,8 +111,8 @@ impl Client {
     /// Builds a client with the default settings for one address, such as `host:port`. If the host resolves to several IP addresses, each
     /// of them is a server.
     ///
-    /// Like tonic's `connect_lazy`, this opens no connection, so it succeeds even if the server is down. To stop at
-    /// start-up for a wrong address or certificate, call [`wait_for_connection`](Self::wait_for_connection) next.
+    /// Like tonic's `connect_lazy`, this opens no connection, so it succeeds even if the server is down. To detect a wrong address or
+    /// certificate at start-up, call [`wait_for_connection`](Self::wait_for_connection) next.
     ///
     /// # Errors
     /// Returns [`BuildError::Lookup`] if the address is malformed or cannot be resolved.
@@ -133,8 +134,10 @@ impl Client {
         self.call_by_name(Head::plain(method, false), argument)
     }
 
-    /// Like [`call`](Self::call), but for a read, or a write with an idempotency key. The call is resent if its connection is lost, and hedged if
-    /// its server [stops responding to pings](crate::guide::calls#slow-is-not-dead). So it may run more than once.
+    /// Like [`call`](Self::call), but for a read, or a write with an idempotency key.
+    ///
+    /// The call is retried if its connection is lost, and hedged if its server
+    /// [stops responding to pings](crate::guide::calls#slow-is-not-dead). The handler may therefore run more than once.
     ///
     /// # Errors
     /// Returns a [`CallError`], whose variant says whether the handler has run.
@@ -153,8 +156,10 @@ impl Client {
 
     /// Returns the known servers with their health. If the client avoids a server, [`ServerView::remark`] says why and since when.
     ///
-    /// A server that [`Balance::LatencyAndLoad`](crate::Balance::LatencyAndLoad) passes over for its latency has no remark, so
-    /// compare [`ServerView::latency`]. Each name ends in `.dc1`, the router's name for this client's one group of servers.
+    /// If [`Balance::LatencyAndLoad`](crate::Balance::LatencyAndLoad) avoids a server only because it is slow, there is no remark. Compare
+    /// the servers' [`ServerView::latency`] to see that.
+    ///
+    /// Each server's name ends in `.dc1`. The router groups servers by Consul datacenter, and this client puts all its servers into `dc1`.
     pub fn servers(&self) -> Vec<ServerView> {
         self.0.servers.router.view()
     }
@@ -186,11 +191,12 @@ impl Servers {
     }
 }
 
-/// Judges whether a call may have run, by its last error and the number of its attempts that were sent.
+/// Converts the router's error to a `CallError`. The variant depends on the last attempt's error, and on whether any attempt may have
+/// reached a handler.
 fn call_error(error: SendError) -> CallError {
     let may_have_run = error.may_have_run();
     let cause: BoxError = match error.cause {
-        // The deadline has passed during the backoff after that error.
+        // A server returned this error, and the deadline then passed during the backoff before the retry.
         cause @ Cause::Answered(_) if error.is_timeout => Expired(cause).into(),
         Cause::Answered(text) => return error_texts::read(text.as_str()),
         cause @ Cause::TimedOut(_) => cause.into(),

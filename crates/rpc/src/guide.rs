@@ -28,6 +28,10 @@ pub mod versions {}
 pub mod reference {}
 
 #[doc = include_str!("../guide/links.md")]
+#[doc = include_str!("../guide/wire-formats.md")]
+pub mod wire_formats {}
+
+#[doc = include_str!("../guide/links.md")]
 #[doc = include_str!("../guide/from-tarpc.md")]
 pub mod from_tarpc {}
 

@@ -43,8 +43,10 @@ struct Shared {
 }
 
 impl LimitCallers {
-    /// Creates a layer that identifies each caller by the result of `name_of`. Use something that a caller cannot choose freely, such as
-    /// its IP address, its certificate, or a token that an earlier layer has verified.
+    /// Creates a layer that identifies each caller by the result of `name_of`.
+    ///
+    /// Use something that a caller cannot choose freely, such as its IP address, its certificate, or a token that an earlier layer has
+    /// verified.
     pub fn by(rates: CallerRates, name_of: impl Fn(&Context) -> String + Send + Sync + 'static) -> Self {
         Self(Arc::new(Shared { limits: CallerLimits::new(rates), name_of: Box::new(name_of) }))
     }

@@ -92,8 +92,10 @@ impl Server {
         &self.registry
     }
 
-    /// Returns the reporter that sets the health statuses of the server and its services. Clients prefer other servers while a status is
-    /// `NOT_SERVING`. net/rpc reports the statuses in `Status.Ping`, and gRPC in its health service.
+    /// Returns the reporter that sets the health statuses of the server and its services.
+    ///
+    /// Clients prefer other servers while a status is `NOT_SERVING`. net/rpc reports the statuses in `Status.Ping`, and gRPC in its health
+    /// service.
     ///
     /// By default, the server and each service start as `SERVING`. gRPC reports `NOT_SERVING` once the server begins to stop.
     pub fn health(&self) -> &HealthReporter {

@@ -179,8 +179,9 @@ impl<T: Serialize> Watched<T> {
         is_changed
     }
 
-    /// Modifies the value in place, notifies the clients as [`set`](Self::set) does, and returns the result of `change`. The value is
-    /// locked meanwhile, so using this `Watched` or a clone of it inside `change` deadlocks.
+    /// Modifies the value in place, notifies the clients as [`set`](Self::set) does, and returns the result of `change`.
+    ///
+    /// The value is locked while `change` runs, so using this `Watched` or a clone of it inside `change` deadlocks.
     pub fn update<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
         let mut value = self.0.value.lock();
         let result = change(&mut value);

@@ -1,8 +1,8 @@
 //! Collects the servers and the settings of a client, checks them, and builds it.
 mod balancing; // splits, balancers, faults and retries
 pub(crate) mod ext; // the settings of `proconsul-mesh`
-mod given; // a connection that the program already has, and the keepalive of the others
-mod transport; // the way to connect, and an HTTP proxy
+mod given; // `build_on`, and the keepalive of net/rpc connections
+mod transport; // selects the transport, TLS and the HTTP proxy
 
 use std::{
     fmt::{self, Display},
@@ -40,13 +40,13 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum length of a [token](ClientBuilder::token), in bytes.
 pub const TOKEN_BYTES_MAX: usize = 8 * 1024;
 
-/// Most connections of a client, for both RPC systems and up to 256 servers.
+/// The limit on a client's open connections, net/rpc and gRPC together. It is sized for up to 256 servers.
 const CONNECTIONS_MAX: usize = 2048;
 
-/// Longest time limit of a connection that can be set.
+/// The largest value that `ClientBuilder::connect_timeout` accepts. Larger values are clamped.
 const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 
-/// The router's name for the servers.
+/// The router groups servers by Consul datacenter. This client has only one group, and gives it this name.
 const DATACENTER: &str = "dc1";
 
 /// The user's replacement of [`is_server_fault`](crate::is_server_fault).
@@ -73,7 +73,7 @@ pub struct ClientBuilder {
     timeout: ClientTimeout,
     replaces_timeouts: bool,
     inheritance: DeadlineInheritance,
-    /// `None`: it has not been set.
+    /// `None` if the user has not called `grpc_timeout`, and `Some(None)` if the user has disabled the timeout.
     #[cfg(feature = "grpc")]
     grpc_timeout: Option<Option<Duration>>,
     message_bytes_max: usize,
@@ -142,7 +142,7 @@ impl ClientBuilder {
     /// Each IP address of a DNS name counts as a server, and names are [resolved periodically](crate::LOOKUP_INTERVAL). An `https://` URL
     /// enables TLS for all servers of the client, by default with the system's root certificates.
     ///
-    /// `Client` of `proconsul-router` differs: there a name is one server, whatever its addresses.
+    /// This differs from the `Client` of `proconsul-router`, which treats a name as one server however many addresses it has.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().servers(["billing.internal:7000", "10.0.0.7:7000"]);
@@ -167,11 +167,13 @@ impl ClientBuilder {
         Self { lists: Some(lists.map(|list| unnamed(one_split(unweighted(list)))).boxed()), ..self }
     }
 
-    /// Like [`discover`](Self::discover), but with a weight for each server. The default policy becomes [`Balance::RoundRobin`], which
-    /// divides the calls in proportion to the weights. A server of weight 0 gets calls only if no other server is healthy.
+    /// Like [`discover`](Self::discover), but with a weight for each server.
     ///
-    /// If an address is listed twice, its first weight applies. A client's subset of a
-    /// [long list](crate::guide::calls#balancers) follows the weights.
+    /// The default policy becomes [`Balance::RoundRobin`], which divides the calls in proportion to the weights. A server of weight 0 gets
+    /// calls only if no other server is healthy.
+    ///
+    /// If an address is listed twice, its first weight applies. If the list is so long that the client uses only a
+    /// [subset](crate::guide::calls#balancers) of the servers, the subset is chosen according to the weights.
     ///
     /// ```
     /// let stable = ([10, 0, 0, 7], 7000).into();
@@ -183,8 +185,10 @@ impl ClientBuilder {
         self.discover_splits(lists.map(one_split))
     }
 
-    /// Lets [`build`](Self::build) succeed before any server is known: it does not wait for the first list of [`discover`](Self::discover),
-    /// and accepts DNS names that do not resolve yet. Meanwhile, calls [wait for a server](Self::hold).
+    /// Lets [`build`](Self::build) succeed before any server is known.
+    ///
+    /// `build` then does not wait for the first list of [`discover`](Self::discover), and accepts DNS names that do not resolve yet.
+    /// Meanwhile, calls [wait for a server](Self::hold).
     ///
     /// ```
     /// # let lists = futures_util::stream::pending();
@@ -221,7 +225,7 @@ impl ClientBuilder {
     /// Sets whether this client starts the [standby thread](crate::guide::reference#handlers-that-compute-or-block),
     /// which keeps connections running while your code blocks a worker thread. The default is true.
     ///
-    /// All servers and clients of a process share that thread. To run without it, turn it off for each of them.
+    /// All servers and clients of a process share that thread. To run without the thread, disable it on every server and client.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().standby_thread(false);
@@ -240,8 +244,10 @@ impl ClientBuilder {
         Self { certificates: Some(certificates), ..self }
     }
 
-    /// Sets the timeout for opening a connection, up to an hour. The default is 20 s, as in gRPC. It covers connecting,
-    /// the TLS handshake and the server's first frame. On net/rpc, that frame has the same time again.
+    /// Sets the timeout for opening a connection, up to an hour. The default is 20 s, as in gRPC.
+    ///
+    /// The timeout covers connecting, the TLS handshake and the wait for the server's first frame. On net/rpc, the wait for that frame is
+    /// timed separately, with the same timeout.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().connect_timeout(std::time::Duration::from_secs(2));
@@ -279,8 +285,8 @@ impl ClientBuilder {
     /// net/rpc, or [`Route::InternalGrpc`] for gRPC.
     ///
     /// **Without TLS, `open` must write the *type byte***, the first byte of a connection, which selects the protocol. Servers of
-    /// `proconsul-rpc` and of Consul expect the byte 4 for net/rpc. Ordinary gRPC servers expect none. With TLS, `open` writes nothing: the
-    /// client sends the type bytes and performs the handshake on the returned stream.
+    /// `proconsul-rpc` and of Consul expect the byte 4 for net/rpc. Ordinary gRPC servers expect no type byte. With TLS, `open` must not
+    /// write anything: the client sends the type bytes and performs the handshake on the returned stream.
     ///
     /// ```
     /// use proconsul_rpc::{Client, Route};
@@ -306,8 +312,10 @@ impl ClientBuilder {
         Self { open: Some(open), ..self }
     }
 
-    /// Sets a custom connector that resolves names itself, such as a SOCKS proxy. `open` gets `host:port`, and the client uses the returned
-    /// stream like a TCP connection, with TLS on top if that is enabled. The client makes no DNS lookup, so each name counts as one server.
+    /// Sets a custom connector that resolves names itself, such as a SOCKS proxy.
+    ///
+    /// `open` gets `host:port`, and the client uses the returned stream like a TCP connection, with TLS on top if that is enabled. The
+    /// client makes no DNS lookup, so each name counts as one server.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().servers(["shop.internal:7000"]).connect_with_name(tokio::net::TcpStream::connect);
@@ -323,9 +331,10 @@ impl ClientBuilder {
         self
     }
 
-    /// Sends an authentication token with every call, which the server reads with [`Context::token`](crate::Context::token). On gRPC, it is
-    /// the metadata `x-consul-token`. A request that has this metadata already keeps it.
-    /// [`Client::set_token`] replaces the token later.
+    /// Sends an authentication token with every call, which the server reads with [`Context::token`](crate::Context::token).
+    ///
+    /// On gRPC, the token is sent as the metadata `x-consul-token`, unless the request already has that metadata. Use [`Client::set_token`]
+    /// to replace the token later.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().token("s3cret");
@@ -334,11 +343,13 @@ impl ClientBuilder {
         Self { token: Some(Arc::new(Secret::new(token))), ..self }
     }
 
-    /// Sets the timeout of calls, or disables it with `None`. It covers all attempts and the time in the client's layers, but only
-    /// the opening of a stream. If a call also has its own deadline, the shorter limit applies.
+    /// Sets the timeout of calls, or disables it with `None`.
     ///
-    /// It limits a gRPC call until its response's headers, unless you set `grpc_timeout`. Without this setting, net/rpc calls that have no
-    /// deadline of their own get [`CALL_TIMEOUT`], and gRPC calls have no timeout.
+    /// The timeout covers all attempts and the time spent in the client's layers. For a streaming call, it covers only the time until the
+    /// stream opens. If a call also has its own deadline, the shorter limit applies.
+    ///
+    /// For a gRPC call, it covers the time until the response headers arrive, and `grpc_timeout` overrides it. If you do not call this
+    /// method, net/rpc calls that have no deadline of their own get [`CALL_TIMEOUT`], and gRPC calls have no timeout.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().timeout(std::time::Duration::from_secs(5));
@@ -347,8 +358,10 @@ impl ClientBuilder {
         Self { timeout: ClientTimeout { limit: timeout.into(), is_default: false }, ..self }
     }
 
-    /// Sets the timeout of gRPC calls, including all attempts, in place of [`timeout`](Self::timeout). `None` leaves them without one. If
-    /// a call also has its own deadline, the shorter limit applies.
+    /// Sets the timeout of gRPC calls, including all attempts, in place of [`timeout`](Self::timeout). `None` disables the timeout for
+    /// gRPC.
+    ///
+    /// If a call also has its own deadline, the shorter limit applies.
     ///
     /// As in tonic, the timeout covers the time until the response's headers arrive. So it does not limit a stream of responses.
     ///
@@ -361,8 +374,10 @@ impl ClientBuilder {
     }
 
     /// Lets a call's own timeout override the client's [`timeout`](Self::timeout), `grpc_timeout` and `MethodConfig::timeout`, even if it
-    /// is longer. Likewise, a later [`CallOptions::timeout`](crate::CallOptions::timeout) overrides an earlier one. By default, the
-    /// shortest timeout applies.
+    /// is longer.
+    ///
+    /// Likewise, a later [`CallOptions::timeout`](crate::CallOptions::timeout) overrides an earlier one. By default, the shortest timeout
+    /// applies.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().timeout(std::time::Duration::from_secs(5)).timeouts_as_defaults();
@@ -381,7 +396,8 @@ impl ClientBuilder {
     }
 
     /// Closes a connection that has had no calls for this time. By default, an idle connection stays open while its server is listed.
-    /// The connections over which the client balances close only when all of them are idle.
+    ///
+    /// The connections across which the client balances its calls are closed only when all of them are idle.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().idle_timeout(std::time::Duration::from_secs(120));
@@ -413,8 +429,8 @@ impl ClientBuilder {
     /// Sets how long a call waits for a usable server after its first failure, like gRPC's wait-for-ready. The default is 7 s. Raise it if
     /// all servers can be down for longer during a restart.
     ///
-    /// With zero, a call fails at once if all its servers refuse connections, and only a
-    /// [`RetryPolicy`](crate::RetryPolicy) retries a call that was sent.
+    /// If `hold` is zero, a call fails at once when all servers refuse connections. A call that has been sent is then retried only if it
+    /// has a [`RetryPolicy`](crate::RetryPolicy).
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().hold(std::time::Duration::from_secs(30));
@@ -424,8 +440,10 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the load-balancing policy for gRPC and net/rpc. The default, [`Balance::LeastRequest`], balances every call. If your servers
-    /// keep state between a client's calls, set [`Balance::StickyWrites`], or give the calls a key.
+    /// Sets the load-balancing policy for gRPC and net/rpc. The default, [`Balance::LeastRequest`], balances every call.
+    ///
+    /// If your servers keep state between a client's calls, set [`Balance::StickyWrites`], or route the calls by a
+    /// [key](crate::CallOptions::key).
     ///
     /// ```
     /// use proconsul_rpc::{Balance, Client};
@@ -438,8 +456,8 @@ impl ClientBuilder {
 
     /// Adds a tower layer around gRPC and net/rpc calls. The first layer is the outermost one.
     ///
-    /// Balancing and retries happen behind the layers, so a layer sees each call once. An open stream or a waiting watch has already left
-    /// the layers, and so does not occupy a concurrency limit.
+    /// Balancing and retries happen after the layers, so a layer sees each call once. An open stream or a waiting watch has already left
+    /// the layers, and so does not count towards a layer's concurrency limit.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().layer(tower::limit::ConcurrencyLimitLayer::new(100));
@@ -552,7 +570,8 @@ impl ClientBuilder {
             let files = with_certificates.follow_certificates(&router);
             #[cfg(not(feature = "tls"))]
             let files = std::future::ready(());
-            // Discovery is boxed, so that a client with fixed addresses gets its memory back.
+            // Box the discovery future, so that its memory is freed when it finishes, which it does at once for a client with fixed
+            // addresses.
             tokio::join!(router.run(), Box::pin(async move { discovery.follow(self.lists).await }), files);
         });
         let client = Client(

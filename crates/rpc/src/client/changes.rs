@@ -1,4 +1,4 @@
-//! Blocking queries, one after the other, as a stream of values.
+//! The client's side of a watch, which turns a series of long polls (blocking queries) into a stream of values.
 use std::{
     fmt,
     pin::Pin,
@@ -26,14 +26,16 @@ use crate::{
     watched::{Current, Query, Version},
 };
 
-/// Pause after an unchanged reply, so that a server that never waits is not called in a tight loop.
+/// How long to wait before polling again after a reply with an unchanged value. It prevents a busy loop if a server responds at once
+/// instead of blocking.
 const UNCHANGED_REPLY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The client's side of a watch: a stream that yields the current value of a [`Watched`](crate::Watched), and then its changes. A slow
 /// reader skips intermediate values.
 ///
-/// The watch continues on another server if its server is lost, fails its queries, or reports `NOT_SERVING`. An error does not end the stream: the next poll retries after a backoff,
-/// and yields the current value even if that is unchanged. Dropping the stream cancels the watch.
+/// The watch continues on another server if its server is lost, fails its queries, or reports `NOT_SERVING`. An error does not end the
+/// stream: the next poll retries after a backoff, and yields the current value even if the value has not changed. Dropping the stream
+/// cancels the watch.
 ///
 /// A client of [`build_on`](crate::ClientBuilder::build_on) cannot reconnect. When its connection closes, the stream
 /// yields one error and ends.
@@ -42,7 +44,7 @@ const UNCHANGED_REPLY_PAUSE: Duration = Duration::from_millis(250);
 #[must_use = "nothing is asked until the stream is polled"]
 pub struct Changes<V, E = CallError>(BoxStream<'static, Result<V, E>>);
 
-/// Makes the watch of a generated client.
+/// Starts a watch. A generated client calls this for a `#[rpc(watch)]` method.
 pub fn watch<A: Message, V: Message, E: FromFailure>(
     client: &Client,
     signature: &Signature,
@@ -59,8 +61,8 @@ impl<V: Message, E: From<CallError>> Changes<V, E> {
         let query = Query { argument, index: 0, digest: 0, max_query_time: 0 };
         let client = client.with_options(CallOptions { faulty_servers: Some(Arc::default()), ..CallOptions::new() });
         let follower = Follower { client, head, form, query, failures: 0 };
-        // Each change is fetched by a task. A reader that stops polling, as in `select!`, would otherwise leave its query inside the
-        // client's layers, with their permits.
+        // Fetch each change in a spawned task. Otherwise a reader that stops polling, for example in `select!`, would leave its query
+        // suspended inside the client's layers, where it would keep holding their permits.
         let changes = futures_util::stream::unfold(Some(follower), |follower| async move {
             let mut follower = follower?;
             let router = follower.client.0.servers.router.clone();
@@ -77,7 +79,7 @@ impl<V: Message, E: From<CallError>> Changes<V, E> {
 
     /// Waits for the next value. The first call returns the current value.
     ///
-    /// This method is cancel safe: if you drop the future, as `select!` does, the next call gets its result.
+    /// This method is cancel safe: if you drop the future, as `select!` does, no value is lost, and the next call returns it.
     ///
     /// # Errors
     /// Fails if no server is reachable, if the handler or a layer returns an error, or if the server's [index](crate::Watched::set_at)
@@ -87,7 +89,7 @@ impl<V: Message, E: From<CallError>> Changes<V, E> {
         if let Some(change) = self.0.next().await {
             return change;
         }
-        // A caller that retries in a loop must not keep other tasks from running.
+        // This error is returned without waiting. Yield, so that a caller that retries in a loop cannot starve other tasks.
         yield_now().await;
         Err(CallError::NotRun("the watch has ended with the client's only connection, or with its runtime".into())
             .into())
@@ -106,7 +108,8 @@ struct Follower<A> {
 impl<A: Message> Follower<A> {
     async fn next_change<V: Message, E: FromFailure>(&mut self) -> Result<V, E> {
         if self.failures > 0 {
-            // The reader's last item is an error, so even the value from before that error is a change. The index stays as the floor.
+            // After an error, the reader must get the current value even if it has not changed, so forget the last digest. Keep the index,
+            // so that an older version is still not accepted.
             self.query.digest = 0;
             sleep(CALL_BACKOFF.pause(self.failures, fastrand::u64(..))).await;
         }

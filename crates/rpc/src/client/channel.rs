@@ -1,6 +1,6 @@
 //! The channel for tonic's generated clients.
 #[cfg(feature = "tonic-channel")]
-mod bridge; // the same channel as tonic's own type
+mod bridge; // wraps the channel in a `tonic::transport::Channel`
 
 use std::{
     sync::{Arc, OnceLock, Weak},
@@ -33,7 +33,8 @@ use crate::{
     server::{TOKEN_KEY, status_of},
 };
 
-/// Metadata key with which a server says that a status is not the handler's, although the handler has begun.
+/// The metadata key with which a server marks a status that did not come from the handler, for example after a panic or a deadline. The
+/// handler may have run.
 const ABORTED_KEY: &str = "proconsul-aborted";
 
 /// A replacement for tonic's `Channel`, as in `GreeterClient::new(client.channel())`. Requires the feature `grpc`.
@@ -63,8 +64,8 @@ impl Channel {
     /// Declares that every call on this channel is a read, or a write with an idempotency key. For single methods, use
     /// [`MethodConfig::repeatable`](crate::MethodConfig::repeatable).
     ///
-    /// Such a call is resent if its connection is lost before the response begins, and hedged if its server
-    /// [stops responding to pings](crate::guide::calls#slow-is-not-dead). A request of more than 16 MiB is neither resent nor hedged.
+    /// Such a call is retried if its connection is lost before the response begins, and hedged if its server
+    /// [stops responding to pings](crate::guide::calls#slow-is-not-dead). A request of more than 16 MiB is neither retried nor hedged.
     ///
     /// ```
     /// # fn example(client: proconsul_rpc::Client) {
@@ -78,7 +79,7 @@ impl Channel {
 
     /// Routes this channel's calls by consistent hashing of `key`. Clients with the same list of servers choose the same server.
     ///
-    /// A key moves if its server is removed or unhealthy, and may move when a server is added.
+    /// A key moves to another server if its server is removed or becomes unhealthy. Some keys also move when a server is added.
     ///
     /// ```
     /// # fn example(client: proconsul_rpc::Client) {
@@ -143,7 +144,10 @@ impl Service<http::Request<Body>> for Channel {
     }
 }
 
-/// The client that makes the calls of health watches. Its connections exist before it, and must not keep it alive.
+/// A weak reference to the client, through which its gRPC connections make their health-check `Watch` calls.
+///
+/// It is filled in later, because the connection settings are built before the client. It is weak, so that the connections do not keep the
+/// client alive.
 #[derive(Default)]
 pub(super) struct HealthClient(Arc<OnceLock<Weak<Shared>>>);
 
@@ -152,8 +156,10 @@ impl HealthClient {
         self.0.get_or_init(|| Arc::downgrade(&client.0));
     }
 
-    /// Returns the function that sends a watch with the client's token. Only watches that the user has asked for pass the layers, which
-    /// may count or limit calls.
+    /// Returns a function that sends a health `Watch` call with the client's token.
+    ///
+    /// The call passes through the client's layers only if `passes_layers` is true, which means that the user has enabled health checking
+    /// explicitly. Otherwise a layer would count or limit calls that the user has not asked for.
     pub(super) fn caller(&self, passes_layers: bool) -> HealthCaller {
         let shared = Arc::clone(&self.0);
         Arc::new(move |request| {
@@ -182,13 +188,15 @@ impl From<Status> for CallError {
     }
 }
 
-/// Returns the status for an error of a call's options or of a layer.
+/// Converts an error from a call's options or from a layer to a status. An expired deadline becomes `DEADLINE_EXCEEDED`, and `otherwise`
+/// converts any other error.
 fn status_with_deadline(error: BoxError, otherwise: fn(BoxError) -> Status) -> Status {
     if error.is::<DeadlinePassed>() { Status::deadline_exceeded(error.to_string()) } else { otherwise(error) }
 }
 
 impl Servers {
-    /// Sends a call that has passed the layers. `limits` have begun, and take the place of the limits in `options`.
+    /// Sends a gRPC call that has passed through the layers. The call's time limits come from `limits` rather than from `options`, and
+    /// `CallLimits::begin` must have been called on them.
     pub(super) async fn send_grpc(
         &self,
         mut request: http::Request<Body>,
@@ -209,7 +217,8 @@ impl Servers {
         }
         match self.grpc.send(request, limit).await {
             Ok(response) => Ok(response.map(Body::new)),
-            // A handler's status that has ended a hedged or retried call is a response, as it is after a single attempt.
+            // The router returns a handler's error status as `Err` after a retry or a hedged request. Convert it to a response, which is
+            // how the same status arrives after a single attempt.
             Err(status) if may_have_run(&status).is_none() => Ok(status.into_http()),
             Err(status) => Err(status),
         }
@@ -221,8 +230,10 @@ impl Servers {
             .filter(|_| !(self.grpc_timeout.is_default && request.headers().contains_key("grpc-timeout")))
     }
 
-    /// Puts the options into a request, whose own deadline stays if it is earlier. The client's token is only a default. Returns the time
-    /// that is left for the head of the response, within the client's `limit`.
+    /// Applies the call's options to a gRPC request, and returns how long to wait for the response headers, which is at most `limit`.
+    ///
+    /// If the request already has a `grpc-timeout`, the earlier deadline applies. The client's token is added only if neither the options
+    /// nor the request has a token.
     fn apply(
         &self,
         options: &CallOptions,
@@ -253,7 +264,8 @@ impl Servers {
 }
 
 impl CallOptions {
-    /// Sets the token and the metadata. They replace all values of their headers, which an outside caller may have chosen.
+    /// Writes the token and the metadata of these options into `headers`. All existing values of those headers are replaced, because in a
+    /// forwarded request they may come from an untrusted caller.
     pub(super) fn replace_headers(&self, headers: &mut HeaderMap) -> Result<(), BoxError> {
         self.check()?;
         if let Some(token) = &self.token {

@@ -1,4 +1,4 @@
-//! The wait for a client's first connection.
+//! Waits for a client's first connection, and explains why connecting has failed.
 use std::{error::Error, fmt, io, sync::Arc, time::Duration};
 
 #[cfg(feature = "grpc")]
@@ -17,9 +17,10 @@ pub struct ConnectError {
     protocol: Protocol,
     timeout: Duration,
     servers: Unconnected,
-    /// The failed look-up that has left the client without servers.
+    /// The error of the DNS lookup that has left the client without any server, if that is the cause.
     why_empty: Option<Arc<str>>,
-    /// The proxy of a server that has stayed silent. The user may not know of a proxy that comes from the environment.
+    /// The proxy in front of a server that has not responded. The message mentions it, because the user may be unaware of a proxy that was
+    /// set in the environment.
     #[cfg(feature = "http-proxy")]
     proxy: Option<String>,
 }
@@ -32,14 +33,16 @@ enum Protocol {
 }
 
 impl Client {
-    /// Waits until the client has a net/rpc connection to one of its servers. Call it at start-up, so that a wrong
-    /// address or certificate stops the program. For gRPC, call the method of the same name on `client.channel()`.
+    /// Waits until the client has a net/rpc connection to one of its servers.
     ///
-    /// A connection counts once its server has answered a ping, and so has accepted the client's certificate. No layer
-    /// and no handler runs, so a token is not checked. Later calls can use the connection.
+    /// Call it at start-up to detect a wrong address or certificate early. For gRPC, call the method of the same name on
+    /// `client.channel()`.
     ///
-    /// The client tries all its servers, and repeats a failed dial after a backoff, because the server may be starting
-    /// too. After an error the client stays usable, and its calls connect as usual.
+    /// A connection is established once the server has responded to a ping, which proves that the server has accepted the client's
+    /// certificate. No layer or handler runs, so the client's token is not checked. Later calls can use the connection.
+    ///
+    /// The client tries all its servers, and retries failed connection attempts with backoff, because a server may still be starting. After
+    /// an error the client stays usable, and its calls connect as usual.
     ///
     /// ```
     /// # use proconsul_rpc::{Client, Result, Server};
@@ -63,7 +66,8 @@ impl super::Channel {
     /// Waits until the channel has a gRPC connection to one of its servers. It is the counterpart of tonic's
     /// `Endpoint::connect`, and follows the rules of [`Client::wait_for_connection`].
     ///
-    /// A connection counts once its server has sent HTTP/2's `SETTINGS`, and so has accepted the client's certificate.
+    /// A connection is established once the server has sent its HTTP/2 `SETTINGS`, which proves that the server has accepted the client's
+    /// certificate.
     ///
     /// ```
     /// # use proconsul_rpc::{Client, Result, Server};
@@ -95,7 +99,8 @@ impl ConnectError {
         }
     }
 
-    /// Returns each server's name with the error of its latest dial. The error is `None` if no dial has ended in time.
+    /// Returns each server's name, with the error of the latest attempt to connect to it. The error is `None` if no attempt finished before
+    /// the timeout.
     ///
     /// ```
     /// # fn example(error: proconsul_rpc::ConnectError) {
@@ -145,13 +150,14 @@ impl fmt::Display for ConnectError {
     }
 }
 
-/// Returns true if no dial of a server has ended, or its latest dial has timed out.
+/// Returns true if a server has not responded at all: either no connection attempt has finished, or the latest attempt has timed out.
 #[cfg(feature = "http-proxy")]
 fn is_silent(cause: Option<&Cause>) -> bool {
     cause.is_none_or(|cause| matches!(cause, Cause::Dial(error) if matches!(error.cause, DialCause::TimedOut(_))))
 }
 
-/// Returns true if a server has stayed silent, or has rejected the client's first bytes.
+/// Returns true if the failure suggests that the server speaks another protocol: the server has not responded, or has rejected the client's
+/// first bytes.
 fn may_be_another_protocol(cause: Option<&Cause>) -> bool {
     let Some(Cause::Dial(error)) = cause else { return cause.is_none() };
     match (error.step, &error.cause) {

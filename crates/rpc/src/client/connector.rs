@@ -1,4 +1,4 @@
-//! The router's way to a server: the dialler, the user's function, or that of servers in memory.
+//! Opens connections for the router, with the built-in dialler, a user-supplied connector, or the connector of in-memory servers.
 use std::{io, net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
@@ -13,10 +13,11 @@ use super::dial::Dialler;
 pub(super) type Open = Box<dyn Fn(SocketAddr, Route) -> BoxFuture<'static, io::Result<Box<dyn Io>>> + Send + Sync>;
 
 pub(super) struct Connector {
-    /// Takes the place of the dialler.
+    /// If set, this function opens the connections instead of `dialler`.
     pub(super) open: Option<Open>,
     pub(super) dialler: Arc<Dialler>,
-    /// The only session of a client that was built on a connection. It stays open if the pool forgets it.
+    /// The only session of a client from `ClientBuilder::build_on`. It is held here, so that it stays open even if the router's pool drops
+    /// it.
     pub(super) given: Option<Arc<RpcSession>>,
     pub(super) session: RpcSessionOptions,
 }

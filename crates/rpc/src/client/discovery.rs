@@ -1,4 +1,4 @@
-//! Keeps the router's list of servers current, from names and from the user's stream.
+//! Keeps the router's list of servers up to date, from DNS names and from the user's discovery stream.
 use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::{
@@ -18,37 +18,39 @@ use crate::BuildError;
 
 /// The interval at which a client resolves its servers' DNS names. It resolves them sooner while a server is unreachable.
 ///
-/// It has no setting. For another interval, resolve the names yourself, and pass the lists to
+/// The interval is not configurable. To use another interval, resolve the names yourself, and pass the lists to
 /// [`ClientBuilder::discover`](crate::ClientBuilder::discover).
 pub const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Least time between two look-ups while servers cannot be reached.
+/// The minimum time between two DNS lookups. It limits the rate of lookups while servers are unreachable.
 const LOOKUP_PAUSE: Duration = Duration::from_secs(1);
 
 /// Returns the addresses of `host:port`.
 type Resolve = fn(String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 
-/// The user's lists. A plain list is one split with one priority.
+/// The user's discovery stream. Each item is a complete list of servers, grouped into traffic splits and priorities. A plain list of
+/// addresses becomes one split with one priority.
 pub(super) type Lists = BoxStream<'static, Vec<Split<NamedAddress>>>;
 
-/// A server's address, and the DNS name by which TLS asks for it, if there is one.
+/// A server's address, and optionally the DNS name to send as the TLS server name (SNI).
 pub(super) type NamedAddress = (SocketAddr, Option<Arc<str>>);
 
-/// The addresses of all sources. The router has their union.
+/// Collects server addresses from configured names, in-memory servers and the user's discovery stream, and gives their union to the router.
 pub(super) struct Discovery {
     router: Router,
     datacenter: Arc<str>,
     names: Vec<String>,
-    /// For each name: false if the user's function or a proxy resolves it.
+    /// For each entry of `names`, whether the client resolves the name itself. It is false if a custom connector or a proxy resolves the
+    /// name.
     looks_up: Vec<bool>,
     resolve: Resolve,
     found: Mutex<Found>,
 }
 
 struct Found {
-    /// The addresses of each name, and then the addresses of the servers in memory.
+    /// The addresses of each configured name, in the order of `names`, followed by one entry with the addresses of the in-memory servers.
     by_source: Vec<Vec<SocketAddr>>,
-    /// The latest item of the stream.
+    /// The latest list from the user's discovery stream.
     splits: Vec<Split<NamedAddress>>,
 }
 
@@ -69,7 +71,7 @@ impl Discovery {
         }
     }
 
-    /// Gives each server in memory an address whose port is its position, from 1.
+    /// Adds `count` in-memory servers. Each gets the placeholder address `0.0.0.0:N`, where N is its position, counted from 1.
     pub(super) fn add_in_memory(&self, count: usize) {
         if count > 0 {
             let servers = (1..=u16::MAX).take(count).map(|port| ([0, 0, 0, 0], port).into());
@@ -77,13 +79,13 @@ impl Discovery {
         }
     }
 
-    /// Finds the first servers.
+    /// Resolves the configured names for the first time. If that yields no server, it waits for the first list from the discovery stream.
     ///
     /// # Errors
-    /// A name has no port, or no name has an address and no stream has an item. A name that cannot be found now is no error beside others that
-    /// can, or if the client `may_be_empty`.
+    /// Fails if a name is malformed, for example because it has no port. It also fails if no name resolves and the discovery stream yields
+    /// no list in time. A name that does not resolve is not an error if other servers are known, or if `may_be_empty` is true.
     pub(super) async fn start(&self, lists: Option<&mut Lists>, may_be_empty: bool) -> Result<(), BuildError> {
-        // The router gets all names at once, because each new list takes time in proportion to its length.
+        // Resolve all names before updating the router once, because each update takes time in proportion to the length of the list.
         let results = join_all((0..self.names.len()).map(|source| self.look_up(source))).await;
         if results.iter().any(Result::is_ok) {
             self.update(|_| ());
@@ -106,14 +108,16 @@ impl Discovery {
             .map_or(BuildError::NoServers, |(name, error)| BuildError::Lookup { name, error }))
     }
 
-    /// Follows the sources for as long as they can change. A name that cannot be found, and a stream that has ended, keep their last addresses.
+    /// Keeps resolving the DNS names and reading the discovery stream, and returns once neither can change any more.
+    ///
+    /// If a lookup fails or the stream ends, the last known addresses stay in use.
     pub(super) async fn follow(&self, lists: Option<Lists>) {
         let names = async {
             let is_in_dns =
                 |(name, looks_up): (&String, &bool)| *looks_up && Target::parse(name).is_ok_and(Target::is_looked_up);
             while self.names.iter().zip(&self.looks_up).any(is_in_dns) {
                 let _either = timeout(LOOKUP_INTERVAL - LOOKUP_PAUSE, self.router.until_unreachable()).await;
-                // A slow look-up does not delay the addresses of the other names.
+                // Update the router after each lookup separately, so that a slow lookup does not delay the other names.
                 let lookups = self.names.iter().enumerate().map(|(source, name)| async move {
                     match self.look_up(source).await {
                         Ok(true) => self.update(|_| ()),
@@ -134,7 +138,8 @@ impl Discovery {
         tokio::join!(names, stream);
     }
 
-    /// Looks up the name in this position, and returns true if its addresses have changed. The router does not have them yet.
+    /// Resolves the name at index `source`, stores its addresses, and returns true if they have changed. The caller must then call `update`
+    /// to pass them to the router.
     async fn look_up(&self, source: usize) -> io::Result<bool> {
         let name = &self.names[source];
         let addresses = addresses_of(self.looks_up[source].then_some(self.resolve), name, source).await;
@@ -152,9 +157,10 @@ impl Discovery {
         self.found.lock().by_source.iter().all(Vec::is_empty)
     }
 
-    /// Changes one source, and gives the router the servers of all sources. Servers that stay keep their health and their connections.
+    /// Applies `change` to the known addresses, and passes the complete list of servers to the router. Servers that remain in the list keep
+    /// their health state and their connections.
     ///
-    /// Named servers and servers in memory join the first priority of the first split, with the weight 1.
+    /// Servers from configured names, and in-memory servers, join the first priority of the first split, with the weight 1.
     fn update(&self, change: impl FnOnce(&mut Found)) {
         let mut found = self.found.lock();
         change(&mut found);
@@ -188,7 +194,9 @@ impl Discovery {
     }
 }
 
-/// Returns what all clients know a server by, however they spell it: its address or, if that is made up, its name without a scheme.
+/// Returns an ID for a server that is the same on all clients, however each of them has spelled the server's name.
+///
+/// The ID is the server's canonical address. If that address is only a placeholder, the ID is the server's name without a scheme.
 fn identity(ServerMeta { address, short_name, .. }: &ServerMeta) -> String {
     match Target::of_name(short_name) {
         _ if !address.ip().is_unspecified() => SocketAddr::new(address.ip().to_canonical(), address.port()).to_string(),
@@ -213,11 +221,13 @@ fn ask_system(name: String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
     Box::pin(async { Ok(lookup_host(name).await?.collect()) })
 }
 
-/// Returns the addresses of the name at `position` in the list.
+/// Returns the addresses of `name`, which is at index `position` among the configured names. `resolve` is `None` if the client must not use
+/// DNS.
 async fn addresses_of(resolve: Option<Resolve>, name: &str, position: usize) -> io::Result<Vec<SocketAddr>> {
     let target = Target::parse(name)?;
     if target.scheme == Scheme::Unix || resolve.is_none() && target.is_looked_up() {
-        // The router tells servers apart by their addresses. This one is never dialled, and errors show the name in its place.
+        // The router identifies servers by address, so make up a unique placeholder for a Unix socket or a name that the client does not
+        // resolve. The placeholder is never dialled, and errors show the name instead.
         let port = u16::try_from(position + 1).map_err(io::Error::other)?;
         return Ok(vec![([0, 0, 0, 0], port).into()]);
     }
@@ -237,11 +247,12 @@ mod tests {
     use super::{super::connector::Connector, *};
 
     thread_local! {
-        /// Port of the name's only address, and the number of look-ups.
+        /// The fake DNS record: the port of the name's only address, or `None` if the name does not resolve, and the number of lookups so
+        /// far.
         static RECORD: Cell<(Option<u16>, u32)> = const { Cell::new((None, 0)) };
     }
 
-    /// Returns the discovery of a name that has the address in [`RECORD`], at which no server listens.
+    /// Returns a router and a `Discovery` for one name that resolves according to [`RECORD`]. Every connection attempt is refused.
     fn refusing_servers() -> (Router, Discovery) {
         let refuse = Box::new(|_, _| Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }) as _);
         let connector =

@@ -12,7 +12,7 @@ use super::{
     target::{Scheme, Target},
 };
 
-/// Most connections to one server that can be set.
+/// The largest value that `max_connections_per_server` accepts. Larger values are clamped.
 const CONNECTIONS_PER_SERVER_MAX: usize = 1024;
 
 /// The HTTP/2 settings of a client's gRPC connections, for [`ClientBuilder::grpc_settings`](crate::ClientBuilder::grpc_settings). A value
@@ -39,14 +39,15 @@ impl Default for GrpcClientSettings {
 }
 
 impl GrpcClientSettings {
-    /// Enables the keepalive for all servers. While calls are in flight, the client probes a server that has been silent for `interval`
-    /// (250 ms or more), or sooner. It closes the connection if the server then neither sends nor takes bytes for `timeout`, plus a
-    /// few round trips.
+    /// Enables the keepalive for all servers, and sets its times.
+    ///
+    /// While calls are in flight, the client probes a server after at most `interval` of silence. The minimum interval is 250 ms. If the
+    /// server then neither sends nor accepts any bytes for `timeout`, plus a few round trips, the client closes the connection.
     ///
     /// A probe is a `SETTINGS` frame instead of a `PING`, so it cannot trigger a server's `too_many_pings`.
     ///
     /// By default, the keepalive applies only to `proconsul-rpc` servers, with an interval of 8 s and a timeout of 120 s. A connection to
-    /// any other server or proxy is not closed for silence.
+    /// any other server or proxy is not closed merely because it is silent.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -71,8 +72,10 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Fixes the flow-control window of each stream, in bytes: how much of a response can arrive before you read it. By
-    /// default it begins at 2 MiB, grows with the link up to 16 MiB, and shrinks while a connection has 64 MiB unread.
+    /// Sets a fixed flow-control window for each stream, in bytes. The window is how much of a response can arrive before you read it.
+    ///
+    /// By default, the window is adaptive. It starts at 2 MiB, grows up to 16 MiB if the link needs that, and shrinks while a connection
+    /// has 64 MiB of unread data.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -84,9 +87,10 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets the flow-control window of each connection, in bytes. The default is HTTP/2's maximum. If it is smaller than the sum of the
-    /// streams' windows, unread streams can block the connection's other calls.
-    /// With any value below the default, the streams' windows are fixed too.
+    /// Sets the flow-control window of each connection, in bytes. The default is HTTP/2's maximum.
+    ///
+    /// If the window is smaller than the sum of the streams' windows, unread streams can block the connection's other calls. Any value
+    /// below the default also disables the adaptive sizing of stream windows.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -109,8 +113,11 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Limits the connections to one server, from 1 to 1,024. The default is 32. Further calls share those connections, beyond
-    /// [`max_concurrent_streams`](Self::max_concurrent_streams). They wait only at the server's own limit of streams.
+    /// Limits the connections to one server, from 1 to 1,024. The default is 32.
+    ///
+    /// Once the limit is reached, further calls use the existing connections even if that exceeds
+    /// [`max_concurrent_streams`](Self::max_concurrent_streams). Calls wait only if the server's own limit on concurrent streams is
+    /// reached.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;
@@ -143,12 +150,14 @@ impl GrpcClientSettings {
         self
     }
 
-    /// Sets client-side health checking. A client with several servers then calls `grpc.health.v1.Health/Watch` with its token, and avoids
-    /// servers that report `NOT_SERVING`. By default it checks only `proconsul-rpc` servers, and `false` checks none.
+    /// Enables or disables client-side health checking.
+    ///
+    /// With health checking, a client that has several servers calls `grpc.health.v1.Health/Watch` with its token, and avoids servers that
+    /// report `NOT_SERVING`. By default, it checks only `proconsul-rpc` servers. With `false`, it checks no server.
     ///
     /// With `true`, it checks every server, as in gRFC A17. The `Watch` calls then pass through the client's layers. A server is also
-    /// avoided if its `Watch` fails with any status other than `UNIMPLEMENTED`. Each connection watches the whole server, and the services
-    /// that it calls.
+    /// avoided if its `Watch` fails with any status other than `UNIMPLEMENTED`. Each connection watches the status of the whole server, and
+    /// the status of each service that is called on that connection.
     ///
     /// ```
     /// # use proconsul_rpc::GrpcClientSettings;

@@ -1,7 +1,7 @@
-//! Records the method and the status of a client's attempts and calls, under the names of gRFC A66.
+//! Records metrics for a client's attempts and calls by method and status, with the metric names of gRFC A66.
 //!
-//! A program may forward paths that its own callers have made up. So a method gets its own label only once a call of it has had a
-//! response or an error other than `UNIMPLEMENTED`.
+//! A proxy may forward arbitrary paths from its own callers, which would give the method label unbounded cardinality. So a method gets its
+//! own label only after a call to it has had a response, or an error other than `UNIMPLEMENTED`.
 use std::{
     sync::{
         Arc, OnceLock,
@@ -18,7 +18,8 @@ use proconsul_router::{
 
 type Methods = Arc<MetricsByMethod<Labelled>>;
 
-/// Returns the observer for the router of a client with this name of its service, and these servers.
+/// Returns the observer through which the router records a client's metrics. The label `grpc.target` is `service_name` if that is set, and
+/// otherwise the list of `servers`, or `other` if the list is empty.
 pub(super) fn observer(service_name: Option<&str>, servers: &[String]) -> Observe {
     let target = match service_name {
         Some(name) => name.to_owned(),

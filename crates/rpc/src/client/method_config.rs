@@ -1,4 +1,4 @@
-//! Settings of single methods and services, as in the `methodConfig` of gRPC's service config.
+//! Settings for individual methods and services, like `methodConfig` in gRPC's service config.
 use std::{
     collections::BTreeMap,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -26,8 +26,10 @@ impl MethodConfig {
         Self::default()
     }
 
-    /// Declares that the method is a read, or a write with an idempotency key. Its calls are then balanced under the default policy, resent
-    /// after a lost connection, and hedged if their server stops responding to pings. A call is not resent once its response has begun.
+    /// Declares that the method is idempotent: a read, or a write with an idempotency key.
+    ///
+    /// Its calls are then retried after a lost connection, and hedged if their server stops responding to pings. They are also
+    /// load-balanced under [`Balance::StickyWrites`](crate::Balance::StickyWrites). A call is not retried once its response has begun.
     ///
     /// ```
     /// let config = proconsul_rpc::MethodConfig::new().repeatable();
@@ -59,7 +61,8 @@ impl MethodConfig {
         Self { retry: Some(policy), ..self }
     }
 
-    /// Adds the timeout to the limits of a call.
+    /// Applies this configuration's timeout to a call's limits. With `timeouts_as_defaults`, it does nothing if the call has its own time
+    /// limit.
     pub(super) fn limit(&self, limits: &mut CallLimits, servers: &Servers) {
         if let Some(timeout) = self.timeout.filter(|_| !(servers.replaces_timeouts && limits.has_own())) {
             limits.shorten(&CallLimits::of_timeout(timeout));
@@ -67,14 +70,15 @@ impl MethodConfig {
     }
 }
 
-/// The settings by name: of a method, of a service, or with the empty name of all methods.
+/// The method configurations by name. A name is a method, a service, or the empty string for all methods.
 #[derive(Debug, Default)]
 pub(super) struct MethodConfigs(BTreeMap<Box<str>, Entry>);
 
 #[derive(Debug)]
 struct Entry {
     config: MethodConfig,
-    /// The name has matched a call, or has had its warning.
+    /// True once the name has matched a call, or a warning about the name has been logged. Such an entry is skipped when looking for
+    /// misspelled names.
     is_checked: AtomicBool,
 }
 
@@ -91,10 +95,10 @@ impl MethodConfigs {
         }
         let (method, separator) = method.strip_prefix('/').map_or((method, '.'), |path| (path, '/'));
         let service = method.rsplit_once(separator).map_or("", |(service, _)| service);
-        // These are the parts of each name that remain without the package.
+        // `parts` is how many components the name has without its package: two for `Service/Method`, and one for `Service`.
         for (name, parts) in [(method, 2), (service, 1)] {
             if let Some(entry) = self.0.get(name) {
-                // A write for each call would move the entry's memory between the threads.
+                // Write only if the flag is unset. A write for every call would bounce the cache line between threads.
                 if !entry.is_checked.load(Relaxed) {
                     entry.is_checked.store(true, Relaxed);
                 }
@@ -105,7 +109,9 @@ impl MethodConfigs {
         self.0.get("").map(|entry| &entry.config)
     }
 
-    /// Warns once of each configured name that ends in the same `parts` as a called name without settings.
+    /// Logs a warning, once for each entry, if a configured name looks like a misspelling of `called`.
+    ///
+    /// That is the case if their last `parts` components are equal, so that they differ only in the package or the separator.
     fn warn_of_near_misses(&self, called: &str, parts: usize) {
         for (configured, entry) in self.0.iter().filter(|(_, entry)| !entry.is_checked.load(Relaxed)) {
             let is_near = configured.rsplit(['.', '/']).take(parts).eq(called.rsplit(['.', '/']).take(parts));

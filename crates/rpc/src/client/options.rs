@@ -1,4 +1,4 @@
-//! Options of single calls, on both RPC systems.
+//! Options for individual net/rpc and gRPC calls.
 use std::{
     fmt,
     sync::{Arc, LazyLock},
@@ -30,7 +30,8 @@ pub struct CallOptions {
     pub(super) token: Option<Arc<Secret>>,
     pub(super) key: Option<u64>,
     pub(super) metadata: Metadata,
-    /// A watch keeps this record in the options of its queries, because those pass through the layers with each query.
+    /// For a watch, records the servers that have failed its queries. It is stored in the options because they accompany each query through
+    /// the layers.
     pub(super) faulty_servers: Option<Arc<FaultyServers>>,
 }
 
@@ -44,7 +45,7 @@ pub enum DeadlineInheritance {
     /// The calls do not inherit the deadline.
     Off,
     /// The deadline limits only the wait for a response, so a stream can outlive the handler that opened it. Among gRPC servers, only
-    /// `proconsul-rpc` servers receive the deadline, because any other server would cancel the stream when it passes.
+    /// `proconsul-rpc` servers receive the deadline, because any other server would cancel the stream when the deadline passes.
     #[default]
     UntilResponse,
     /// The deadline limits the whole call, including its streams, and is sent to every server. This is how grpc-go propagates deadlines.
@@ -58,7 +59,7 @@ impl CallOptions {
     }
 
     /// Sets the timeout of each call, including all its attempts and its streams. If you set several timeouts, the shortest one applies.
-    /// Watches ignore it.
+    /// Watches ignore this timeout.
     ///
     /// ```
     /// let options = proconsul_rpc::CallOptions::new().timeout(std::time::Duration::from_secs(2));
@@ -89,8 +90,9 @@ impl CallOptions {
         Self { token: Some(Arc::new(Secret::new(token))), ..self }
     }
 
-    /// Routes the calls by consistent hashing of `key`, so that calls with the same key reach the same server. A key moves if its server is
-    /// removed or unhealthy, and may move when a server is added.
+    /// Routes the calls by consistent hashing of `key`, so that calls with the same key reach the same server.
+    ///
+    /// A key moves to another server if its server is removed or becomes unhealthy. Some keys also move when a server is added.
     ///
     /// ```
     /// let options = proconsul_rpc::CallOptions::new().key("customer-7");
@@ -102,8 +104,8 @@ impl CallOptions {
     /// Sets an entry of metadata, which the server reads with [`Context::metadata`](crate::Context::metadata). The total size is limited to
     /// [`METADATA_BYTES_MAX`].
     ///
-    /// A key is case-insensitive, and consists of ASCII letters, digits, `-`, `_` and `.`. Keys of the transport, such as `grpc-*` and
-    /// `host`, are reserved. A value is printable ASCII, without leading or trailing spaces.
+    /// A key is case-insensitive, and consists of ASCII letters, digits, `-`, `_` and `.`. Keys that the transport uses, such as `grpc-*`
+    /// and `host`, are reserved. A value is printable ASCII, without leading or trailing spaces.
     ///
     /// ```
     /// let options = proconsul_rpc::CallOptions::new().metadata("request-id", "7f3a");
@@ -123,7 +125,8 @@ impl CallOptions {
         self.metadata.push(key, value);
     }
 
-    /// Adds the options that `later` sets. A time limit can only become shorter.
+    /// Merges `later` into these options. Its token, key and metadata entries override the earlier values, but a time limit can only become
+    /// shorter.
     pub(super) fn add(&mut self, later: Self) {
         self.limits.shorten(&later.limits);
         self.token = later.token.or(self.token.take());
@@ -181,7 +184,8 @@ fn is_header_value(text: &str) -> bool {
     text.trim_ascii() == text && all_bytes(text, |byte| (b' '..=b'~').contains(&byte))
 }
 
-/// Has no early exit, so that the compiler tests many bytes at once.
+/// Returns true if every byte of `text` is valid. It deliberately does not stop at the first invalid byte, so that the compiler can
+/// vectorize the loop.
 fn all_bytes(text: &str, is_valid: impl Fn(u8) -> bool) -> bool {
     text.bytes().fold(true, |all, byte| all & is_valid(byte))
 }
@@ -191,8 +195,8 @@ pub(super) fn is_sendable(token: &str) -> bool {
 }
 
 impl Client {
-    /// Returns a client that adds these options to this client's options. Both share their connections, so it is cheap to do this for each
-    /// call.
+    /// Returns a client that adds these options to this client's options. Both clients share the same connections, so this is cheap enough
+    /// to do for each call.
     ///
     /// ```
     /// # async fn example(client: proconsul_rpc::Client) -> proconsul_rpc::Result<()> {
@@ -210,8 +214,8 @@ impl Client {
         Self(Arc::clone(&self.0), Some(Arc::new(earlier)))
     }
 
-    /// Replaces the [token](crate::ClientBuilder::token) of this client and of all its clones, from their next call on. That includes
-    /// the next query of each watch.
+    /// Replaces the [token](crate::ClientBuilder::token) of this client and of all its clones, starting with their next call. Running
+    /// watches use the new token for their next long poll.
     ///
     /// ```
     /// # fn example(client: proconsul_rpc::Client) -> proconsul_rpc::Result<()> {
@@ -233,7 +237,8 @@ impl Client {
         self.1.as_deref().unwrap_or_else(|| &NONE)
     }
 
-    /// Returns the time limits of a call that is made now.
+    /// Returns the time limits for a new call: the limits in this client's options, plus the deadline of the current handler if that is
+    /// inherited.
     pub(super) fn limits(&self) -> CallLimits {
         let (mut limits, inheritance) = (self.options().limits, self.0.servers.inheritance);
         if inheritance != DeadlineInheritance::Off {
@@ -242,7 +247,8 @@ impl Client {
         limits
     }
 
-    /// Returns the options of a call with these limits that begins now, as its layers get them.
+    /// Returns the options that the layers see for a new call. They contain `limits`, with the timeout converted to a deadline that counts
+    /// from now.
     pub(super) fn options_for_layers(&self, mut limits: CallLimits) -> CallOptions {
         limits.begin();
         CallOptions { limits, ..self.options().clone() }

@@ -1,4 +1,6 @@
-//! A call of either RPC system, as the layers of a client see it.
+//! A net/rpc or gRPC call as a client's layers see it, and the code that sends it through those layers.
+//!
+//! A *pass* is one trip of a call through all layers to the router. A layer that retries causes several passes.
 use std::{
     fmt,
     future::poll_fn,
@@ -27,10 +29,11 @@ use crate::{
     layers::{Calling, FOREIGN_RESPONSE, Passes, Reply, Stopped},
 };
 
-/// The router gets this much time after a deadline, to report whether the call was sent.
+/// How long the timeout around the layers waits beyond the call's deadline. The margin lets the router time out first, because only its
+/// error says whether the call was sent.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(5);
 
-/// The argument of a net/rpc call, which its passes through the layers share.
+/// The argument of a net/rpc call. It is reference-counted, so that a layer can clone the call in order to retry it.
 type Body = Arc<dyn Payloads>;
 
 /// The request type of a [client's layers](crate::ClientBuilder::layer): one gRPC or net/rpc call.
@@ -45,8 +48,9 @@ pub struct Outgoing {
     pub(super) not_run: NotRunPasses,
 }
 
-/// Counts the passes through the layers that are known not to have run. The error that comes out of the layers proves nothing, because it
-/// may belong to another call that a layer has made.
+/// Counts how many of the times that the layers sent a call ended in `NotRun`. The call may have run unless all of them did.
+///
+/// The error that the layers finally return cannot be trusted for this, because it may come from another call that a layer has made.
 #[derive(Clone, Default)]
 pub(super) struct NotRunPasses(Arc<AtomicUsize>);
 
@@ -60,12 +64,16 @@ impl NotRunPasses {
     }
 }
 
-/// What the last pass of a net/rpc call leaves for its caller, beside the result that the layers see.
+/// Data that the innermost service hands directly to the caller of a net/rpc call, bypassing the layers. If a layer retries the call, only
+/// the last attempt's data is kept.
 pub(super) enum HeldBack {
     Stream(Box<OpenedStream>),
-    /// A query that will wait is not sent yet, so that it uses up neither the time nor the permits of the layers.
+    /// The options of a watch's long poll, which has not been sent yet. The caller sends it after the layers have returned, so that the
+    /// wait neither runs into their timeouts nor holds their permits.
     Query(CallOptions),
-    /// A handler's error, and its body. Layers get a [`CallError::Failed`], which has no room for the body, and may replace it.
+    /// The text and the encoded value of a handler's typed error.
+    ///
+    /// The layers see only a [`CallError::Failed`] with the text. The caller gets the value if the layers return that same error.
     TypedError(String, Bytes),
 }
 
@@ -106,14 +114,16 @@ impl Outgoing {
         })
     }
 
-    /// Returns the metadata of a gRPC call, and `None` for net/rpc. It includes the token and the metadata of the call's
-    /// [options](CallOptions) so far, so a layer can change those too.
+    /// Returns the metadata of a gRPC call, and `None` for net/rpc.
+    ///
+    /// The map includes the token and the metadata that the call's [options](CallOptions) have set so far, so a layer can change those too.
     #[cfg(feature = "grpc")]
     pub fn metadata_mut(&mut self) -> Option<&mut http::HeaderMap> {
         match &mut self.request {
             Request::NetRpc(..) => None,
             Request::Grpc(request) => {
-                // Invalid options stay, and fail the call behind the layers.
+                // Move the token and the metadata from the options into the headers. If they are invalid, leave them in the options, so
+                // that the call fails when it is sent.
                 if self.options.replace_headers(request.headers_mut()).is_ok() {
                     (self.options.token, self.options.metadata) = Default::default();
                 }
@@ -122,7 +132,7 @@ impl Outgoing {
         }
     }
 
-    /// Sets [options](CallOptions) of the call, on both RPC systems. A layer can shorten the caller's deadline, but not extend it.
+    /// Sets [options](CallOptions) of a gRPC or net/rpc call. A layer can shorten the caller's deadline, but not extend it.
     ///
     /// ```
     /// use proconsul_rpc::{CallOptions, Client, Outgoing};
@@ -137,7 +147,8 @@ impl Outgoing {
         self
     }
 
-    /// Sends the call through the layers, on the client's runtime. Its time limits also end a wait inside them, such as for a permit.
+    /// Sends the call through the layers, in the context of the client's runtime. The call's deadline also applies while the call waits
+    /// inside a layer, for example for a concurrency permit.
     pub(super) async fn pass(
         mut self,
         layers: &Next<Self>,
@@ -189,6 +200,8 @@ impl Outgoing {
         }
     }
 
+    /// Converts the error that the layers have returned to a `CallError`. Whether the call may have run is decided by the attempts that
+    /// really reached the router, and not by what the error claims.
     fn judge(Stopped { error, passes }: Stopped, not_run: &NotRunPasses) -> CallError {
         match error.downcast::<CallError>() {
             Ok(error) if not_run.may_have_run(passes) => error.after_another_attempt(),
@@ -225,7 +238,8 @@ impl Outgoing {
     }
 }
 
-/// Sends a net/rpc call that has passed the layers, and returns what they see of its result.
+/// Sends a net/rpc call that has passed through the layers, and returns the result that the layers see. Anything that the layers cannot
+/// carry, such as an opened stream, is stored in `held_back`.
 async fn send_netrpc(
     servers: &Servers,
     head: Head,

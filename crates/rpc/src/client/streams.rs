@@ -1,4 +1,4 @@
-//! The client's side of a call with streams.
+//! The client's side of a streaming net/rpc call.
 use std::{
     fmt,
     future::{pending, poll_fn},
@@ -38,7 +38,7 @@ use crate::{
     },
 };
 
-/// The requests of a call, if it has a stream of them.
+/// The request stream of a call with its item type erased, or nothing if the method does not stream requests.
 pub struct Upload(Option<EncodeRequests>);
 
 type EncodeRequests = Box<dyn FnOnce(Codec, usize) -> Streaming<Bytes> + Send + Sync>;
@@ -47,7 +47,7 @@ impl Upload {
     /// For a method without a stream of requests.
     pub const NONE: Self = Self(None);
 
-    /// Encodes each request when its turn comes.
+    /// Wraps a request stream. Each request is encoded lazily, just before it is sent.
     pub fn of<T: Message>(_signature: &Signature, requests: Streaming<T>) -> Self {
         Self(Some(Box::new(|codec, max| {
             Streaming::new(requests.map(move |request| {
@@ -67,7 +67,7 @@ impl fmt::Debug for Upload {
     }
 }
 
-/// Makes the call of a generated client with a stream of replies.
+/// Starts a server-streaming or bidirectional call, and returns its replies. Generated clients call this.
 pub async fn open<A: Message, R: Message, E: FromFailure>(
     client: &Client,
     signature: &'static Signature,
@@ -80,7 +80,7 @@ pub async fn open<A: Message, R: Message, E: FromFailure>(
     Ok(Streaming::new(stream::poll_fn(move |cx| replies.poll_next(cx))))
 }
 
-/// Makes the call of a generated client with a stream of requests and one reply.
+/// Makes a client-streaming call, and returns its single reply. Generated clients call this.
 pub async fn upload<A: Message, R: Message, E: FromFailure>(
     client: &Client,
     signature: &'static Signature,
@@ -99,16 +99,17 @@ type Reader = Frames<ReadHalf<RpcStream>>;
 struct Replies {
     head: Head,
     message_bytes_max: usize,
-    /// `None` after a complete end.
+    /// `None` once the replies have ended successfully.
     frames: Option<Reader>,
     deadline: Option<Pin<Box<Sleep>>>,
-    /// The body of the typed error whose text is the next frame.
+    /// The encoded value of a typed error. It is stored until the next frame brings the error's text.
     error_value: Option<Bytes>,
-    /// Gives the rest of the call to the task that sends the requests. Dropping it cancels that task.
+    /// Hands the read half of the stream to the task that sends the requests, once the replies have ended or are dropped. Dropping this
+    /// sender without sending cancels that task.
     uploading: Option<oneshot::Sender<(Reader, RepliesEnd)>>,
-    /// The requests go on if the caller drops the replies.
+    /// True if the remaining requests are still sent after the caller has dropped the replies.
     keeps_upload: bool,
-    /// Takes the final status, for outlier detection and for metrics.
+    /// Reports the call's final status to the router, for outlier detection and metrics.
     call: OpenCall,
     _client: Client,
 }
@@ -155,7 +156,7 @@ impl Replies {
             let uploading =
                 keep_uploading(send_requests(encode(codec, max), writer, max), replies_ended, client.clone());
             tokio::spawn(Span::current().instrument(async move {
-                // The replies have a timer too, but nobody may poll them.
+                // Enforce the deadline here too. `Replies` has its own timer, but that timer fires only while the caller polls the replies.
                 tokio::select! {
                     biased;
                     () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
@@ -189,7 +190,8 @@ impl Replies {
             }
             Some(Err(error)) => Some(Err(self.head.undecodable(&error))),
             None => {
-                // As on a socket, each read counts towards tokio's budget for the task, and not each item.
+                // Consume tokio's cooperative budget only on this slow path. As with a socket, the budget is spent for each read rather
+                // than for each buffered item.
                 let budget = ready!(coop::poll_proceed(cx));
                 let item = ready!(self.poll_item(cx));
                 budget.made_progress();
@@ -211,7 +213,8 @@ impl Replies {
         let item = pin!(self.next_item()).poll(cx);
         let is_late = self.deadline.as_mut().is_some_and(|timer| match &item {
             Poll::Pending => timer.as_mut().poll(cx).is_ready(),
-            // At the deadline, the server cuts a stream that has no room for the cause.
+            // At the deadline, the server cuts the stream off without an error frame if flow control leaves no room for one. So report any
+            // error after the deadline as a timeout.
             Poll::Ready(item) => item.is_err() && timer.deadline() <= Instant::now(),
         });
         if is_late {
@@ -220,14 +223,15 @@ impl Replies {
         }
         match &item {
             Poll::Ready(Ok(None)) => self.call.finish(Code::Ok),
-            // A server's error has been reported with its text, so this counts only for a stream that was cut.
+            // If the server sent an error frame, `next_item` has already reported it, and this has no effect. It matters only for a stream
+            // that was cut off.
             Poll::Ready(Err(_)) => self.call.cut(),
             _ => {}
         }
         item
     }
 
-    /// Dropping the future loses nothing.
+    /// Returns the next encoded reply, or `None` at the end of the replies. This method is cancel safe.
     async fn next_item(&mut self) -> Result<Option<Bytes>, Failure> {
         while let Some(frames) = &mut self.frames {
             match frames.next().await.map_err(Failure::unknown)? {
@@ -245,8 +249,10 @@ impl Replies {
     }
 }
 
-/// Sends the requests, also while no reply is read. They outlive replies that are complete or dropped, until the server closes the stream.
-/// Any other end of the replies cancels the call.
+/// Drives `sending`, which writes the requests, whether or not the caller is reading replies.
+///
+/// If the replies end successfully, or are dropped by a caller that keeps its upload, the requests continue until the server closes the
+/// stream. If the replies end in any other way, this function returns, which cancels the call.
 async fn keep_uploading(
     sending: impl Future<Output = WriteHalf<RpcStream>>,
     replies_ended: oneshot::Receiver<(Reader, RepliesEnd)>,
@@ -265,7 +271,8 @@ async fn keep_uploading(
     let sending = async {
         let mut writer = sending.await;
         if dropped.await.is_ok() {
-            // Nobody holds either half. A half-close cancels the call behind its requests, whereas a reset would withdraw them.
+            // All requests are written and the caller has dropped the replies, so cancel the call. Use a half-close, which reaches the
+            // server after the requests. A reset would discard requests that the server has not read yet.
             let _the_reader_sees_a_cut = writer.shutdown().await;
         }
         pending().await
@@ -277,7 +284,8 @@ async fn keep_uploading(
     }
 }
 
-/// Sends the requests and their last frame. After an error the server ends the call with that cause.
+/// Writes the requests, followed by an end frame. If the request stream fails or panics, it writes an error frame instead, and the server
+/// then fails the call with that error.
 async fn send_requests(
     mut requests: Streaming<Bytes>,
     mut writer: WriteHalf<RpcStream>,

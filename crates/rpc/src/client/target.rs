@@ -1,16 +1,17 @@
-//! The ways to write the address of a server.
+//! Parses a server's address as the user writes it: `host:port`, an HTTP or HTTPS URL, or a Unix socket.
 use std::{io, net::SocketAddr};
 
 use crate::server::unix_path;
 
-/// Separates a server as it was written from one of its addresses, in the router's name for it.
+/// The separator in the router's name for a server, such as `shop:7000 at 10.0.0.7:7000`. It stands between the text that the user has
+/// written and one of the resolved addresses.
 const AT: &str = " at ";
 
 /// A server, as [`ClientBuilder::servers`](crate::ClientBuilder::servers) takes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Target<'t> {
     pub(super) scheme: Scheme,
-    /// The host with its port, if one is written; or the path of a Unix socket.
+    /// The host, followed by the port if the user has written a port. For a Unix socket, it is the path.
     pub(super) place: &'t str,
 }
 
@@ -40,7 +41,10 @@ impl<'t> Target<'t> {
         Ok(Self { scheme, place })
     }
 
-    /// Returns the router's name for one address of the server `text`. The name has all that a dial needs beside that address.
+    /// Returns the name under which the router knows the server `text` at one of its addresses.
+    ///
+    /// The name includes `text`, so that the dialler can recover the scheme and the host from it with `of_name`. The address is appended
+    /// unless it is a placeholder, or `text` already has it.
     pub(super) fn name(text: &str, address: SocketAddr) -> String {
         let is_made_up = address.ip().is_unspecified();
         let says_all = Target::parse(text)
@@ -48,7 +52,7 @@ impl<'t> Target<'t> {
         if says_all { text.to_owned() } else { format!("{text}{AT}{address}") }
     }
 
-    /// Reads what [`name`](Self::name) has returned.
+    /// Parses a name that [`name`](Self::name) has returned, and ignores any appended address.
     pub(super) fn of_name(name: &'t str) -> io::Result<Self> {
         Self::parse(
             name.rsplit_once(AT)
@@ -57,7 +61,7 @@ impl<'t> Target<'t> {
         )
     }
 
-    /// Returns `host:port`, with a URL's default port.
+    /// Returns `host:port`. If a URL has no port, the scheme's default port is used.
     pub(super) fn host_and_port(self) -> String {
         match (self.scheme, self.without_port()) {
             (Scheme::Http, None) => format!("{}:80", self.place),
@@ -66,7 +70,8 @@ impl<'t> Target<'t> {
         }
     }
 
-    /// Returns the host, as a certificate has it. That of a Unix socket is `localhost`, as in gRPC's own libraries.
+    /// Returns the host in the form that a certificate uses, without a port or IPv6 brackets. For a Unix socket it returns `localhost`, as
+    /// gRPC's own libraries do.
     pub(super) fn host(self) -> &'t str {
         match self.scheme {
             Scheme::Unix => "localhost",
@@ -74,12 +79,12 @@ impl<'t> Target<'t> {
         }
     }
 
-    /// Returns true if the addresses come from DNS.
+    /// Returns true if the host is a DNS name, rather than an IP address or a Unix socket.
     pub(super) fn is_looked_up(self) -> bool {
         self.scheme != Scheme::Unix && self.host().parse::<std::net::IpAddr>().is_err()
     }
 
-    /// `None`: no port is written.
+    /// Returns the host without its port, or `None` if the target has no port.
     fn without_port(self) -> Option<&'t str> {
         self.place.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).map(|(host, _)| host)
     }

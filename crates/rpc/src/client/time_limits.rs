@@ -1,4 +1,4 @@
-//! The time limits of one call, on both RPC systems.
+//! The timeouts and deadlines of one net/rpc or gRPC call.
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -6,18 +6,21 @@ use tokio::time::Instant;
 use super::DeadlineInheritance;
 use crate::error::DeadlinePassed;
 
-/// A longer timeout could overflow the clock.
+/// Timeouts are clamped to this value, because adding a longer timeout to an `Instant` could overflow.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3 * 365 * 24 * 3600);
 
-/// The time limits that a call has from its options, its handler and its client.
+/// The time limits of a call. They come from the call's options, from the handler that makes the call, and from the client.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CallLimits {
-    /// A call that goes straight to the router leaves it to the router to read the clock for this.
+    /// The call's own timeout, until `begin` turns it into a deadline. A call that goes directly to the router keeps it as a duration, and
+    /// lets the router read the clock.
     pub(super) timeout: Option<Duration>,
     pub(super) deadline: Option<Instant>,
-    /// The deadline of the handler that makes the call, and what it limits. It only shortens other limits.
+    /// The deadline of the handler that makes the call, and how much of the call that deadline covers. It can shorten the other limits, but
+    /// never replaces them.
     pub(super) inherited: Option<(Instant, DeadlineInheritance)>,
-    /// End of the client's timeout, for a call that may wait in its layers.
+    /// The time at which the client's timeout expires. It is set only for a call that goes through layers, so that time spent in the layers
+    /// counts too.
     response_deadline: Option<Instant>,
 }
 
@@ -25,7 +28,7 @@ pub(super) struct CallLimits {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ClientTimeout {
     pub(super) limit: Option<Duration>,
-    /// A call's own deadline replaces the limit. Otherwise the shorter of the two counts.
+    /// If true, a call's own timeout or deadline replaces `limit`. If false, the shorter of the two applies.
     pub(super) is_default: bool,
 }
 
@@ -40,7 +43,7 @@ impl CallLimits {
         Self { timeout: Some(timeout.min(TIMEOUT_MAX)), ..Self::default() }
     }
 
-    /// Adds the timeout and the deadline of `other`. A limit can only become shorter.
+    /// Merges the timeout and the deadline of `other` into these limits, and keeps the shorter of each.
     pub(super) fn shorten(&mut self, other: &Self) {
         self.timeout = earlier(self.timeout, other.timeout);
         self.deadline = earlier(self.deadline, other.deadline);
@@ -56,28 +59,30 @@ impl CallLimits {
         self.timeout.is_some() || self.deadline.is_some()
     }
 
-    /// Starts the client's timeout.
+    /// Starts the client's timeout, so that the wait for a response expires `limit` from now.
     pub(super) fn limit_response(&mut self, limit: Option<Duration>) {
         self.response_deadline = limit.map(|limit| Instant::now() + limit.min(TIMEOUT_MAX));
     }
 
-    /// Returns the deadline that also limits a stream after its opening, for a call that has [begun](Self::begin). A
-    /// stream that a handler still holds at its own deadline is dropped with that handler, and one that has outlived it goes on.
+    /// Returns the deadline of the whole call, which still applies after a stream has opened. [`begin`](Self::begin) must have been called.
+    ///
+    /// A deadline that is inherited with `UntilResponse` is not included. If the handler still holds the stream at that deadline, the
+    /// stream is dropped with the handler anyway. If the stream has outlived the handler, it should continue.
     pub(super) fn own_deadline(&self) -> Option<Instant> {
         earlier(self.deadline, self.inherited(DeadlineInheritance::WholeCall))
     }
 
-    /// Returns the inherited deadline, if it is of this kind.
+    /// Returns the deadline inherited from the calling handler, if it was inherited in the mode `kind`.
     pub(super) fn inherited(&self, kind: DeadlineInheritance) -> Option<Instant> {
         self.inherited.filter(|(_, inheritance)| *inheritance == kind).map(|(deadline, _)| deadline)
     }
 
-    /// Returns the end of the wait for a response, for a call that has [begun](Self::begin).
+    /// Returns the deadline for the response, which is the earliest of all deadlines. [`begin`](Self::begin) must have been called.
     pub(super) fn ends_at(&self) -> Option<Instant> {
         earlier(earlier(self.deadline, self.response_deadline), self.inherited.map(|(deadline, _)| deadline))
     }
 
-    /// Returns the time that is left for the response, within the client's `limit`.
+    /// Returns how much longer the call may wait for its response, capped at the client's timeout `limit`. It fails if no time is left.
     pub(super) fn time_left(&self, limit: Option<Duration>) -> Result<Option<Duration>, DeadlinePassed> {
         match earlier(self.timeout, self.ends_at().map(|end| end.saturating_duration_since(Instant::now()))) {
             Some(Duration::ZERO) => Err(DeadlinePassed),

@@ -89,8 +89,10 @@ pub trait CallHead: Sync {
     fn header(&self, name: &str) -> Vec<Cow<'_, [u8]>>;
 }
 
-/// The server's guards as they apply to one connection. Each guard is paired with the service name that it has derived from the client's
-/// certificate. If any guard has not recognized the client, every call is denied.
+/// The server's guards as they apply to one connection.
+///
+/// Each guard is paired with the service name that it has derived from the client's certificate. If any guard has not recognized the
+/// client, every call is denied.
 pub(super) struct ConnectionGuard(pub(super) Vec<(Arc<dyn Guard>, Option<String>)>);
 
 impl ConnectionGuard {

@@ -14,8 +14,9 @@ pub(crate) const KEEPALIVE_TIME: Duration = Duration::from_secs(120);
 /// The minimum of both the keepalive interval and the keepalive timeout.
 const KEEPALIVE_MIN: Duration = Duration::from_millis(100);
 
-/// How much longer yamux's timeout for opening a stream is than the keepalive's interval plus timeout. The margin is needed because the
-/// time that the keepalive really takes grows with the round-trip time.
+/// How much longer yamux's timeout for opening a stream is than the keepalive's interval plus timeout.
+///
+/// The margin is needed because the time that the keepalive really takes grows with the round-trip time.
 const OPEN_MARGIN: Duration = Duration::from_secs(10);
 
 /// Keepalive settings. `interval` is how long the peer may be silent before it is pinged, and `timeout` is how long to wait for the pong.

@@ -149,8 +149,9 @@ pub(super) fn unix_peer_of(io: &mut driver::Stream) -> Option<UnixPeer> {
     *io.attachment()?
 }
 
-/// A listener's stream of incoming connections, shared between the `Server` handle and the accept loop. Sharing lets the handle close the
-/// listening socket at once, without waiting for the accept loop's task.
+/// A listener's stream of incoming connections, shared between the `Server` handle and the accept loop.
+///
+/// Sharing lets the handle close the listening socket at once, without waiting for the accept loop's task.
 #[derive(Clone)]
 pub(super) struct SharedArrivals(Arc<Mutex<BoxStream<'static, io::Result<Arrival>>>>);
 

@@ -100,8 +100,9 @@ struct Methods {
     /// layer rejected the ping.
     handlers: Vec<Arc<Method>>,
     settings: Settings,
-    /// Returns whether the named service is serving, where the empty name stands for the whole server. The built-in ping reports the
-    /// result, so that clients prefer other servers while this one is not serving.
+    /// Returns whether the named service is serving, where the empty name stands for the whole server.
+    ///
+    /// The built-in ping reports the result, so that clients prefer other servers while this one is not serving.
     is_serving: Box<dyn Fn(&str) -> bool + Send + Sync>,
     layers: Option<Next<Incoming>>,
     stop: watch::Receiver<Stop>,

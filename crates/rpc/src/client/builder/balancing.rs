@@ -1,4 +1,4 @@
-//! The settings that decide where a client's calls go, and when they are made again.
+//! The builder's settings for load balancing, outlier detection and retries.
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt};
@@ -8,8 +8,10 @@ use super::{ClientBuilder, ext::ClientBuilderExt};
 use crate::client::{MethodConfig, discovery::unnamed};
 
 impl ClientBuilder {
-    /// Like [`discover_weighted`](Self::discover_weighted), but with traffic splitting, as for a canary. Each [`Split`] gets a share of the
-    /// calls by its weight. Within a split, the servers are grouped into [priorities](crate::Priority) for failover.
+    /// Like [`discover_weighted`](Self::discover_weighted), but with traffic splitting, for example for a canary release.
+    ///
+    /// Each [`Split`] gets a share of the calls in proportion to its weight. Within a split, the servers are grouped into
+    /// [priorities](crate::Priority) for failover.
     ///
     /// Servers from [`servers`](Self::servers) join the first priority of the first split.
     ///
@@ -58,12 +60,14 @@ impl ClientBuilder {
         Self { fault_test: Some(Box::new(is_fault)), ..self }
     }
 
-    /// Sets the [retry budget](crate::guide::calls#waiting-for-a-server-and-the-retry-budget), which the failovers and
-    /// hedged requests of this client share. Once you have set it, it also throttles the retries of a
-    /// [`RetryPolicy`](crate::RetryPolicy), as gRPC's `retryThrottling` does. A retry that succeeds is refunded.
+    /// Sets the [retry budget](crate::guide::calls#waiting-for-a-server-and-the-retry-budget), which limits this client's failovers and
+    /// hedged requests together.
     ///
-    /// Each call earns `ratio` retries; the default is 0.2, and a negative ratio counts as 0. The client also has a
-    /// `reserve` of retries, which refills within 10 s; the default is 10. A reserve of `u32::MAX` turns throttling off.
+    /// If you set the budget explicitly, it also throttles the retries of a [`RetryPolicy`](crate::RetryPolicy), as gRPC's
+    /// `retryThrottling` does. A retry that succeeds does not count against the budget.
+    ///
+    /// Each call adds `ratio` retries to the budget; the default is 0.2, and a negative ratio counts as 0. The client also has a `reserve`
+    /// of retries, which refills within 10 s; the default is 10. A reserve of `u32::MAX` turns throttling off.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().retry_budget(0.5, 100);

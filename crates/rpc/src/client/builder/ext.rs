@@ -6,17 +6,21 @@ use proconsul_router::{Balance, Split};
 
 use super::ClientBuilder;
 
-/// The methods of a [`ClientBuilder`] for `proconsul-mesh`.
+/// Additional methods of [`ClientBuilder`] that only `proconsul-mesh` uses.
 pub trait ClientBuilderExt {
-    /// As [`discover_splits`](ClientBuilder::discover_splits), with an optional DNS name for each server, which TLS sends as SNI. Servers with
-    /// different names may have one address, as the services behind a gateway of `proconsul-mesh` do.
+    /// Like [`discover_splits`](ClientBuilder::discover_splits), but each server may have a DNS name, which the client sends as the TLS
+    /// server name (SNI).
+    ///
+    /// Servers with different names may share one address. For example, all services behind a gateway of `proconsul-mesh` have the
+    /// gateway's address.
     #[must_use]
     fn discover_named_splits(
         self,
         lists: impl Stream<Item = Vec<Split<(SocketAddr, Option<Arc<str>>)>>> + Send + 'static,
     ) -> Self;
 
-    /// Sets the socket options of gRPC connections, and shorter connect timeouts by address.
+    /// Sets a function that configures the socket of each gRPC connection, and a function that can shorten the connect timeout for
+    /// particular addresses.
     #[must_use]
     fn dial_settings(
         self,

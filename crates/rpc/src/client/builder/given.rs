@@ -1,4 +1,4 @@
-//! A client of one connection that the program already has, and the keepalive of net/rpc connections.
+//! Builds a client on a connection that the user passes in (a *given* connection), and configures the keepalive of net/rpc connections.
 use std::{future::pending, io, sync::Arc, time::Duration};
 
 use proconsul_mux::{Route, internal::Transport, preamble};
@@ -25,15 +25,16 @@ impl ClientBuilder {
     /// Sets the keepalive of net/rpc connections. For gRPC, use `grpc_settings`.
     ///
     /// The client pings a server that has been silent for `interval`. If the server then stays silent for `timeout`, the client closes the
-    /// connection, and its sent calls fail. The defaults are 30 s and 90 s, and the minimum of both is 100 ms. An interval of `None`
-    /// disables these pings. A connection of [`build_on`](Self::build_on) has a keepalive only if you set one.
+    /// connection, and the calls in flight on it fail. The defaults are 30 s and 90 s, and the minimum of both is 100 ms. An interval of
+    /// `None` disables these pings. A client from [`build_on`](Self::build_on) has a keepalive only if you set one.
     ///
-    /// The client also closes a connection whose server reads nothing for both times together. With a timeout below 10 s, or without
-    /// pings, the timeout alone is that limit.
+    /// The client also closes a connection if the server reads no data for `interval` plus `timeout`. If `timeout` is below 10 s, or pings
+    /// are disabled, that limit is `timeout` alone.
     ///
-    /// Shorten the times to notice a dead server sooner. Raise the timeout for a server whose only thread may compute for minutes. To
-    /// outlast a longer outage, raise [the server's](crate::ServerBuilder::netrpc_keepalive) too. Raise the timeouts and not the
-    /// intervals, because the server's TCP keepalive closes a connection after an outage of 150 s without a ping.
+    /// Use shorter times to detect a dead server sooner. Raise the timeout if a single-threaded server may compute for minutes. For a
+    /// connection to survive a longer network outage, also raise [the server's keepalive](crate::ServerBuilder::netrpc_keepalive). Raise
+    /// the timeouts rather than the intervals: if no ping is outstanding, the server's TCP keepalive closes the connection after an outage
+    /// of 150 s.
     ///
     /// ```
     /// use std::time::Duration;
@@ -46,12 +47,14 @@ impl ClientBuilder {
         self
     }
 
-    /// Builds a net/rpc client on a connection that you already have, such as the pipes of a child process or an accepted socket. The other
-    /// end must be passed to [`Server::serve_connection`](crate::Server::serve_connection), or be accepted by a server's listener.
+    /// Builds a net/rpc client on a connection that you already have, such as the pipes of a child process or an accepted socket.
     ///
-    /// The connection has no idle timeout, and no keepalive unless you set
-    /// [`netrpc_keepalive`](Self::netrpc_keepalive). Each call still has its [`timeout`](Self::timeout). A `TcpStream`
-    /// gets `TCP_NODELAY`; set that option yourself on a socket that you wrap.
+    /// The other end must be passed to [`Server::serve_connection`](crate::Server::serve_connection), or be accepted by a server's
+    /// listener.
+    ///
+    /// The connection has no idle timeout, and no keepalive unless you set [`netrpc_keepalive`](Self::netrpc_keepalive). Each call still
+    /// has its [`timeout`](Self::timeout). If `connection` is a `TcpStream`, the client sets `TCP_NODELAY` on it. If you wrap the socket in
+    /// another type, set that option yourself.
     ///
     /// The client cannot reconnect. When the connection closes or the server has stopped, all calls fail at once,
     /// watches end, and [`Client::closed`] completes. Dropping the last clone of the client closes the connection.
@@ -82,19 +85,20 @@ impl ClientBuilder {
             return Err(BuildError::TwoTransports);
         }
         set_tcp_options(&connection);
-        // The sender is dropped with the connection.
+        // The transport owns the sender, so the channel closes when the connection is dropped. `Client::closed` waits for that.
         let (open, closed) = watch::channel(());
         let mut connection = Transport::other(connection, open);
-        // If this write fails, so does the session.
+        // Ignore an error here: the session then fails on the same connection, and calls report that.
         let _: io::Result<()> = connection.write_all(preamble(Route::RpcMulti).as_slice()).await;
-        // The session starts now, so that it answers the pings of a listener, and notices the end without a call.
+        // Start the session immediately instead of at the first call, so that it responds to the server's keepalive pings, and notices when
+        // the connection closes.
         if !self.has_explicit_keepalive {
             self.session.yamux = without_timers(&Config::default());
         }
         self.session.ping_timeout = None;
         self.given = Some(Arc::new(RpcSession::start(connection, &self.session)));
         self.options.pool.connect_timeout = NEVER;
-        // There is nothing to wait for after a failure.
+        // Disable wait-for-ready, because this client cannot reconnect after a failure.
         let client = self.hold(Duration::ZERO).build().await?;
         client.0.closed.get_or_init(|| closed);
         Ok(client)
@@ -102,7 +106,8 @@ impl ClientBuilder {
 }
 
 impl Servers {
-    /// Fails if the client's only connection has ended. The router would first wait for the end of its backoff.
+    /// Fails if the client was built by `build_on` and its connection has closed. Without this check, the router would wait for its
+    /// reconnect backoff before it failed the call.
     #[inline]
     pub(in crate::client) fn check_given(&self) -> Result<(), CallError> {
         match &self.given {
@@ -113,8 +118,9 @@ impl Servers {
 }
 
 impl Client {
-    /// Waits until the connection that was passed to [`build_on`](ClientBuilder::build_on) has closed. The future does not keep the
-    /// connection open. For any other client it never completes, because such a client reconnects.
+    /// Waits until the connection that was passed to [`build_on`](ClientBuilder::build_on) has closed.
+    ///
+    /// The future does not keep the connection open. For any other client it never completes, because such a client reconnects.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> proconsul_rpc::Result<()> {

@@ -1,4 +1,4 @@
-//! The way in which a client connects: directly, through an HTTP proxy, by the user's function, or in memory.
+//! Selects how a client connects: directly, through an HTTP proxy, with a custom connector, or in memory.
 use std::{future::ready, io, sync::Weak};
 
 use futures_util::FutureExt;
@@ -17,12 +17,12 @@ impl ClientBuilder {
     /// Connects to all servers through an HTTP proxy, with the method CONNECT, as in gRFC A1. Requires the feature
     /// `http-proxy`.
     ///
-    /// `url` is `http://host:port`, or `http://user:password@host:port` for Basic authentication. Percent-encode
-    /// reserved characters in the password. The credentials reach the proxy in clear, and appear in no error or log.
+    /// `url` is `http://host:port`, or `http://user:password@host:port` for Basic authentication. Percent-encode reserved characters in the
+    /// password. The credentials are sent to the proxy unencrypted. They never appear in errors or logs.
     ///
-    /// The proxy resolves the servers' names, so each name counts as one server. TLS runs from the client to the server.
-    /// If the proxy refuses, calls fail with `NotRun` and the proxy's status. Unix sockets and servers in memory are
-    /// reached directly.
+    /// The proxy resolves the servers' names, so each name counts as one server. TLS is end-to-end between the client and the server. If
+    /// the proxy refuses the tunnel, calls fail with `NotRun` and the proxy's status. Unix sockets and in-memory servers are reached
+    /// directly.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().servers(["shop.example:7000"]).http_proxy("http://proxy.internal:3128");
@@ -31,13 +31,14 @@ impl ClientBuilder {
         Self { proxy: Some(ProxySetting::Url(url.into())), ..self }
     }
 
-    /// Like [`http_proxy`](Self::http_proxy), but [`build`](Self::build) takes the URL from `HTTPS_PROXY`, or else from
-    /// `ALL_PROXY`, even for servers without TLS. If neither is set, the client connects directly. Without this method,
-    /// a client ignores the variables.
+    /// Like [`http_proxy`](Self::http_proxy), but [`build`](Self::build) takes the URL from `HTTPS_PROXY`, or else from `ALL_PROXY`, even
+    /// for servers without TLS.
     ///
-    /// The rules are Go's. `NO_PROXY` lists the servers that are reached directly, separated by commas: domains with their
-    /// subdomains, `*.domain`, IP addresses, each with an optional `:port`, networks such as `10.0.0.0/8`, or `*` for all.
-    /// `localhost` and loopback addresses are always reached directly. The variables may also be in lower case.
+    /// If neither variable is set, the client connects directly. A client ignores these variables unless you call this method.
+    ///
+    /// The variables are interpreted as in Go, and their names may also be in lower case. `NO_PROXY` is a comma-separated list of servers
+    /// to connect to directly. An entry is a domain (which includes its subdomains), `*.domain` or an IP address, each with an optional
+    /// `:port`; a network such as `10.0.0.0/8`; or `*` for all servers. `localhost` and loopback addresses never use the proxy.
     ///
     /// ```
     /// let builder = proconsul_rpc::Client::builder().servers(["shop.example:7000"]).http_proxy_from_env();
@@ -46,7 +47,7 @@ impl ClientBuilder {
         Self { proxy: Some(ProxySetting::Environment), ..self }
     }
 
-    /// Gives the dialler its proxy, after checking that each named server can be reached with it.
+    /// Parses the proxy setting and passes it to the dialler. It fails early if the proxy cannot be used for one of the configured servers.
     fn load_proxy(&mut self) -> Result<(), BuildError> {
         let Some(setting) = self.proxy.take() else { return Ok(()) };
         if self.open.is_some() || self.dialler.tunnel.is_some() {
@@ -64,7 +65,10 @@ impl ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Checks that there is only one way to connect, and puts the function of `connect_with` beneath TLS.
+    /// Checks that at most one transport is configured.
+    ///
+    /// If the client has both TLS and a `connect_with` connector, the connector becomes the dialler's tunnel, so that the TLS handshake
+    /// runs over the stream that the connector returns.
     pub(super) fn choose_transport(&mut self) -> Result<(), BuildError> {
         let is_in_memory = !self.in_memory.is_empty();
         let ways =
@@ -80,7 +84,8 @@ impl ClientBuilder {
         Ok(())
     }
 
-    /// Connects to the servers in memory, by the addresses of `Discovery::add_in_memory`.
+    /// Installs a connector for the in-memory servers. `Discovery::add_in_memory` gives each of them a placeholder address, whose port is
+    /// the server's position in the list, counted from 1.
     pub(super) fn join_in_memory(&mut self) {
         let ports = std::mem::take(&mut self.in_memory);
         if ports.is_empty() {
@@ -93,7 +98,8 @@ impl ClientBuilder {
         }));
     }
 
-    /// Decides whether the client uses TLS. It does so for all servers or for none, so that no call goes out in clear by mistake.
+    /// Decides whether the client uses TLS, and loads its certificates. A client uses TLS either for all servers or for none, so that no
+    /// call is sent in plaintext by mistake.
     pub(super) fn load_certificates(&mut self) -> Result<(), BuildError> {
         #[cfg(feature = "tls")]
         {

@@ -1,6 +1,7 @@
-//! A channel of tonic's own type, which makes its calls on a [`Channel`]. The feature `tonic-channel`.
+//! Wraps this crate's [`Channel`] in a `tonic::transport::Channel`. Requires the feature `tonic-channel`.
 //!
-//! tonic's channel can only be given a connector, and so always speaks HTTP/2. Its connection here is a pipe in memory:
+//! The only way to customize tonic's channel is a connector, over which it speaks HTTP/2. So the connector returns an in-memory pipe, and a
+//! small HTTP/2 server at the other end forwards each call:
 //!
 //! ```text
 //! tonic::transport::Channel ── pipe ── serve ── a task for each call ── Channel ── the servers
@@ -28,13 +29,14 @@ use tower_service::Service;
 
 use super::{ABORTED_KEY, Channel};
 
-/// Bytes that the pipe holds in each direction.
+/// The buffer size of the in-memory pipe, in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
-/// Unread bytes of a call in each direction, in addition to the windows of the connection to its server.
+/// The flow-control window of each call on the pipe, in each direction. A call can buffer this much in addition to the windows of the real
+/// connection.
 const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
-/// HTTP/2's largest window, so that an unread stream stops no other.
+/// The connection's flow-control window on the pipe. It is the HTTP/2 maximum, so that an unread stream cannot block other streams.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
-/// Size of the largest metadata. The limits of the client and of its servers are meant to be reached first.
+/// The limit on the size of headers on the pipe. It is high on purpose, so that the limits of the real client and server apply first.
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 20;
 
 impl Channel {
@@ -54,7 +56,7 @@ impl Channel {
     /// ```
     pub fn into_tonic(self) -> tonic::transport::Channel {
         let router = self.client.0.servers.router.clone();
-        // tonic spawns its tasks on the current runtime, and they spawn the bridge's tasks.
+        // Enter the client's runtime, because tonic spawns its tasks on the current runtime, and those tasks spawn the bridge's tasks.
         let _entered = router.enter_runtime();
         let connect = tower::service_fn(move |_: Uri| {
             let (near, far) = duplex(PIPE_BYTES);
@@ -70,7 +72,8 @@ impl Channel {
     }
 }
 
-/// Spawns tonic's tasks, which all callers of the channel share, as the client's own connections are spawned.
+/// Spawns tonic's connection tasks under the standby thread, like the client's own connections. All callers of the channel depend on these
+/// tasks, so a blocked worker thread must not stall them.
 #[derive(Clone)]
 struct StandbyExecutor;
 
@@ -80,7 +83,8 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Standby
     }
 }
 
-/// Serves the pipe until tonic's channel and all its calls are gone. The peer is this process, so no limit guards against it.
+/// Runs the HTTP/2 server on the pipe until tonic's channel and all its calls have been dropped. The peer is in this process, so h2's
+/// protections against reset floods are disabled.
 async fn serve(channel: Channel, pipe: DuplexStream) -> Result<(), h2::Error> {
     let mut connection = h2::server::Builder::new()
         .initial_window_size(STREAM_WINDOW_BYTES)
@@ -96,14 +100,15 @@ async fn serve(channel: Channel, pipe: DuplexStream) -> Result<(), h2::Error> {
     Ok(())
 }
 
-/// Makes one call, and cancels it when its caller resets the stream.
+/// Forwards one call from the pipe to `channel`, and cancels the call if the caller resets the stream.
 async fn forward(
     mut channel: Channel,
     request: Request<RecvStream>,
     mut respond: SendResponse<Bytes>,
 ) -> Result<(), h2::Error> {
     let mut request = request.map(|stream| Body::new(RequestBody(stream)));
-    // tonic's channel has set the authority and the user agent. Servers mark their refusals only for this crate's agent.
+    // Remove the authority and the user agent that tonic's channel has set, so that the real channel sets its own. Servers mark rejected
+    // calls as `NotRun` only for this crate's user agent.
     *request.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
     request.headers_mut().remove(header::USER_AGENT);
     let response = tokio::select! {
@@ -136,7 +141,8 @@ async fn forward(
     }
 }
 
-/// Sends data once the stream's window has room, so that a caller that does not read slows its server.
+/// Waits until the stream's flow-control window is open, and then sends `data`. This propagates backpressure from a slow reader to the real
+/// server.
 async fn send_data(stream: &mut SendStream<Bytes>, data: Bytes) -> Result<(), h2::Error> {
     stream.reserve_capacity(1);
     while stream.capacity() == 0 {
@@ -145,7 +151,8 @@ async fn send_data(stream: &mut SendStream<Bytes>, data: Bytes) -> Result<(), h2
     stream.send_data(data, false)
 }
 
-/// Keeps a status that is not a handler's from looking like one at the other end of the pipe.
+/// Adds the metadata `proconsul-aborted` to a status that did not come from a handler. Only metadata crosses the pipe, so without it
+/// `CallError::from` would take the status for a handler's error.
 fn marked(mut status: Status) -> Status {
     if may_have_run(&status).is_some() {
         status.metadata_mut().insert(ABORTED_KEY, 1.into());
@@ -153,7 +160,8 @@ fn marked(mut status: Status) -> Status {
     status
 }
 
-/// The body of a request. A reset is an error, so that no server takes a part of a request for all of it.
+/// The body of a request from the pipe. A stream reset becomes an error, so that the server does not mistake a truncated request for a
+/// complete one.
 struct RequestBody(RecvStream);
 
 impl http_body::Body for RequestBody {

@@ -87,8 +87,10 @@ impl ServerBuilder {
         self
     }
 
-    /// Opens a second listener on `host:port`, for example for clients outside your cluster. It serves the services of
-    /// [`external_grpc`](Self::external_grpc), with health and reflection, and none of the main listener's services.
+    /// Opens a second listener on `host:port`, for example for clients outside your cluster.
+    ///
+    /// It serves the services of [`external_grpc`](Self::external_grpc), with health and reflection, and none of the main listener's
+    /// services.
     ///
     /// ```
     /// let builder = proconsul_rpc::Server::builder().external_listener("0.0.0.0:7001");

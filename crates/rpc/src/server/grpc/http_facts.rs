@@ -23,8 +23,9 @@ impl Handler for WithOrigin {
     }
 }
 
-/// If `service` is an `axum::Router`, adds a layer to it that reports each request's matched route. The layer must be inside the router,
-/// because the route is not visible outside. Any other service is returned unchanged.
+/// If `service` is an `axum::Router`, adds a layer to it that reports each request's matched route.
+///
+/// The layer must be inside the router, because the route is not visible outside. Any other service is returned unchanged.
 pub(in crate::server) fn reporting_routes(service: impl Handler + 'static) -> Arc<dyn Handler> {
     let Some(router) = <dyn Any>::downcast_ref::<axum::Router>(&service) else { return Arc::new(service) };
     let report = MapRequestLayer::new(|request: axum::extract::Request| {

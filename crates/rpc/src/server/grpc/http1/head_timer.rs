@@ -17,8 +17,9 @@ use tokio::time::{Instant, sleep};
 /// The time within which a request's headers must be complete, counted from their first byte.
 pub(super) const REQUEST_HEAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A timer for hyper that ignores the requested duration, and applies the idle timeout and then the header timeout. That is safe because
-/// hyper's HTTP/1 server uses its timer only to wait for request headers.
+/// A timer for hyper that ignores the requested duration, and applies the idle timeout and then the header timeout.
+///
+/// Ignoring the duration is safe because hyper's HTTP/1 server uses its timer only to wait for request headers.
 pub(super) struct HeadTimer {
     entry: Arc<Entry>,
     idle_timeout: Duration,
