@@ -131,7 +131,8 @@ impl Server {
             #[cfg(feature = "grpc")]
             self.port.grpc.tasks.closed().await;
         };
-        let _still_blocked = tokio::time::timeout(CANCELLATION_TIME_MAX, handlers_dropped).await;
+        // Give up on handlers that are still blocking their threads after this time.
+        let _ = tokio::time::timeout(CANCELLATION_TIME_MAX, handlers_dropped).await;
     }
 }
 

@@ -278,7 +278,8 @@ impl Subscription {
     /// Waits until there is a version that the client has not seen, the query's wait time expires, or the `Watched` is dropped.
     pub(crate) async fn wait(mut self) {
         let news = self.published.wait_for(|published| published.version.is_news_after(self.seen));
-        let _whichever = tokio::time::timeout(self.wait, news).await;
+        // The caller replies with the current value, however the wait has ended.
+        let _ = tokio::time::timeout(self.wait, news).await;
     }
 
     pub(crate) fn reply(&self) -> Result<Bytes, Fault> {

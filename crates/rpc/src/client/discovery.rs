@@ -116,7 +116,8 @@ impl Discovery {
             let is_in_dns =
                 |(name, looks_up): (&String, &bool)| *looks_up && Target::parse(name).is_ok_and(Target::is_looked_up);
             while self.names.iter().zip(&self.looks_up).any(is_in_dns) {
-                let _either = timeout(LOOKUP_INTERVAL - LOOKUP_PAUSE, self.router.until_unreachable()).await;
+                // Resolve the names again after the interval, or sooner if a server is unreachable.
+                let _ = timeout(LOOKUP_INTERVAL - LOOKUP_PAUSE, self.router.until_unreachable()).await;
                 // Update the router after each lookup separately, so that a slow lookup does not delay the other names.
                 let lookups = self.names.iter().enumerate().map(|(source, name)| async move {
                     match self.look_up(source).await {

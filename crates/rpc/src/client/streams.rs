@@ -131,7 +131,8 @@ impl Drop for Replies {
 impl Replies {
     fn hand_over(&mut self, end: RepliesEnd) {
         if let (Some(frames), Some(uploading)) = (self.frames.take(), self.uploading.take()) {
-            let _runtime_has_ended = uploading.send((frames, end));
+            // Sending fails if the upload task has already ended, and then there is nothing to hand over.
+            let _ = uploading.send((frames, end));
         }
     }
 
@@ -262,7 +263,8 @@ async fn keep_uploading(
     let closed = async {
         let Ok((mut frames, end)) = replies_ended.await else { return };
         if end == RepliesEnd::Dropped {
-            let _always_received = tell_dropped.send(());
+            // Sending cannot fail, because `sending` below holds the receiver.
+            let _ = tell_dropped.send(());
         }
         while let Ok(Frame::Item(_) | Frame::End) = frames.next().await {
             tokio::task::consume_budget().await;
@@ -273,7 +275,7 @@ async fn keep_uploading(
         if dropped.await.is_ok() {
             // All requests are written and the caller has dropped the replies, so cancel the call. Use a half-close, which reaches the
             // server after the requests. A reset would discard requests that the server has not read yet.
-            let _the_reader_sees_a_cut = writer.shutdown().await;
+            let _ = writer.shutdown().await;
         }
         pending().await
     };
@@ -312,6 +314,7 @@ async fn send_requests(
     };
     let sent = AssertUnwindSafe(sending).catch_unwind().await.unwrap_or_else(|_| Err("it has panicked".into()));
     let last = sent.unwrap_or_else(|error| Frame::error(crate::error::text_for_peer(None, &*error).as_bytes()));
-    let _the_reader_reports_a_cut = last.write(&mut writer).await;
+    // If this write fails, the stream is broken, and the reader of the replies reports that.
+    let _ = last.write(&mut writer).await;
     writer
 }

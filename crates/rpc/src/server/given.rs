@@ -95,7 +95,8 @@ impl Server {
         self.port.spawn(async move {
             let result = serving.await;
             tracing::debug!(?result, "a given connection has ended");
-            let _nobody_waits = ended.send(result);
+            // The user may have dropped the future that waits for this result.
+            let _ = ended.send(result);
         });
         async move { end.await.unwrap_or_else(|_| Err(io::Error::other("the server's runtime has shut down"))) }
     }
@@ -137,7 +138,7 @@ impl Port {
         if ended.is_err() {
             // Tell the peer with a yamux frame that the session has failed. Dropping the connection is not enough, because dropping a
             // handle to standard output does not close it.
-            let _peer_may_be_gone = timeout(LINGERING_CLOSE_MAX, abort_session(session)).await;
+            let _ = timeout(LINGERING_CLOSE_MAX, abort_session(session)).await;
         }
         match ended {
             Ok(()) | Err(End::Stopped) => Ok(()),
@@ -161,5 +162,6 @@ async fn announce_stop(mut io: Transport) {
         io.write_all(session.output_mut()).await?;
         io.flush().await
     };
-    let _peer_may_be_gone = timeout(LINGERING_CLOSE_MAX, writing).await;
+    // This is best effort, because the peer may already have closed the connection.
+    let _ = timeout(LINGERING_CLOSE_MAX, writing).await;
 }

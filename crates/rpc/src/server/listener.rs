@@ -122,7 +122,8 @@ impl Listener {
     #[cfg(unix)]
     fn unix(listener: UnixListener, file: Option<SocketFile>) -> Self {
         let connections = stream::poll_fn(move |cx| {
-            let _lives_with_the_listener = &file;
+            // Capture `file`, so that the socket file is removed when the listener is dropped.
+            let _file = &file;
             listener.poll_accept(cx).map_ok(|(io, _)| io).map(Some)
         });
         #[cfg(feature = "grpc")]

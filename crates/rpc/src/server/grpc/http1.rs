@@ -52,7 +52,8 @@ pub(crate) async fn serve_http1(port: &Port, mut io: Stream, entry: Arc<Entry>) 
             () = port.asked_to_stop(Stop::Drain) => connection.as_mut().graceful_shutdown(),
             () = drain.asked() => connection.as_mut().graceful_shutdown(),
         }
-        let _stopped_anyway = connection.await;
+        // The server has asked this connection to close, so its result does not matter.
+        let _ = connection.await;
         Ok(Reason::Stopped)
     };
     let with_upgrade = async {

@@ -270,13 +270,15 @@ impl Writing {
             result = &mut running => running = ready(Ok(result?)).boxed(),
             () = link.wanted.notified() => {}
         }
-        let _call_is_cancelled = opens.send(());
+        // Sending fails only if the call has been cancelled.
+        let _ = opens.send(());
         let Some(duplex) = link.opened().await else { return Ok(()) };
         let mut writer = Writer { duplex, is_within_frame: false, has_ended: false };
         let writing = async {
             let is_complete = writer.write_all(running, &link).await;
             if is_complete {
-                let _never_sent = released.await;
+                // Nothing is ever sent: this waits until the request stream has been read to its end, or dropped.
+                let _ = released.await;
             }
             is_complete
         };
@@ -391,7 +393,8 @@ impl Writer {
             let Some(written) = burst.await? else { return Ok(()) };
             if written < frame.len() {
                 self.is_within_frame = true;
-                let _never_fails = self.duplex.write_all(&frame[written..]).await;
+                // Writing to a `Duplex` never fails.
+                let _ = self.duplex.write_all(&frame[written..]).await;
                 self.is_within_frame = false;
                 turns.waited_for_room();
                 if !turns.is_due_after_item() {
@@ -404,7 +407,8 @@ impl Writer {
 
     async fn write(&mut self, frame: Frame) {
         self.is_within_frame = true;
-        let _never_fails = frame.write(&mut self.duplex).await;
+        // Writing to a `Duplex` never fails.
+        let _ = frame.write(&mut self.duplex).await;
         self.is_within_frame = false;
     }
 

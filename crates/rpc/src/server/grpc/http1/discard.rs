@@ -79,7 +79,8 @@ impl Unread {
             _closed = response.changed() => {}
         }
         let rest = async { while let Ok(Some(Ok(_))) = timeout(DISCARD_IDLE_MAX, body.frame()).await {} };
-        let _closed_if_unfinished = timeout(DISCARD_TIME_MAX, rest).await;
+        // After a timeout, dropping the unfinished body makes hyper close the connection.
+        let _ = timeout(DISCARD_TIME_MAX, rest).await;
     }
 }
 
