@@ -112,7 +112,9 @@ pub(crate) async fn around_grpc<E>(
 ) -> Result<http::Response<tonic::body::Body>, E> {
     let mut scope = Scope::new(handler_deadline);
     let response = scope.around(handling).await?;
-    scope.0.iter_mut().for_each(|inherited| inherited.deadline = body_deadline);
+    if let Some(inherited) = &mut scope.0 {
+        inherited.deadline = body_deadline;
+    }
     Ok(response.map(|body| tonic::body::Body::new(ScopedBody { body, scope })))
 }
 

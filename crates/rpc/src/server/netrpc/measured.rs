@@ -117,7 +117,9 @@ impl<F: Future<Output = Result<Answer, Fault>> + Unpin> Future for MeasuredFutur
         let (code, is_refusal) = match &result {
             Ok(Answer::Now(_)) => (Code::Ok, false),
             Ok(Answer::Later(_)) if self.has_streams => {
-                timer.into_iter().for_each(|mut timer| timer.discard());
+                if let Some(mut timer) = timer {
+                    timer.discard();
+                }
                 // The streaming call records its own status. Keep its span open until the stream has ended.
                 return Poll::Ready(if span.is_recording() {
                     result.map(|it| it.when_done(|_| drop(span)))
@@ -129,7 +131,9 @@ impl<F: Future<Output = Result<Answer, Fault>> + Unpin> Future for MeasuredFutur
             Ok(Answer::Later(_)) => (Code::FailedPrecondition, false),
             Err(fault) => (status_of_fault(fault), fault.is_refusal()),
         };
-        timer.into_iter().for_each(|mut timer| timer.finish(code as usize));
+        if let Some(mut timer) = timer {
+            timer.finish(code as usize);
+        }
         set_server_status(span.context(), code as usize, is_refusal);
         Poll::Ready(result)
     }

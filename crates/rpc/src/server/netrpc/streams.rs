@@ -158,7 +158,9 @@ impl Link {
     fn record(&self, code: Code) {
         set_server_status(self.trace.as_deref(), code as usize, false);
         let timer = self.timer.lock().take();
-        timer.into_iter().for_each(|mut timer| timer.finish(code as usize));
+        if let Some(mut timer) = timer {
+            timer.finish(code as usize);
+        }
     }
 
     fn check(&self) -> Result<(), Failure> {
