@@ -18,8 +18,9 @@ use proconsul_router::{
 
 type Methods = Arc<MetricsByMethod<Labelled>>;
 
-/// Returns the observer through which the router records a client's metrics. The label `grpc.target` is `service_name` if that is set, and
-/// otherwise the list of `servers`, or `other` if the list is empty.
+/// Returns the observer through which the router records a client's metrics.
+///
+/// The label `grpc.target` is `service_name` if that is set, and otherwise the list of `servers`, or `other` if the list is empty.
 pub(super) fn observer(service_name: Option<&str>, servers: &[String]) -> Observe {
     let target = match service_name {
         Some(name) => name.to_owned(),

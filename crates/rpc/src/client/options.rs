@@ -44,8 +44,10 @@ pub struct CallOptions {
 pub enum DeadlineInheritance {
     /// The calls do not inherit the deadline.
     Off,
-    /// The deadline limits only the wait for a response, so a stream can outlive the handler that opened it. Among gRPC servers, only
-    /// `proconsul-rpc` servers receive the deadline, because any other server would cancel the stream when the deadline passes.
+    /// The deadline limits only the wait for a response, so a stream can outlive the handler that opened it.
+    ///
+    /// Among gRPC servers, only `proconsul-rpc` servers receive the deadline, because any other server would cancel the stream when the
+    /// deadline passes.
     #[default]
     UntilResponse,
     /// The deadline limits the whole call, including its streams, and is sent to every server. This is how grpc-go propagates deadlines.
