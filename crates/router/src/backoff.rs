@@ -1,4 +1,4 @@
-//! Pauses that grow from failure to failure.
+//! Exponential backoff.
 use std::time::Duration;
 
 use proconsul_types::internal::backoff::pause_after;

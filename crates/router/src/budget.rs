@@ -1,19 +1,21 @@
-//! The retry budget: a limit on the repetitions of attempts that a server has received, so that retries cannot overload servers.
+//! The retry budget. It limits the retries of requests that a server has received, so that retries cannot overload the servers.
 use std::time::{Duration, Instant};
 
-/// Time after which the retry of a blocking query counts as a success if it is still waiting. Its response may be minutes away.
+/// A retried blocking query counts as a successful retry once it has waited this long without an error, because its response may be minutes
+/// away.
 pub const QUERY_ACCEPTED_AFTER: Duration = Duration::from_millis(250);
 
-/// Retries that each call earns by default.
+/// Default number of retry tokens that each call adds to the budget.
 const RETRIES_PER_CALL: f64 = 0.2;
-/// Retries that a client has by default without any calls.
+/// Default reserve: the number of retry tokens that are available even without any calls.
 const RESERVE: u32 = 10;
 /// Time in which an empty reserve is refilled.
 const REFILL_TIME: Duration = Duration::from_secs(10);
 /// Most retries that can be saved up, unless the reserve is larger.
 const RETRIES_MAX: f64 = 100.0;
 
-/// A token bucket for the calls to one list of servers. As in tower and Finagle, it has a ratio and a reserve.
+/// A token bucket that limits the retries of all calls to one list of servers. As in tower and Finagle, each call earns a fraction of a
+/// retry, and a reserve refills over time.
 #[derive(Debug)]
 pub struct RetryBudget {
     per_call: f64,
@@ -47,12 +49,12 @@ impl RetryBudget {
         }
     }
 
-    /// Counts a new call.
+    /// Adds the fraction of a retry token that a new call earns.
     pub fn deposit(&mut self) {
         self.add(self.per_call);
     }
 
-    /// Returns the cost of a retry that has succeeded.
+    /// Puts back the token of a retry that has succeeded.
     pub(crate) fn refund(&mut self) {
         self.add(1.0);
     }
@@ -61,11 +63,14 @@ impl RetryBudget {
         self.retries = (self.retries + retries).min(RETRIES_MAX.max(self.reserve));
     }
 
-    /// Takes one retry for a call that began at `began`, and returns false if there is none.
+    /// Takes a token for one retry of a call that began at `began`. Returns false if the retry is denied.
     ///
-    /// A server that dies takes all its calls with it, which may be more than the budget. The first of their retries show whether the other
-    /// servers can take them, and the rest follow for as long as retries succeed. A refusal has cost its server next to nothing, so refused calls
-    /// need not wait for that proof: they go on until a retry fails.
+    /// A retry can be granted without a token. When a server dies, all its calls fail together, and they may outnumber the tokens. The
+    /// first retries show whether the other servers can take the load. So a retry is also granted if the latest retry has succeeded, and
+    /// did so after this call began.
+    ///
+    /// A rejected call (`was_refused`) has cost its server almost nothing and needs no such proof. Its retry is granted unless the latest
+    /// retry has failed.
     pub(crate) fn withdraw(&mut self, was_refused: bool, began: Instant, now: Instant) -> bool {
         let is_granted = self.allows(was_refused, began, now);
         if self.retries >= 1.0 {
@@ -82,7 +87,7 @@ impl RetryBudget {
             || self.latest.map_or(was_refused, |(has_succeeded, at)| has_succeeded && (was_refused || at > began))
     }
 
-    /// Learns the result of a retry.
+    /// Records the result of a retry. While retries succeed, further retries can be granted even if the budget is empty.
     pub fn retried(&mut self, has_succeeded: bool, now: Instant) {
         self.latest = Some((has_succeeded, now));
     }

@@ -8,7 +8,7 @@ pub struct ErrorChain<'e>(pub &'e dyn Error);
 impl fmt::Display for ErrorChain<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let own = self.0.to_string();
-        // Some errors print their sources themselves.
+        // Some errors already include their sources in their own text. Do not print those sources twice.
         match self.0.source().map(|source| format!(": {}", Self(source))) {
             Some(sources) if !own.ends_with(&sources) => write!(f, "{own}{sources}"),
             _ => f.write_str(&own),

@@ -1,4 +1,4 @@
-//! What only this workspace's crates need. It may change in any release.
+//! Items that only this workspace's crates need. They may change in any release.
 #[cfg(feature = "driver")]
 pub use proconsul_mux::driver::dial::SERVICE_DIAL_TIMEOUT;
 #[cfg(feature = "driver")]

@@ -13,7 +13,7 @@ pub enum NoRoute {
 }
 
 impl NoRoute {
-    /// Text for a peer.
+    /// Returns the error text that Consul's agents and servers expect for this reason.
     pub const fn text(self) -> WireText {
         match self {
             Self::NoPath => WireText::NO_PATH_TO_DATACENTER,

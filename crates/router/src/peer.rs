@@ -1,7 +1,7 @@
 //! Servers as targets of calls.
 use std::{fmt, net::SocketAddr, sync::Arc};
 
-/// Number of a server in a [`Directory`](crate::Directory). A server that comes back at another address has a new one.
+/// Identifies a server in a [`Directory`](crate::Directory). A server that comes back at another address gets a new ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerId(pub(crate) u64);
 
@@ -14,8 +14,8 @@ pub struct Peer {
     pub name: Arc<str>,
     /// Address of the server port.
     pub address: SocketAddr,
-    /// Gossip says that the server port has TLS. Whether TLS is used is for this side's settings alone, so that nobody can
-    /// turn it off by gossip.
+    /// The server's gossip tags say that its RPC port supports TLS. Only the local settings decide whether TLS is used, so that nobody can
+    /// turn TLS off through gossip.
     pub use_tls: bool,
 }
 

@@ -1,13 +1,13 @@
 //! Calls servers of any datacenter. Every call takes these steps:
 //!
-//! 1. An entry such as [`Router::send`] builds the call's one record (`request.rs`). A `RoutedCall` (`call.rs`) borrows it, and runs the
-//!    `Exchange` of its transport (`exchange.rs`). The policy decides the call's rules, once (`policy/plan.rs`).
-//! 2. The driver (`attempts/driver.rs`) asks that call for an attempt, and the call picks a server from the directory. A service's call
-//!    takes a server that has a connection, or waits for one (`waiting.rs`), and never dials (`dials.rs`).
+//! 1. An entry point such as [`Router::send`] builds an `RpcRequest` (`request.rs`). A `RoutedCall` (`call.rs`) borrows the request, and
+//!    gets an `Exchange` (`exchange.rs`), which is the code of its transport. The policy derives the call's rules once (`policy/plan.rs`).
+//! 2. The driver (`attempts/driver.rs`) asks the `RoutedCall` for an attempt, and the `RoutedCall` picks a server from the directory. A
+//!    call to a user's service never dials. It takes a connected server, or waits (`waiting.rs`) for a background dial (`dials.rs`).
 //! 3. The `Attempt` (`attempt.rs`) runs the exchange, and may move the call to another server (`steering.rs`).
-//! 4. A reply ends the call. A failure is classified, once (`policy/classify.rs`), and recorded for its server (`record.rs`).
-//! 5. After a failure or a suspicion, `Attempts` (`attempts/state.rs`) decides whether and when the driver returns to step 2,
-//!    or why the call ends (`attempts/end.rs`).
+//! 4. A reply ends the call. A failure is classified (`policy/classify.rs`), and recorded in its server's health (`record.rs`).
+//! 5. If the attempt fails or its server seems unresponsive, `Attempts` (`attempts/state.rs`) decides whether and when the driver returns
+//!    to step 2 for a retry or a hedged request, or else why the call ends (`attempts/end.rs`).
 mod attempt; // one attempt at one server
 mod call; // one call, which takes the server of each attempt from the directory
 pub(crate) mod connected; // the wait for a first connection
@@ -83,9 +83,10 @@ use crate::{
     request::{Purpose, RpcRequest, Target},
 };
 
-/// Calls servers of any datacenter. Clones are the same router.
+/// A client that calls servers in any datacenter, with load balancing and retries. Clones share the same servers and connections.
 ///
-/// Tell it of the members of each area by [`member_changed`](Self::member_changed), and let [`run`](Self::run) run beside the calls.
+/// Report the gossip members of each area with [`member_changed`](Self::member_changed), and keep [`run`](Self::run) running in the
+/// background.
 #[derive(Clone)]
 pub struct Router(pub(crate) Arc<Inner>);
 
@@ -100,28 +101,33 @@ pub(crate) struct Inner {
     /// See [`RouterExt::observe_calls`].
     observe: OnceLock<Observe>,
     pub(crate) dial_pauses: Mutex<BTreeMap<ServerId, DialPause>>,
-    /// A server is suspected, and gossip has not lost it. Dials read this without the directory's lock, and it may be a tick old.
+    /// Some server seems unresponsive although gossip still reports it as alive.
+    ///
+    /// This is a copy of the directory's state, which dials read without taking its lock. It may be one maintenance tick out of date.
     pub(crate) has_silent_server: AtomicBool,
-    /// The list of servers has routes. Calls read this without the directory's lock.
+    /// The list of servers has routing rules. Calls check this first, so that they need not lock the directory if there are no rules.
     has_routes: AtomicBool,
-    /// The servers have no ping, so a new connection shows that one has recovered.
+    /// The servers do not implement `Status.Ping`, so a failed server is probed by dialling it. A successful dial shows that it has
+    /// recovered.
     pub(crate) probes_by_dialling: AtomicBool,
-    /// Signals that a server was removed, or that a check has found it cut off from its leader.
+    /// Wakes the attempts at a server when that server is removed, or when a leader check finds that it has lost contact with the Raft
+    /// leader.
     pub(crate) cut_offs: ServerSignals,
     /// Connects net/rpc sessions.
     sessions: Connector,
-    /// For each protocol, the connector that has dialled first. It also dials the servers that have lost their connection.
+    /// For each protocol, the first connector that has dialled. The maintenance task uses it to reconnect servers that have lost their
+    /// connection.
     connectors: [OnceLock<Connector>; Protocol::ALL.len()],
-    /// The races that have waiters.
+    /// The running dial races. A race dials several servers with staggered starts, for as long as some call waits for a connection.
     races: Mutex<Vec<Weak<Race>>>,
-    /// Wakes the races when a server may have to be dialled.
+    /// Wakes the tasks of the dial races when another server may have to be dialled.
     dials_due: Arc<Notify>,
     /// Signals that a server's dial has failed or is overdue.
     dial_events: ServerSignals,
     /// Wakes the calls that wait for a ready server: one has connected or recovered, or the list has changed.
     servers_changed: Notify,
     pub(crate) seen_indexes: Mutex<SeenIndexes>,
-    /// Wakes held calls and the maintenance when [`Router::set_servers`] adds a server.
+    /// Wakes the calls that are in backoff, and the maintenance task, when [`Router::set_servers`] adds a server.
     pub(crate) listed: Notify,
     /// See [`RouterExt::until_unreachable`].
     pub(crate) unreachable: Notify,
@@ -149,7 +155,7 @@ impl Inner {
     fn suspect_server(&self, server: &Peer, id: ServerId) {
         let mut directory = self.directory.lock();
         let is_new = directory.suspect(&server.datacenter, id, now());
-        // Gossip may have cleared the suspicion of a server that is still left out.
+        // Update the flag even if the suspicion is not new: gossip may have cleared it for a server whose circuit breaker is still open.
         self.has_silent_server.store(directory.has_silent_server(), Relaxed);
         drop(directory);
         if is_new {
@@ -159,7 +165,7 @@ impl Inner {
         }
     }
 
-    /// Begins the pause after a server's failed dial, and returns it.
+    /// Starts the reconnect backoff after a failed dial to a server, and returns the period from `now` to the end of that backoff.
     fn pause_dials(&self, server: ServerId, cause: &Cause, backoff: Backoff, now: Instant) -> Range<Instant> {
         let mut pauses = self.dial_pauses.lock();
         let pause = DialPause::after(pauses.remove(&server), cause, backoff, now, self.random());
@@ -180,7 +186,8 @@ impl Inner {
         is_fault
     }
 
-    /// Notes a server's health report, for a name as [`Listed::not_serving`](crate::directory::Listed::not_serving) has it.
+    /// Records a server's health report for one service. `name` has the form that
+    /// [`Listed::not_serving`](crate::directory::Listed::not_serving) uses.
     pub(crate) fn set_serving(&self, server: &Peer, name: &str, is_serving: bool) {
         let has_changed = self.directory.lock().set_serving(server, name, is_serving, now());
         self.activity.note();
@@ -198,13 +205,15 @@ impl Inner {
         }
     }
 
-    /// Returns the runtime that the router is bound to, unless that is the current one, as for nearly all callers.
+    /// Returns the tokio runtime that a call must enter, because the router's connections run on it.
+    ///
+    /// Returns `None` if that runtime is already the current runtime, as it usually is, or if the router is not bound to a runtime.
     pub(crate) fn runtime_to_enter(&self) -> Option<&Handle> {
         let (bound, _) = self.runtime.get().filter(|(_, bound)| bound.strong_count() > 0)?;
         (!Handle::try_current().is_ok_and(|current| current.id() == bound.id())).then_some(bound)
     }
 
-    /// Makes one attempt at a server that the directory wants checked.
+    /// Sends a probe, such as a ping or a leader check, to the picked server. A probe has one attempt and is never retried.
     pub(crate) async fn probe<E: Exchange>(
         &self,
         pick: &Pick,
@@ -307,7 +316,7 @@ impl Router {
         self.send_request(&RpcRequest::new(to, call, options)).await
     }
 
-    /// Opens a connection on a route of the port to a server of a datacenter, for example for snapshots and gRPC.
+    /// Opens a dedicated connection to a server's RPC port for the protocol that `route` selects, for example snapshots or gRPC.
     ///
     /// # Errors
     /// [`RouteError`]: there is no server, or none can be connected to.
@@ -315,19 +324,24 @@ impl Router {
         self.open_with(to, route, Persistence::Hold).await
     }
 
-    /// Rebalances, pings servers that are left out, checks leaders, and closes idle sessions until dropped.
+    /// Runs the router's background work until the future is dropped.
+    ///
+    /// It rebalances the lists of servers, pings failed servers to detect their recovery, checks that servers have a leader, and closes
+    /// idle sessions.
     pub async fn run(&self) {
         maintenance::run(&self.0).await;
     }
 
-    /// Takes a member event of an area's pool. A server that has left, or that has failed in the LAN pool, is [removed](Self::remove).
-    /// The blocking queries and streams of a failed server stay with it while their connection responds.
-    /// A server that has failed in the WAN pool [moves to the end of its list](Self::failed).
+    /// Applies a membership event from the gossip pool of an area.
+    ///
+    /// A server that has left, or that has failed in the LAN pool, is [removed](Self::remove). The blocking queries and streams of a failed
+    /// server stay with it for as long as their connection responds. A server that has failed in the WAN pool [moves to the end of its
+    /// list](Self::failed).
     pub fn member_changed(&self, area: Area, change: MemberChange, member: &Member) {
         if removes_server(area, change)
             && let Some(server) = ServerMeta::of(member)
         {
-            // A server that gossip has lost may still work, so only a server that has left gives up its blocking queries and streams.
+            // A server that gossip reports as failed may still work. So move blocking queries and streams away only if the server has left.
             let ids = self.unlist(area, &server.datacenter, &server.name);
             if change != MemberChange::Failed {
                 self.move_waiters(ids);
@@ -373,7 +387,8 @@ impl Router {
         self.move_waiters(self.unlist(area, datacenter, name));
     }
 
-    /// Takes a server out of the directory and the pools, and returns the IDs of its records. Its calls in flight go on.
+    /// Removes a server from the directory and the connection pools, and returns the IDs under which it was listed. Its calls in flight
+    /// continue.
     fn unlist(&self, area: Area, datacenter: &str, name: &str) -> Vec<ServerId> {
         let mut directory = self.0.directory.lock();
         let name = &*directory.listed_name(area, datacenter, name);
@@ -396,7 +411,7 @@ impl Router {
         self.0.grpc.remove(server);
     }
 
-    /// Moves a server that gossip has lost to the end of its list. It is still called if no other server works.
+    /// Moves a server that gossip reports as failed to the end of its list. It is still called if no other server works.
     pub fn failed(&self, area: Area, datacenter: &str, name: &str) {
         self.0.directory.lock().failed(area, datacenter, name, now());
     }

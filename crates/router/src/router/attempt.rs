@@ -1,4 +1,4 @@
-//! One attempt at one server: it follows the transport's progress, and acts on suspicion.
+//! One attempt of a call at one server. It tracks the transport's progress, and reacts when the server seems unresponsive.
 use std::{
     future::poll_fn,
     pin::pin,
@@ -24,9 +24,10 @@ use crate::{
     pool::{Progress, QueuedRequest},
 };
 
-/// An attempt in flight. Dropping it tells the directory that the caller gave up.
+/// An attempt in flight. If it is dropped before it ends, the directory is told that the caller has cancelled it.
 ///
-/// A service's attempt begins at a ready server. It dials only if it needs a connection of its own, as a request of HTTP/1 may.
+/// An attempt at a user's service starts at a server that is already connected. It dials only if it needs a dedicated connection, as an
+/// HTTP/1 request may.
 ///
 /// ```text
 ///             no connection,     ┌────────┐  its end
@@ -50,11 +51,12 @@ pub(crate) struct Attempt<'c> {
     pub(super) deadline: Option<Instant>,
     pub(super) stage: Mutex<Stage>,
     pub(super) queued: QueuedRequest,
-    /// The attempt began beside another attempt of its call.
+    /// The attempt is a hedged request: it began while another attempt of its call was in flight.
     pub(super) is_hedge: bool,
     /// The attempt has waited for a dial.
     pub(super) has_dialled: AtomicBool,
-    /// The transport has returned `Pending`. Until then, the time of the pick stands for the clock.
+    /// The transport has returned `Pending` at least once. Until then, the time at which the server was picked is used as the current time,
+    /// which saves reading the clock.
     has_waited: AtomicBool,
     has_ended: AtomicBool,
     /// The span of an attempt at a user's service over net/rpc.
@@ -64,11 +66,12 @@ pub(crate) struct Attempt<'c> {
 #[derive(Clone)]
 pub(super) enum Stage {
     Starting,
-    /// The attempt needs a connection, and may not dial: it takes a ready one, or its server is in the pause after a failed dial.
+    /// The attempt needs a connection but may not dial, either because it may only use connections from background dials, or because its
+    /// server is in reconnect backoff.
     Paused,
     /// The attempt waits for a dial that began at this time.
     Connecting(Instant),
-    /// The request may have left. A session of a foreign type has no liveness.
+    /// The request may have been sent. The value tracks whether the connection is responsive, and is `None` for a user's own session type.
     Sent(Option<Arc<Liveness>>),
 }
 
@@ -119,7 +122,8 @@ impl<'c> Attempt<'c> {
         &self.pick.server
     }
 
-    /// Returns the liveness of the connection on which the request was sent.
+    /// Returns the tracker of whether the request's connection is responsive, or `None` if the request is unsent or its session has no
+    /// tracker.
     pub(crate) fn liveness(&self) -> Option<Arc<Liveness>> {
         self.stage.lock().liveness().cloned()
     }
@@ -137,7 +141,7 @@ impl<'c> Attempt<'c> {
     pub(crate) async fn run<E: Exchange>(&self, exchange: &E) -> Result<E::Output, FailedAttempt> {
         let _guard = DropGuard { attempt: self, exchange };
         let result = {
-            // Rare steps are boxed, because this future is the memory of a forwarded blocking query.
+            // Box the rare steps to keep this future small. A forwarded blocking query holds this future in memory for as long as it waits.
             let mut transport = pin!(async {
                 loop {
                     match exchange.run(self).await {
@@ -155,7 +159,8 @@ impl<'c> Attempt<'c> {
                 }
                 self.has_waited.store(true, Relaxed);
                 if supervisor.is_none() && self.call.driver.is_first() && !self.pick.is_suspected {
-                    // Nearly every attempt ends before its first check.
+                    // Nearly every attempt ends quickly. So wait on a cheap shared timer first, and start the supervision only if that
+                    // timer fires.
                     let first_check = first_check.get_or_insert_with(|| {
                         let due = self.deadline.into_iter().chain(self.failover_due(self.pick.began)).min();
                         SharedAlarm::new(self.pick.began, SILENCE, due)
@@ -165,7 +170,8 @@ impl<'c> Attempt<'c> {
                 supervisor.get_or_insert_with(|| self.supervise_request(exchange)).poll_unpin(cx).map(Err)
             });
             let mut span = exchange.span(self);
-            // Consul's errors have classes of their own, such as `no_leader`, which say more than a status code.
+            // Calls to a user's service put their status code into the span. Calls to Consul keep the span's own error classes, such as
+            // `no_leader`, which say more than a status code.
             if span.is_recording() && self.plan().evidence != Evidence::ResponseHead {
                 self.span.get_or_init(|| OpenSpan::take_over(&mut span));
             }
@@ -185,7 +191,8 @@ impl<'c> Attempt<'c> {
         Ok(output)
     }
 
-    /// Classifies and records the attempt's failure. The caller gets a `response` with an error as it is, unless another attempt may do better.
+    /// Classifies and records the attempt's failure. If the error arrived inside a `response` and will not be retried, that response is
+    /// returned unchanged as `Ok`.
     fn fail<T>(&self, cause: Cause, response: Option<T>) -> Result<T, FailedAttempt> {
         let plan = self.plan();
         let class = plan.classify(&cause);
@@ -207,7 +214,7 @@ impl<'c> Attempt<'c> {
         })
     }
 
-    /// Returns true if the attempt was given a ready server, whose connection all calls share.
+    /// Returns true if the attempt uses a multiplexed connection that was dialled in the background, and so never dials by itself.
     pub(super) fn shares_connection(&self) -> bool {
         matches!(self.call.connection_kind(), Some(Protocol::NetRpc | Protocol::Http2))
     }
@@ -290,8 +297,8 @@ impl Progress for Attempt<'_> {
     }
 }
 
-/// Notices the drop of a running attempt while its exchange is at hand. Only then is it known whether a gRPC request
-/// has had one message.
+/// Records the drop of a running unary attempt for outlier detection. `Attempt`'s own `Drop` cannot do that, because only the exchange
+/// knows whether a gRPC request was unary.
 struct DropGuard<'a, E: Exchange> {
     attempt: &'a Attempt<'a>,
     exchange: &'a E,

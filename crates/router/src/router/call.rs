@@ -1,4 +1,4 @@
-//! One call of a router. It joins the driver, which decides when there is an attempt, with the directory, which decides where.
+//! One call of a router. It connects the driver, which decides when an attempt is made, with the directory, which decides to which server.
 use std::{
     borrow::Cow,
     future::poll_fn,
@@ -30,7 +30,7 @@ use crate::{
     request::{FaultyServers, RpcRequest, Target},
 };
 
-/// The value of [`RoutedCall::split`] while the call has none.
+/// The value of [`RoutedCall::split`] while the call has not been assigned to a traffic split.
 const NO_SPLIT: usize = usize::MAX;
 
 /// A call or a connection that a router makes.
@@ -38,19 +38,19 @@ pub(crate) struct RoutedCall<'c> {
     pub(crate) router: &'c Inner,
     pub(crate) request: &'c RpcRequest<'c>,
     pub(crate) driver: Driver<'c>,
-    /// The group of splits that the latest attempt's route has led to.
+    /// Index of the group of traffic splits that the routing rules chose for the latest attempt.
     pub(super) group: AtomicUsize,
-    /// Position of the call's split.
+    /// Index of the traffic split that the call is assigned to, or `NO_SPLIT`.
     split: AtomicUsize,
-    /// The point at which the call chooses among the priorities of that split.
+    /// The number that selects one of the split's failover priorities. It is drawn once, and the call's retries reuse it.
     point: AtomicU16,
     /// The call's final status has been reported, or is left to an [`OpenCall`](super::OpenCall).
     is_finished: AtomicBool,
-    /// A probe and a bare connection have none.
+    /// Reports the call to the log and the metrics. It is `None` for a probe and for a plain connection.
     pub(crate) reporter: Option<CallReporter>,
     /// The span of a gRPC call. On net/rpc, each attempt has a span.
     pub(crate) span: OpenSpan,
-    /// Dials the call's servers. `None`: its attempts dial.
+    /// Dials the call's servers in the background. If it is `None`, each attempt dials its own server.
     connector: Option<&'c Connector>,
 }
 
@@ -61,7 +61,8 @@ pub(super) enum NotPicked {
 }
 
 impl<'c> RoutedCall<'c> {
-    /// Plans a call. `connector` dials the servers of a service for it. Without one, its attempts dial.
+    /// Creates a call and derives its rules. For a user's service, `connector` dials the servers in the background. Without a connector,
+    /// each attempt dials its own server.
     pub(crate) fn new(
         router: &'c Inner,
         policy: &'c Policy,
@@ -72,7 +73,8 @@ impl<'c> RoutedCall<'c> {
         let route = router.has_routes.load(Relaxed).then(|| router.directory.lock().route(|| request.head()));
         let plan = CallPlan::new(policy, request, hold, backoff, route.flatten().and_then(|it| it.request_timeout));
         let method = request.header.method;
-        // Consul's callers dial the server of their choice, and so does a call that needs a connection of its own.
+        // Only a user's service waits for a server that is already connected. A call to Consul dials the server that it has chosen, and so
+        // does a call that needs a dedicated connection.
         let takes_ready_server =
             plan.dialling == Dialling::InBackground && request.to.is_choice() && !INSECURE_METHODS.contains(&method);
         let is_reported = plan.kind != CallKind::Probe && !method.is_empty();
@@ -94,12 +96,13 @@ impl<'c> RoutedCall<'c> {
         self.driver.plan()
     }
 
-    /// Returns the method of either RPC system. It is empty for a bare connection.
+    /// Returns the net/rpc method or the gRPC path. It is empty if the request only opens a connection.
     pub(crate) fn method(&self) -> &'c str {
         self.request.header.method
     }
 
-    /// Returns the protocol for which the call needs a ready server. `None`: its attempts dial.
+    /// Returns the protocol for which a server must already be connected to get this call, or `None` if the call's attempts dial by
+    /// themselves.
     pub(super) fn connection_kind(&self) -> Option<Protocol> {
         Some(self.connector?.protocol)
     }
@@ -108,8 +111,8 @@ impl<'c> RoutedCall<'c> {
     pub(crate) async fn run<E: Exchange>(&self, exchange: &E) -> Result<E::Output, SendError> {
         let picker = (self, exchange);
         let mut running = pin!(self.driver.run(&picker));
-        // A look at the current runtime changes a reference count that all threads share. A task stays on its runtime, so
-        // one look suffices while the same task polls the call.
+        // Looking up the current runtime changes a reference count that all threads share, which causes contention. A task never changes
+        // its runtime, so skip the lookup while the same task polls the call.
         let mut task_on_runtime = None;
         let result = poll_fn(|cx| {
             let task = tokio::task::try_id();
@@ -132,9 +135,10 @@ impl<'c> RoutedCall<'c> {
         })
     }
 
-    /// Reports the call's final status, once. `None`: an [`OpenCall`](super::OpenCall) reports it.
+    /// Reports the call's final status, unless the call is already finished. With `None`, the call is marked as finished, and an
+    /// [`OpenCall`](super::OpenCall) reports the status later.
     pub(crate) fn finish(&self, status: Option<FinalStatus<'_>>, now: Instant) {
-        // One task polls all attempts of a call, so this needs no atomic exchange.
+        // One task polls all attempts of a call, so a separate load and store cannot race.
         if self.is_finished.load(Relaxed) {
             return;
         }
@@ -149,7 +153,7 @@ impl<'c> RoutedCall<'c> {
         Some(self.split.load(Relaxed)).filter(|split| *split != NO_SPLIT)
     }
 
-    /// Lends what the call asks of its next server.
+    /// Calls `choose` with the criteria for the call's next server. The criteria exclude the servers in `other_than`.
     pub(super) fn with_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
         let plan = self.plan();
         let faulty = self.request.faulty_servers.map_or_else(Vec::new, FaultyServers::to_vec);
@@ -185,7 +189,8 @@ impl<'c> RoutedCall<'c> {
         })
     }
 
-    /// As [`with_choice`](Self::with_choice), for an attempt that has begun and is not yet sent.
+    /// Like [`with_choice`](Self::with_choice), for an attempt that has started but is not sent yet. If that attempt is the call's last
+    /// hedged request, servers that seem unresponsive are skipped.
     pub(super) fn with_unsent_choice<T>(&self, other_than: &[ServerId], choose: impl FnOnce(Choice<'_>) -> T) -> T {
         let skips_suspected = self.is_last_hedge();
         self.with_choice(other_than, |choice| choose(Choice { skips_suspected, ..choice }))
@@ -194,7 +199,7 @@ impl<'c> RoutedCall<'c> {
     /// Returns the server of the next attempt. `None`: the call has to wait for a ready server.
     fn pick(&self, now: Instant) -> Result<Option<Pick>, Cause> {
         self.router.activity.note();
-        // A caller that gives the peer leaves nothing to choose.
+        // If the caller has named the peer, no server is chosen, so there is no span for the choice.
         let is_chosen = self.plan().dialling == Dialling::GivenPeer;
         let mut span = if is_chosen { Span::default() } else { Span::child("choose server") };
         let made = self.driver.earlier_attempts().map_or(1, |attempts| attempts.count.made);
@@ -215,7 +220,8 @@ impl<'c> RoutedCall<'c> {
         }
     }
 
-    /// Chooses a server and counts the attempt there. If it was the turn of an idle server, that server is dialled.
+    /// Chooses a server and counts the attempt in that server's load. If the balancer has skipped a server only because it has no
+    /// connection, this starts a background dial to the skipped server.
     pub(super) fn choose_server(&self, now: Instant) -> Result<Pick, NotPicked> {
         let picked = self.with_unsent_choice(&[], |choice| {
             let mut directory = self.router.directory.lock();
@@ -237,7 +243,8 @@ impl<'c> RoutedCall<'c> {
         picked
     }
 
-    /// Follows the call's route to a split, which later attempts keep while it is usable, and chooses a server there.
+    /// Applies the routing rules, assigns the call to a traffic split, and chooses a server in that split. Later attempts keep the split
+    /// for as long as it is usable.
     fn choose(
         &self,
         directory: &mut Directory,
@@ -260,7 +267,8 @@ impl<'c> RoutedCall<'c> {
         }
         chosen.map_err(|error| match (error, self.connector) {
             (NoPick::Unready(unready), Some(connector)) => {
-                // Under the directory's lock, the dial cannot end between the choice and this.
+                // Subscribe while the directory is still locked, so that the dial cannot end unnoticed between the choice and the
+                // subscription.
                 let dial_event = unready.awaited.map(|server| self.router.dial_events.wait(server));
                 NotPicked::Waits(Box::new(Wait { unready: *unready, connector: connector.clone(), dial_event }))
             }
@@ -274,7 +282,8 @@ impl<'c> RoutedCall<'c> {
         self.plan().wait_for_ready == WaitForReady::AtSilentServer && self.router.has_silent_server.load(Relaxed)
     }
 
-    /// Keys and `FirstListed` have a documented order, which only a server's health changes.
+    /// Returns true if the call's server is determined by a hash key or by `Balance::FirstListed`. Both promise an order of servers that
+    /// changes only with the servers' health.
     pub(super) fn has_fixed_server(&self) -> bool {
         self.request.options.key.is_some() || self.router.directory.lock().has_fixed_order()
     }
@@ -336,13 +345,13 @@ impl<E: Exchange> Picker for (&RoutedCall<'_>, &E) {
     }
 
     async fn pause(&self, time: Duration) -> bool {
-        // A server's pushback may have set the pause of the service config, so a new server does not cut it short.
+        // A call with only one possible server always sleeps for the full time, because that time may be a server's pushback.
         if self.0.plan().is_direct() {
             sleep(time).await;
             return false;
         }
         let listed = self.0.router.listed.notified();
-        // A server may have been listed since the call has found none.
+        // A server may have been added after the call found the list empty, but before it subscribed to `listed`.
         let is_listed = self.0.driver.attempts().count.made == 0 && self.0.alternative_to(&[]) < Fitness::Down;
         is_listed || timeout(time, listed).await.is_ok()
     }

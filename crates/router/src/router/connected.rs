@@ -1,6 +1,7 @@
-//! Waits until one of a router's servers is ready, without making a call.
+//! Waits until one of a router's servers is connected, without making a call.
 //!
-//! A dial succeeds only after the server's first frame: its `SETTINGS`, or on a user's service the answer to a yamux ping.
+//! A dial counts as successful only once the server has sent a frame: its HTTP/2 `SETTINGS` or, for a user's net/rpc service, the response
+//! to a yamux ping.
 use std::{future::poll_fn, pin::pin, sync::Arc, time::Duration};
 
 use super::{
@@ -46,7 +47,7 @@ impl Router {
         let router = &*self.0;
         router.activity.note();
         let deadline = now().checked_add(limit);
-        // One connection is enough, and no call is waiting for it.
+        // Dial only one server at first: one connection is enough, and no call is waiting for it.
         let pace = Pace { at_first: 1, limit, patience: router.dial_patience(None) };
         let mut _race = None;
         loop {
@@ -66,7 +67,7 @@ impl Router {
                 return Err(servers.into_iter().map(|(server, id)| (server, router.dial_error(id))).collect());
             }
             _race = Some(router.race(connector, datacenter, scope, None, pace));
-            // While the list is empty, the client keeps looking its names up, at a limited rate.
+            // While the list of servers is empty, ask the client to resolve its server names again, at a limited rate.
             let next_lookup = servers.is_empty().then(|| {
                 router.unreachable.notify_one();
                 now() + CONNECTION_ATTEMPT_DELAY

@@ -1,5 +1,7 @@
-//! Dials a service's servers beside its calls. A dial belongs to its server: it goes on, and its result counts, whether or not a call
-//! still waits. `directory/connectivity.rs` has the states.
+//! Background dials to the servers of a user's service.
+//!
+//! A dial is not tied to a call: it continues, and its result is recorded for its server, even if no call waits for it any more.
+//! `directory/connectivity.rs` defines the connectivity states. An *idle* server has no connection and no dial in progress.
 //!
 //! | servers are dialled | when | how many |
 //! |---|---|---|
@@ -26,7 +28,8 @@ use crate::{
     pool::REAP_INTERVAL,
 };
 
-/// Time without a result after which a race dials one more server, as in gRFC A61.
+/// If no dial of a race has succeeded for this long, the race also dials the next server. This is the Connection Attempt Delay of Happy
+/// Eyeballs, as in gRFC A61.
 pub(super) const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// The cause for a connection that has closed before it took a call.
@@ -34,7 +37,7 @@ pub(super) const CLOSED_AT_ONCE: Cause = Cause::Open(OpenError::Over);
 
 type Connect = dyn Fn(&Arc<Inner>, Arc<Peer>) -> BoxFuture<'static, Result<IsOpen, Cause>> + Send + Sync;
 
-/// Connects to a router's servers with one protocol. The transports share their dials, and use a connection that they already have.
+/// Connects to a router's servers with one protocol. The transport reuses an open connection or a dial in progress, if it has one.
 #[derive(Clone)]
 pub(crate) struct Connector {
     router: Weak<Inner>,
@@ -73,7 +76,7 @@ impl Connector {
         Self { router: Arc::downgrade(router), protocol: Protocol::Http2, connect: Arc::new(connect) }
     }
 
-    /// `dial` leaves its connection in the pool of idle connections.
+    /// Returns the connector for HTTP/1. `dial` must put the connection that it opens into the pool of idle connections.
     #[cfg(feature = "grpc")]
     pub(crate) fn http1(
         router: &Arc<Inner>,
@@ -84,10 +87,12 @@ impl Connector {
         Self { router: Arc::downgrade(router), protocol: Protocol::Http1, connect: Arc::new(connect) }
     }
 
-    /// Dials a server if it is idle, and suspects it once the dial has taken longer than `patience`.
+    /// Starts a background dial to a server, unless it is connected, being dialled or in backoff. If the dial takes longer than `patience`,
+    /// the server is marked as possibly unresponsive.
     ///
-    /// A race passes the number of its first dial. If one of its connections has already closed, that counts as a failed dial. Otherwise
-    /// the race would dial a server that closes each new connection in a loop without a pause.
+    /// `race` is the number of the first dial of the calling race, if there is one. If a connection that this race opened to the server has
+    /// already closed, that is recorded as a failed dial. Otherwise the race would redial a server that closes every new connection in a
+    /// tight loop.
     pub(super) fn dial(&self, datacenter: &str, id: ServerId, patience: Duration, race: Option<DialNumber>) {
         let Some(router) = self.router.upgrade() else { return };
         let begun = router.directory.lock().begin_dial(datacenter, id, self.protocol, now());
@@ -98,7 +103,7 @@ impl Connector {
             return dial.end(Err(CLOSED_AT_ONCE));
         }
         let mut connecting = (self.connect)(&router, Arc::clone(&dial.server));
-        // A trial may have left a connection.
+        // The transport may already have a connection, for example from a recovery ping. No task is needed then.
         if let Some(result) = (&mut connecting).now_or_never() {
             return dial.end(result);
         }
@@ -115,9 +120,9 @@ impl Connector {
     }
 }
 
-/// A dial in progress. It fails if it is dropped, as with its runtime.
+/// A dial in progress. If it is dropped before it ends, for example because its runtime shuts down, it is recorded as failed.
 struct Dial {
-    /// It dangles once the dial has ended.
+    /// This is replaced with an empty `Weak` when the dial ends, so that the result is recorded only once.
     router: Weak<Inner>,
     server: Arc<Peer>,
     id: ServerId,
@@ -168,19 +173,23 @@ impl Drop for Dial {
     }
 }
 
-/// How fast a race dials.
+/// The timing of a [`Race`], which dials several servers with staggered starts.
 #[derive(Clone, Copy)]
 pub(super) struct Pace {
-    /// Number of servers that are dialled at once.
+    /// Number of servers that are dialled at once when the race starts.
     pub(super) at_first: usize,
-    /// The time for which the first waiter can wait. However many servers are silent, the last one is dialled within half of it.
+    /// How long the call that starts the race can wait. The dials are staggered so that the last server is dialled within half of this
+    /// time, even if no other server responds.
     pub(super) limit: Duration,
-    /// Time after which a dial is overdue.
+    /// Time after which a dial's server is marked as possibly unresponsive. The dial itself continues.
     pub(super) patience: Duration,
 }
 
-/// Dials the idle servers of a scope for as long as a waiter holds it: some at first, one more after each delay, and the next one at
-/// once after a failure. Dialling all of a long list would leave a client with connections that its calls never use.
+/// Dials a set of unconnected servers with staggered starts, like Happy Eyeballs, for as long as some waiting call holds a reference to the
+/// race.
+///
+/// It dials a few servers at first, one more after each delay, and the next server at once after a failure. Dialling a long list all at
+/// once would leave the client with connections that its calls never use.
 pub(super) struct Race {
     dials: Arc<RaceDials>,
     task: AbortHandle,
@@ -197,7 +206,8 @@ struct RaceDials {
 }
 
 impl Inner {
-    /// Returns the race for these servers, which all their waiters share. A new race dials `first` before the other servers.
+    /// Returns the running race that dials the servers in `scope`, or starts one. All calls that wait for these servers share it. A new
+    /// race dials `first` before the other servers.
     pub(super) fn race(
         &self,
         connector: &Connector,
@@ -214,7 +224,7 @@ impl Inner {
                 && !task.is_finished()
         };
         if let Some(race) = races.iter().filter_map(Weak::upgrade).find(|race| is_same(race)) {
-            // The list may have changed, or a connection may have closed.
+            // Wake the race, because the list may have changed or a connection may have closed since it last looked.
             self.dials_due.notify_waiters();
             return race;
         }
@@ -250,9 +260,11 @@ impl Inner {
         race
     }
 
-    /// Dials the servers that have [lost their connection](crate::Directory::lost_connections), and the `kept` servers that have none.
+    /// Dials the servers that have [lost their connection](crate::Directory::lost_connections), and any unconnected server among `kept`,
+    /// the servers that should stay connected.
     pub(super) fn reconnect(&self, kept: &[KeptServer]) {
-        // The pool counts the idle time from the last tick that has seen a call, and so can close a connection one tick early.
+        // Do not reconnect after the pool itself has closed an idle connection. The pool measures idle time from the last tick that saw a
+        // call, so it can close a connection one tick before `idle_max`.
         let idle_max = Some(self.options.pool.idle_max).filter(|idle_max| *idle_max != Duration::MAX);
         let closed_after = idle_max.map(|idle_max| idle_max.saturating_sub(REAP_INTERVAL));
         let lost = self.directory.lock().lost_connections(closed_after, now());
@@ -264,8 +276,9 @@ impl Inner {
         }
     }
 
-    /// Returns the time after which a dial is overdue, for a caller that waits no longer than `send_within` for a server. Half of that
-    /// time is for a failover.
+    /// Returns the time after which a dial counts as overdue, so that a call may try another server.
+    ///
+    /// It is at most half of `send_within`, the call's time limit for sending, which leaves the other half for the failover.
     pub(super) fn dial_patience(&self, send_within: Option<Duration>) -> Duration {
         let usual = self.options.pool.dial_patience.min(SILENCE + PING_TIMEOUT);
         send_within.map_or(usual, |limit| usual.min(limit / 2))
@@ -287,7 +300,8 @@ impl RaceDials {
         self.connector.dial(&self.datacenter, id, self.pace.patience, Some(self.first_dial));
     }
 
-    /// Begins the dials that are due, and returns the time of the next one, unless only a failure or a new list can make it due.
+    /// Starts the dials that are due, and returns the time at which the next dial is due. Returns `None` if only a failure or a new list of
+    /// servers can make another dial due.
     fn dial_due(&self) -> Option<Instant> {
         let Self { connector, datacenter, scope, pace, delay, began, first_dial } = self;
         let (router, now) = (connector.router.upgrade()?, now());

@@ -1,4 +1,5 @@
-//! Joins an attempt to a transport, and has the exchanges of net/rpc. A transport makes one attempt and reports a fact.
+//! The interface between an attempt and a transport, with its implementations for net/rpc. A transport makes one attempt and reports how it
+//! ended.
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use crate::{
 /// Time limit of a probe.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The probe of a server's net/rpc.
+/// The `Status.Ping` call with which a server's net/rpc service is probed.
 pub(super) const PING: Outgoing<'_> = Outgoing {
     method: pool::PING.method,
     body: pool::PING.body,
@@ -25,7 +26,8 @@ pub(super) const PING: Outgoing<'_> = Outgoing {
     caller: None,
 };
 
-/// A transport's part of a call: it makes one attempt and reports a fact. It decides nothing.
+/// The transport-specific part of a call. It makes one attempt and reports how that attempt ended. It makes no decisions about retries or
+/// servers.
 pub(crate) trait Exchange: Sync {
     type Output: Send;
 
@@ -34,12 +36,12 @@ pub(crate) trait Exchange: Sync {
         Span::default()
     }
 
-    /// Returns false if a part of the request is gone.
+    /// Returns false if the request cannot be replayed, because a part of it is not buffered any more.
     fn can_send_again(&self) -> bool {
         true
     }
 
-    /// Learns that an attempt's request was taken back before any of it had left.
+    /// Called when an attempt's request was removed from its connection's queue before any byte of it was sent.
     fn withdrawn(&self) {}
 
     /// Returns true if two attempts can send the request at the same time.
@@ -57,7 +59,10 @@ pub(crate) trait Exchange: Sync {
         None
     }
 
-    /// Gives a response whose final status is still to come an [`OpenCall`](super::OpenCall), and returns true if it has done so.
+    /// Attaches an [`OpenCall`](super::OpenCall) to a response whose final status will arrive later, such as a stream, so that the status
+    /// is reported then.
+    ///
+    /// Returns false if the response is already complete.
     fn follow(&self, _output: &mut Self::Output, _attempt: &Attempt<'_>) -> bool {
         false
     }
@@ -90,7 +95,7 @@ impl Exchange for NetRpc {
 }
 
 impl Attempt<'_> {
-    /// Returns a request as this attempt's session gets it now.
+    /// Converts a request into the form that a session sends, with the time that this attempt has left.
     pub(super) fn session_request<'a>(&'a self, request: &'a RpcRequest<'a>) -> SessionRequest<'a> {
         let RpcRequest { header, content, is_repeatable, .. } = request;
         let (time_left, queued) = (self.time_left(), Some(&self.queued));
@@ -121,10 +126,10 @@ impl Attempt<'_> {
     }
 }
 
-/// Opens a connection on a route.
+/// The exchange that opens a dedicated connection for one of the protocols of a server's RPC port.
 pub(crate) struct OpenRoute {
     pub(crate) route: Route,
-    /// The server must respond to a ping first. A frozen server would accept the connection.
+    /// Ping the server before connecting. The kernel of a frozen server still accepts connections, so a successful dial proves nothing.
     pub(crate) pings: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What only this workspace's crates do with a router.
+//! Methods of a router that are internal to this workspace's crates.
 use std::{net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
@@ -30,7 +30,7 @@ pub trait RouterExt {
     /// As [`send`](Router::send).
     fn send_request(&self, request: &RpcRequest<'_>) -> impl Future<Output = Result<Bytes, SendError>> + Send;
 
-    /// As [`open`](Router::open), with a choice of the attempts.
+    /// Like [`open`](Router::open), with `persistence` deciding whether and for how long a failed dial is retried.
     ///
     /// # Errors
     /// As [`open`](Router::open).
@@ -41,36 +41,42 @@ pub trait RouterExt {
         persistence: Persistence,
     ) -> impl Future<Output = Result<Opened, RouteError>> + Send;
 
-    /// Puts the connections and timers of all calls on the current runtime, so that any thread or executor can make calls. That lasts until
-    /// the returned value is dropped. A task of the runtime should own it, so that calls use their own runtime once this one has shut down.
+    /// Makes all calls create their connections and timers on the current tokio runtime, so that any thread or executor can make calls.
+    ///
+    /// The binding lasts until the returned value is dropped. A task of the bound runtime should own that value. The binding then ends when
+    /// the runtime shuts down, and later calls use the runtime on which they are polled.
     fn bind_to_runtime(&self) -> Arc<()>;
 
     /// Runs `work` in the context of the runtime that the router [is bound to](Self::bind_to_runtime).
     fn in_runtime<T>(&self, work: impl FnOnce() -> T) -> T;
 
-    /// Enters the context of that runtime, unless it is the current one or has shut down.
+    /// Enters the context of the runtime that the router is bound to. Returns `None` if that runtime is already the current runtime, or if
+    /// there is no binding.
     fn enter_runtime(&self) -> Option<EnterGuard<'_>>;
 
-    /// Resolves if a server could not be reached, or a call has found none, since this last resolved. The list may then be out of date.
+    /// Resolves once a server has been unreachable, or a call has found no server, since this method last resolved. The list of servers may
+    /// then be out of date.
     fn until_unreachable(&self) -> impl Future<Output = ()> + Send;
 
-    /// Gives the calls that find an empty list this reason for it: the look-up of a server's name has failed.
+    /// Records that resolving a server's name has failed. Calls that find the list of servers empty report this text as the reason.
     fn explain_empty_list(&self, lookup_failure: Arc<str>);
 
-    /// Returns that reason, if the list is empty.
+    /// Returns the text from [`explain_empty_list`](Self::explain_empty_list), if the list of servers is empty.
     fn why_empty(&self) -> Option<Arc<str>>;
 
-    /// Returns a value that is true while subscriptions have been waiting at a suspected server or connection for seconds. They stay
-    /// there, but their readers may also query another server.
+    /// Returns a watch channel that is true while subscriptions have been stuck for seconds at a server or connection that seems
+    /// unresponsive.
+    ///
+    /// The subscriptions are not cancelled, but their readers can use this signal to query another server as well.
     fn stalls(&self) -> watch::Receiver<bool>;
 
-    /// Gives further calls to a server new connections. The open ones close after their last call.
+    /// Drains the connections to a server: later calls get new connections, and each open connection closes after its last call.
     fn retire_connections(&self, server: &Peer);
 
-    /// Returns the limits on the retransmissions of the connections, if they keep writes in order.
+    /// Returns the limits on TCP retransmissions, if the pool uses such limits to keep writes in order.
     fn retransmissions(&self) -> Option<&Retransmissions>;
 
-    /// Returns true if each server of a datacenter is suspected or keeps failing.
+    /// Returns true if no server of the datacenter is usable, because each one seems unresponsive, is not serving or keeps failing.
     fn is_suspected(&self, datacenter: &str) -> bool;
 
     /// Returns the server of a datacenter at this address.
@@ -79,7 +85,8 @@ pub trait RouterExt {
     /// Returns the coordinates of all servers, by area and datacenter. `coordinate` must not call the router.
     fn datacenter_maps(&self, coordinate: impl Fn(Area, &str) -> Option<Coordinate>) -> Vec<DatacenterMap>;
 
-    /// Reports all later calls to the observers of `observe`. Only the first function that a router gets counts.
+    /// Makes the router report each later call to an observer that `observe` creates. If this is called again, the later function is
+    /// ignored.
     fn observe_calls(&self, observe: Observe);
 }
 
@@ -94,11 +101,12 @@ impl RouterExt for Router {
         route: Route,
         persistence: Persistence,
     ) -> Result<Opened, RouteError> {
-        // A caller on the insecure route has no certificate for the session of a ping.
+        // A caller on the insecure route has no client certificate yet, so it cannot open the session that a ping needs.
         let pings = route != Route::RpcInsecure
             && matches!(to, Destination::Datacenter(_))
             && self.0.directory.lock().checks_leaders();
-        // Connections last, so that they are no load of calls. Only the connecting is repeated.
+        // `waits` keeps this request out of the server's load and latency, because a connection is long-lived. `repeatable` is safe,
+        // because only the dial is retried.
         let call = Outgoing { repeatable: true, waits: true, timeout: Some(PROBE_TIMEOUT), ..Outgoing::default() };
         let request = RpcRequest::new(to, call, persistence.into());
         Ok(RoutedCall::new(&self.0, &self.0.policy, &request, None).run(&OpenRoute { route, pings }).await?)

@@ -1,6 +1,7 @@
-//! The one place that learns of each attempt and each call of a router, on both RPC systems, with its method and its final status.
+//! Reports every attempt and every call of a router, on net/rpc and gRPC alike, to the log and the metrics, with its method and final
+//! status.
 //!
-//! Probes and bare connections are no calls, and are not reported here.
+//! Probes and plain connections do not count as calls, and are not reported here.
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -9,15 +10,15 @@ use std::{
 use super::Inner;
 use crate::status::{Code, FinalStatus};
 
-/// Longest time before its deadline at which a dropped call counts as expired.
+/// A call that is dropped at most this long before its deadline is reported as `DEADLINE_EXCEEDED`, and not as `CANCELLED`.
 const DEADLINE_SLACK_MAX: Duration = Duration::from_millis(20);
 
-/// Returns the observer of a call of this method: `Service.Method`, or a gRPC path. It runs once for each call.
+/// A function that creates the observer of one call. Its argument is the method: `Service.Method`, or a gRPC path.
 pub type Observe = Box<dyn Fn(&str) -> Arc<dyn CallObserver> + Send + Sync>;
 
 /// Records the metrics of a call and of its attempts.
 pub trait CallObserver: Send + Sync {
-    /// An attempt has got its server.
+    /// An attempt has started, and its server has been chosen.
     fn attempt_started(&self);
 
     /// The first message of a response has arrived, and its status is still to come.
@@ -31,10 +32,11 @@ pub trait CallObserver: Send + Sync {
     fn call_finished(&self, code: Code, duration: Duration);
 }
 
-/// Returns the status of a call that is dropped `now`.
+/// Returns the status of a call that is dropped `now`: `DEADLINE_EXCEEDED` at or just before its deadline, and otherwise `CANCELLED`.
 ///
-/// A call that has inherited its deadline is usually dropped with its handler, just before its own timer fires. The
-/// handler's caller has the same deadline, and its cancellation may travel faster than its request did.
+/// The tolerance is for a call that a handler makes with its inherited deadline. The handler's caller cancels at the same deadline, and
+/// that cancellation may travel faster than the request did. The handler and its call are then dropped just before the call's own timer
+/// fires.
 pub(super) fn code_of_drop(began: Instant, deadline: Option<Instant>, now: Instant) -> Code {
     let slack = DEADLINE_SLACK_MAX.min(now.saturating_duration_since(began) / 10);
     if deadline.is_some_and(|deadline| deadline <= now + slack) { Code::DeadlineExceeded } else { Code::Cancelled }

@@ -14,11 +14,11 @@ use crate::{
     pool::{CONNECT_TIMEOUT, Progress},
 };
 
-/// The call that only connects.
+/// A request without a method, which only establishes a connection.
 pub(crate) const CONNECT: Outgoing<'_> =
     Outgoing { method: "", body: &[], repeatable: true, waits: true, timeout: Some(CONNECT_TIMEOUT), caller: None };
 
-/// A router's connections, by server. They have the settings of the channel that called that server first.
+/// A router's HTTP/2 connections, by server. A server's connections use the settings of the first channel that called that server.
 #[derive(Default)]
 pub(crate) struct GrpcPool(Mutex<BTreeMap<Arc<Peer>, Arc<Connections>>>);
 
@@ -27,13 +27,15 @@ impl GrpcPool {
         self.0.lock().remove(server);
     }
 
-    /// Unlike [`remove`](Self::remove), this keeps the means to probe the server.
+    /// Drains the connections to a server. Unlike [`remove`](Self::remove), this keeps the server's entry, so that the server can still be
+    /// probed.
     pub(crate) fn retire(&self, server: &Peer) {
         let connections = self.0.lock().get(server).cloned();
         connections.into_iter().for_each(|connections| connections.retire());
     }
 
-    /// Closes the idle connections of servers that are not kept, and forgets the servers that have left or changed their address.
+    /// Closes idle connections, except to servers for which `is_kept` is true. Also removes the entries of servers that have left or
+    /// changed their address.
     pub(crate) fn reap(&self, idle_max: Duration, is_kept: impl Fn(&Peer) -> bool, is_listed: impl Fn(&Peer) -> bool) {
         self.0.lock().retain(|server, connections| {
             connections.reap(idle_max, is_kept(server));
@@ -49,12 +51,14 @@ impl GrpcPool {
         self.0.lock().values().any(|connections| connections.has_calls())
     }
 
-    /// Returns true if streams wait on a silent connection. Their server may respond on others, as after a NAT has forgotten this one.
+    /// Returns true if streams are waiting on a connection that has stopped responding. The server may still respond on other connections,
+    /// for example if a NAT has dropped only this connection.
     pub(crate) fn has_stalled_streams(&self) -> bool {
         self.0.lock().values().any(|connections| connections.has_stalled_streams())
     }
 
-    /// Returns the test of a server that has been called by gRPC. `not_serving`: what it has reported so, as the directory names it.
+    /// Returns the exchange that probes a server over gRPC, or `None` if the server has never been called by gRPC. `not_serving` lists the
+    /// services whose `NOT_SERVING` reports the probe checks again.
     pub(crate) fn probe(&self, server: &Peer, not_serving: Vec<Box<str>>) -> Option<impl Exchange + use<>> {
         Some(Probe { connections: self.0.lock().get(server).cloned()?, not_serving })
     }
@@ -94,9 +98,10 @@ impl GrpcPool {
     }
 }
 
-/// Waits for a connection on which the server responds, and renews its health reports.
+/// A probe that waits for a responsive connection to a server, and then refreshes the server's `NOT_SERVING` reports.
 ///
-/// A health watch ends with its connection, and a server that is not serving gets no call that would start a new watch.
+/// Without this, such a report could stay forever. A health watch ends with its connection, and a server that is not serving gets no call
+/// that would start a new watch.
 struct Probe {
     connections: Arc<Connections>,
     not_serving: Vec<Box<str>>,

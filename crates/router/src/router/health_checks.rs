@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::Inner;
 use crate::{Cause, Peer, policy::NOT_SERVING_KEY, pool::HealthCheck};
 
-/// Size of the largest reply to a ping that is read for the health of services.
+/// Maximum size of a ping's reply that is parsed for its list of services that are not serving. A larger reply counts as an empty list.
 const PING_REPLY_BYTES_MAX: usize = 8 * 1024;
 
 impl Inner {
@@ -16,7 +16,7 @@ impl Inner {
             Ok(reply) => self.set_not_serving(server, &services_not_serving(reply).unwrap_or_default()),
             Err(cause) if cause.is_not_serving() => self.set_not_serving(server, &[String::new()]),
             Err(Cause::Answered(_) | Cause::Refused(_)) => self.set_not_serving(server, &[]),
-            // Without a response, the last report holds.
+            // There was no response, so the previous health report stays valid.
             Err(_) => {}
         }
     }
@@ -45,7 +45,8 @@ impl HealthCheck for Weak<Inner> {
     }
 }
 
-/// Returns true for a name of [`Listed::not_serving`](crate::directory::Listed::not_serving) that gRPC's health service has reported.
+/// Returns true if a name in [`Listed::not_serving`](crate::directory::Listed::not_serving) comes from gRPC's health service, and not from
+/// a net/rpc ping.
 pub(super) fn is_of_grpc(name: &str) -> bool {
     name.starts_with('/')
 }

@@ -1,4 +1,5 @@
-//! Work beside the calls: pings of servers that are left out, lost connections, leader checks, rebalances, idle sessions.
+//! The router's background task. It pings failed servers, reconnects lost connections, checks leaders, rebalances lists and closes idle
+//! sessions.
 use std::{
     sync::atomic::{
         AtomicBool,
@@ -26,22 +27,24 @@ use crate::{
     pool::REAP_INTERVAL,
 };
 
-/// Age from which a client connects to servers ahead of its calls. A command that makes a few calls and exits would not use the connections.
+/// A client starts to connect to servers ahead of its calls only once it has run for this long. A command that makes a few calls and exits
+/// would never use those connections.
 const CONNECT_AHEAD_AFTER: Duration = Duration::from_secs(1);
 
-/// Number of successive ticks at which a server must be suspected before its streams count as stalled.
+/// Number of successive maintenance ticks at which a server must seem unresponsive before its streams count as stalled.
 const STALL_TICKS: u32 = 2;
 
-/// Number of successive ticks without work after which the ticks pause. By then all failed dials are forgotten.
+/// Number of successive ticks without work after which the maintenance task stops ticking. By then, every reconnect backoff has been reset.
 const IDLE_TICKS: u32 = 30;
 
-/// Interval at which an idle router still forgets the connections that their servers have closed.
+/// Interval at which an idle router still wakes up to drop the connections that their servers have closed.
 const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Tells the maintenance of attempts, health reports, new lists and closed connections, which resume its ticks.
+/// Wakes an idle maintenance task when something happens: an attempt, a health report, a new list of servers or a closed connection.
 #[derive(Default)]
 pub(super) struct Activity {
-    /// There has been one since the last tick. Further ones only read this, so that busy threads share no written memory.
+    /// There has been activity since the last tick. Once the flag is set, further activity only reads it, so that busy threads do not
+    /// contend for its cache line.
     is_noted: AtomicBool,
     began: Notify,
 }
@@ -54,9 +57,10 @@ impl Activity {
         }
     }
 
-    /// Returns true if there has been any since the last call of this.
+    /// Returns true if there has been activity since the previous call of this method, and resets the flag.
     fn take(&self) -> bool {
-        // The permit goes first, so that no activity loses its permit and keeps its flag.
+        // Consume the `Notify` permit before clearing the flag. In the other order, concurrent activity could set the flag and then lose
+        // its permit, and no later activity would wake the task.
         self.began.notified().now_or_never();
         self.is_noted.swap(false, SeqCst)
     }
@@ -68,9 +72,10 @@ impl CloseObserver for Activity {
     }
 }
 
-/// Does what is due until dropped.
+/// Runs the router's periodic maintenance until the future is dropped.
 pub(super) async fn run(inner: &Inner) {
-    // The directory bounds them: each server has one trial and one leader check at a time, and each list is rebalanced once in two minutes.
+    // The number of jobs is bounded by the directory: each server has at most one recovery ping and one leader check in flight, and each
+    // list is rebalanced at most once in two minutes.
     let mut jobs: FuturesUnordered<BoxFuture<'_, ()>> = FuturesUnordered::new();
     let connects_ahead_from = now() + CONNECT_AHEAD_AFTER;
     let kept_servers = || if now() < connects_ahead_from { Vec::new() } else { kept_servers(inner) };
@@ -109,7 +114,7 @@ pub(super) async fn run(inner: &Inner) {
                 let mut pings = directory.trials(now());
                 if inner.policy.upkeep().checks_health {
                     pings.extend(directory.health_checks(|server| inner.pool.has_session(server), now()));
-                    // A ping does not run a handler, so its latency would flatter a slow server.
+                    // Keep these pings out of the latency estimate. A ping runs no handler, so it would make a slow server look fast.
                     pings.iter_mut().for_each(|pick| directory.waits(pick));
                 }
                 jobs.extend(pings.into_iter().map(|pick| answers(inner, pick).map(drop).boxed()));
@@ -124,7 +129,8 @@ pub(super) async fn run(inner: &Inner) {
     }
 }
 
-/// Returns the servers that stay connected, unless the whole client has become idle.
+/// Returns the servers to which the client keeps a connection open even without calls. There are none once the whole client has become
+/// idle.
 fn kept_servers(inner: &Inner) -> Vec<KeptServer> {
     let idle_max = inner.options.pool.idle_max;
     if inner.policy.upkeep().checks_health && idle_max != Duration::MAX {
@@ -161,18 +167,18 @@ fn is_idle(inner: &Inner) -> bool {
     !awaits_idle_timeout && inner.directory.lock().is_idle()
 }
 
-/// Pings a server, and returns whether it answers. A server need not ask itself.
+/// Probes a server, and returns whether it responds. If the server is this node itself, it counts as responding without a probe.
 async fn answers(inner: &Inner, pick: Pick) -> bool {
     if inner.directory.lock().is_own(&pick.server) {
         inner.directory.lock().ended(&pick, Outcome::Abandoned, now());
         return true;
     }
     if inner.probes_by_dialling.load(Relaxed) {
-        // Only gRPC's route offers HTTP/2 in the handshake, which a server of another protocol may refuse.
+        // Dial on a route other than gRPC's. The gRPC route offers HTTP/2 in its handshake, which a server of another protocol may refuse.
         let dial = OpenRoute { route: Route::RpcSingle, pings: false };
         return inner.probe(&pick, PING, &dial).await.is_ok();
     }
-    // The server may speak nothing but gRPC.
+    // Probe over gRPC if the server has no net/rpc session, because it may speak only gRPC, or if a gRPC health report needs refreshing.
     #[cfg(feature = "grpc")]
     if inner.policy.upkeep().checks_health
         && let has_session = inner.pool.has_session(&pick.server)
@@ -203,7 +209,7 @@ fn not_serving_grpc(inner: &Inner, pick: &Pick) -> Vec<Box<str>> {
     names
 }
 
-/// Pings the servers of a list in their new order until one answers. That one comes first.
+/// Pings the servers of a shuffled list in their new order until one responds. That server becomes the first of the list.
 async fn rebalance(inner: &Inner, due: Rebalance) {
     let mut answered = None;
     for (at, id) in due.servers.iter().enumerate() {

@@ -7,7 +7,8 @@ use proconsul_types::internal::metric;
 
 use crate::{Peer, directory::Series};
 
-/// Servers with series of their own. Further ones share the label `other`, since names come from gossip.
+/// Maximum number of servers that get their own metric labels. Further servers share the label `other`, because server names come from
+/// gossip and their number is not under this node's control.
 const LABELLED_SERVERS_MAX: usize = 256;
 
 /// Names of a datacenter and of a node in it.
@@ -20,14 +21,14 @@ pub(crate) struct Metrics {
     others: OnceLock<Arc<Series>>,
     /// Calls that fail because their datacenter has no reachable server.
     pub(crate) unavailable: Counter,
-    /// Reads and connections that leave a server which is cut off.
+    /// Reads and streams that were moved away from a server because it has lost contact with its leader.
     pub(crate) moved: Counter,
     pub(crate) suspected: Counter,
 }
 
 impl Metrics {
     pub(super) fn new(own_datacenter: &Arc<str>) -> Self {
-        // The driver counts these, and they are reported from the start.
+        // These counters are incremented elsewhere. Register them here, so that they are exported as zero before their first event.
         let _registered = [metric::ROUTER_GIVEN_UP_WRITES, metric::ROUTER_HEDGED, metric::ROUTER_OVER_BUDGET]
             .map(|row| metrics::counter!(row.name));
         Self {

@@ -8,8 +8,10 @@ use crate::{
     request::{RpcRequest, Target},
 };
 
-/// Returns the server with this name. A router tells servers apart by their addresses, so a name that is no address
-/// gets a made-up one.
+/// Returns the directory entry for a server that is known by name.
+///
+/// The router identifies servers by socket address, so a name that is not a socket address gets a placeholder address, derived from its
+/// hash.
 pub fn named_server(datacenter: &str, name: &str) -> ServerMeta {
     let address = match name.parse::<SocketAddr>() {
         Ok(address) if address.port() != 0 => address,
@@ -24,7 +26,7 @@ pub fn named_server(datacenter: &str, name: &str) -> ServerMeta {
 /// # Errors
 /// No server could be connected to.
 pub async fn open_session(router: &Router, datacenter: &str) -> Result<(), SendError> {
-    // The time of a dial is no sample of its server's latency.
+    // Mark the call as blocking, so that the duration of the dial is not recorded as the server's latency.
     let call = Outgoing { waits: true, ..Outgoing::default() };
     let request = RpcRequest::new(Target::Datacenter(datacenter), call, Persistence::Once.into());
     RoutedCall::new(&router.0, &router.0.policy, &request, None).run(&OpenSession).await

@@ -26,9 +26,11 @@ pub(crate) enum MethodName {
     Grpc(Option<http::uri::PathAndQuery>),
 }
 
-/// Reports the final status of a call and of its last attempt. Dropping it before its deadline reports `CANCELLED`.
+/// A handle for reporting the final status of a call whose response is still streaming. Dropping it before the call's deadline reports
+/// `CANCELLED`.
 pub struct OpenCall {
-    /// `None`: the status has been reported. A stream does not keep its router's other connections open.
+    /// `None` once the status has been reported. The reference is weak, so that a long stream does not keep the router and its other
+    /// connections alive.
     router: Option<Weak<Inner>>,
     method: MethodName,
     reporter: Option<CallReporter>,
@@ -36,12 +38,12 @@ pub struct OpenCall {
     pick: Pick,
     call_began: Instant,
     deadline: Option<Instant>,
-    /// The final status counts for or against the server. Otherwise the head of the response has counted.
+    /// The final status is reported to outlier detection. If this is false, the head of the response was already reported in its place.
     judges_server: bool,
     has_messages: bool,
-    /// The server has announced a graceful stop, so an error at the end of this call is no fault.
+    /// The server has announced a graceful stop, so an error at the end of this call does not count against the server.
     is_server_stopping: bool,
-    /// The session of a net/rpc stream, which knows that.
+    /// The session of a net/rpc stream. It is asked whether the server has announced a graceful stop.
     session: Weak<Pooled>,
 }
 
@@ -78,7 +80,8 @@ impl OpenCall {
         self
     }
 
-    /// Notes that the server has sent a message. If the caller then drops the stream, the server has still answered.
+    /// Records that the server has sent a message. If the caller later drops the stream, outlier detection still counts the server as
+    /// having responded.
     #[inline]
     pub fn received(&mut self) {
         if !std::mem::replace(&mut self.has_messages, true) {
@@ -97,13 +100,14 @@ impl OpenCall {
         self.report(code, "", None, if code == Code::Unavailable { Origin::BusyServer } else { Origin::Other });
     }
 
-    /// Reports that a net/rpc stream was cut before its end.
+    /// Reports that a net/rpc stream has broken off before its regular end. The status is `UNAVAILABLE`.
     pub fn cut(&mut self) {
         self.check_session();
         self.report(Code::Unavailable, "", None, Origin::LostConnection);
     }
 
-    /// Reports the error with which a net/rpc server has ended the stream. `is_declared`: the error has a value of the method's own type.
+    /// Reports the error with which a net/rpc server has ended the stream. `is_declared` says that the error carries a value of the
+    /// method's error type.
     pub fn fail(&mut self, text: &str, is_declared: bool) {
         self.check_session();
         self.report(Cause::code_of_text(text, is_declared), text, None, Origin::Other);
@@ -116,7 +120,8 @@ impl OpenCall {
         }
     }
 
-    /// Reports the final status, with the fields of [`Finished`].
+    /// Reports the final status to outlier detection, the span and the metrics. Only the first report counts. See [`Finished`] for
+    /// `latency` and `origin`.
     pub(crate) fn report(&mut self, code: Code, message: &str, latency: Option<Duration>, origin: Origin) {
         let Some(router) = self.router.take() else { return };
         let now = now();
@@ -152,7 +157,8 @@ impl Drop for OpenCall {
             return;
         }
         let code = code_of_drop(self.call_began, self.deadline, now());
-        // A server that sends headers and then hangs must not pass for one that answers.
+        // A call that is cancelled before any message must not count as a success, or a server that sends headers and then hangs would look
+        // healthy.
         self.judges_server &= self.has_messages || code == Code::DeadlineExceeded;
         self.finish(code);
     }

@@ -1,4 +1,4 @@
-//! A client's span, which gets the final status that the metrics get.
+//! A client's tracing span that stays open until the call's final status is known, so that the span and the metrics record the same status.
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -6,9 +6,9 @@ use proconsul_trace::Span;
 
 use crate::{Code, Peer, pool::spans::set_server};
 
-/// The span of a gRPC call or of a net/rpc attempt. Clones are the same span, and the first status ends it.
+/// The tracing span of a gRPC call or of a net/rpc attempt. Clones share the span, and the first status that is reported ends it.
 ///
-/// It is a null pointer unless the span is recorded.
+/// If the span is not being recorded, this is `None` and allocates nothing.
 #[derive(Clone, Default)]
 pub(crate) struct OpenSpan(Option<Arc<Mutex<Recording>>>);
 
@@ -20,7 +20,7 @@ struct Recording {
 }
 
 impl OpenSpan {
-    /// Takes over a span that is recorded, and leaves in its place one that only carries its context.
+    /// Moves a span that is being recorded out of `span`, and leaves behind a span that only propagates the same trace context.
     pub(crate) fn take_over(span: &mut Span) -> Self {
         let Some(context) = span.context().filter(|_| span.is_recording()).cloned() else { return Self(None) };
         let span = std::mem::replace(span, Span::carrying(context));

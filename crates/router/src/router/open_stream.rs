@@ -1,4 +1,4 @@
-//! A net/rpc call that keeps its own stream, on which items follow the request and the response.
+//! A streaming net/rpc call. It has a dedicated yamux stream, on which further items follow the request and the response.
 use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
@@ -14,11 +14,11 @@ pub struct OpenedStream {
     pub io: RpcStream,
     /// The body of the response.
     pub reply: Bytes,
-    /// The bytes that have arrived behind the response.
+    /// Bytes that were already read from the stream after the end of the response.
     pub read_ahead: BytesMut,
     /// The deadline of the whole call.
     pub deadline: Option<Instant>,
-    /// Takes the call's final status.
+    /// The handle with which the caller reports the call's final status.
     pub call: OpenCall,
 }
 
@@ -29,9 +29,12 @@ impl fmt::Debug for OpenedStream {
     }
 }
 
-/// Begins a call that keeps its own stream. `method` is the request's, for the reports that outlive the request.
+/// Starts a streaming call, and returns its stream once the server has responded.
 ///
-/// The request's timeout ends with the response, so the server learns only the `deadline` of the whole call.
+/// `method` repeats the request's method as a static string, because the final status is reported after `request` is gone.
+///
+/// The request's timeout limits only the wait for the response. So it is not sent to the server, which gets the `deadline` of the whole
+/// call.
 ///
 /// # Errors
 /// [`SendError`].
@@ -66,7 +69,7 @@ impl Exchange for OpenStream<'_> {
     async fn run(&self, attempt: &Attempt<'_>) -> Result<Self::Output, Cause> {
         let Self { router, method, deadline } = *self;
         let lease = attempt.pool().lease(attempt.server(), attempt).await?;
-        // On the wire, zero is no limit.
+        // Send at least 1 ns, because a timeout of zero means "no limit" on the wire.
         let time_left = deadline.map(|end| end.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1)));
         let request = SessionRequest { time_left, ..attempt.session_request(attempt.call.request) };
         let opened = RpcStream::open(Arc::clone(&lease.pooled), request).await;

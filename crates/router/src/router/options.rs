@@ -3,11 +3,12 @@ use std::time::Duration;
 
 use crate::{Backoff, PoolOptions};
 
-/// Time after its first failure for which a call is made again; a blocking query has as much on top of its wait. Consul's
-/// `rpc_hold_timeout`.
+/// The default hold time: for how long after its first failure a call is retried. This is Consul's `rpc_hold_timeout`.
+///
+/// A blocking query gets this much time in addition to its wait.
 pub const HOLD: Duration = Duration::from_secs(7);
 
-/// Pauses between attempts of one call.
+/// The default backoff between the rounds of attempts of one call.
 pub const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), most: Duration::from_secs(2) };
 
 /// Settings of a router.
@@ -15,11 +16,11 @@ pub const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), mo
 pub struct RouterOptions {
     /// Settings of its sessions.
     pub pool: PoolOptions,
-    /// See [`HOLD`]. Zero: no call is made again.
+    /// For how long a failing call is retried: see [`HOLD`]. Zero turns retries off.
     pub hold: Duration,
-    /// Pauses of a call after every server of its datacenter has failed it.
+    /// Backoff before a retry, once the call has failed at every server of its datacenter.
     pub backoff: Backoff,
-    /// Seed of the random part of pauses.
+    /// Seed for the jitter of backoffs.
     pub seed: u64,
 }
 

@@ -1,4 +1,4 @@
-//! What the end of an attempt says about its server: its breaker, its faults, its pause between dials, and its metrics.
+//! Records the end of an attempt in its server's state: the circuit breaker, outlier detection, the reconnect backoff and the metrics.
 use std::{
     sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
@@ -13,7 +13,8 @@ use crate::{
 };
 
 impl Attempt<'_> {
-    /// Records a response that is no error so far. `is_open`: an [`OpenCall`](super::OpenCall) reports its final status later.
+    /// Records a response that shows no error so far. `is_open` says that the response is not complete, and that an
+    /// [`OpenCall`](super::OpenCall) will report its final status later.
     pub(super) fn record_success(&self, is_open: bool) {
         let (router, plan, now) = (self.call.router, self.plan(), now());
         let latency = now.saturating_duration_since(self.pick.began);
@@ -51,7 +52,8 @@ impl Attempt<'_> {
         self.call.finish((!is_open).then_some(status), now);
     }
 
-    /// Records a failure, and returns true if it is an answer: the server has responded, and the status is no fault.
+    /// Records a failed attempt. Returns true if the server has responded with a status that does not count against it, such as
+    /// `NOT_FOUND`.
     pub(super) fn record_failure(&self, cause: &Cause, class: &Classification, status: FinalStatus<'_>) -> bool {
         let (router, now) = (self.call.router, now());
         let latency = now.saturating_duration_since(self.pick.began);
@@ -75,7 +77,7 @@ impl Attempt<'_> {
         is_answer
     }
 
-    /// Sends the next queries of a watch to another server, unless the watch has a key, or the servers have a fixed order.
+    /// Makes the next queries of a watch avoid this server, unless a hash key or a fixed order of servers pins the watch to it.
     fn move_watch(&self) {
         if let Some(faulty) = self.call.request.faulty_servers
             && !self.call.has_fixed_server()
@@ -84,7 +86,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// Tells the server's breaker of a failure, and sends the caller's next calls elsewhere if the failure demands that.
+    /// Reports a failure to the server's circuit breaker and, if the failure calls for it, makes the next calls start at another server.
     fn record_outcome(
         &self,
         cause: &Cause,
@@ -100,7 +102,8 @@ impl Attempt<'_> {
         }
         drop(directory);
         let order = WriteOrder::of(self);
-        // Without an order of writes, the directory itself has acted on an attempt that has got no response.
+        // A caller that does not keep writes in order rotates the list only after an error response. If there was no response, the
+        // directory has already reacted in `attempt_ended`.
         let leaves = order.as_ref().map_or(class.server.is_servers_error(), |it| it.failed(cause, class, outcome, now));
         if leaves && let Some(list) = router.directory.lock().list_of(&self.pick) {
             if order.is_none() {
@@ -115,7 +118,8 @@ impl Attempt<'_> {
 
     fn origin_of(&self, cause: &Cause, class: &Classification) -> Origin {
         match class.code {
-            // A refusal moves sticky calls once another server has accepted the call, unless no other server may be asked.
+            // Normally a rejection moves sticky calls to another server only once that server has accepted the call. A call without retries
+            // cannot provide this evidence, so its rejection counts as a busy server right away.
             _ if class.is_refusal && self.plan().retries == Retries::Transparent && !class.is_layers_answer => {
                 Origin::BusyServer
             }
@@ -127,8 +131,10 @@ impl Attempt<'_> {
         }
     }
 
-    /// Records that a unary attempt is dropped without a response. The loser of a hedged call is dropped too, but a
-    /// silent server is left to suspicion, which moves no caller for good.
+    /// Counts a unary attempt that its caller has dropped without a response as a timeout, for outlier detection.
+    ///
+    /// It does not count if another attempt is in flight, because the loser of a hedged call is dropped too. Nor does it count if the
+    /// connection has stopped answering pings: such a server is already avoided, and only for as long as it stays silent.
     pub(super) fn record_drop(&self) {
         let is_responsive =
             matches!(&*self.stage.lock(), Stage::Sent(Some(liveness)) if liveness.standing() == Standing::Responsive);
@@ -152,12 +158,13 @@ impl Attempt<'_> {
     /// Returns true if the status of a failed attempt is evidence for outlier detection.
     fn is_judged(&self, cause: &Cause, outcome: Outcome) -> bool {
         match cause {
-            // The breaker judges servers that cannot be reached.
+            // Probes and unsent requests are not evidence. The circuit breaker deals with servers that cannot be reached.
             _ if self.plan().kind == CallKind::Probe || !self.is_sent() || cause.is_unsent() => false,
-            // The engine itself has moved the call.
+            // The router itself has cancelled the attempt in order to move the call.
             Cause::CutOff | Cause::Unlisted => false,
             Cause::TimedOut(_) => !self.plan().waits,
-            // A Consul server without a leader or a route has lost its place in the list, and leader checks follow its recovery.
+            // A Consul server that has no leader or cannot forward is handled separately: it has moved down the list, and leader checks
+            // detect its recovery.
             Cause::Answered(_) => outcome != Outcome::Busy,
             _ => true,
         }
@@ -167,7 +174,8 @@ impl Attempt<'_> {
         self.call.driver.earlier_attempts().map_or_else(Vec::new, |attempts| attempts.servers.refusing.clone())
     }
 
-    /// This server has accepted the call, so the refusals of other servers were about those servers, and not about the call.
+    /// Counts a rejection against each server in `refusing`. This attempt's server has accepted the same call, so the problem lay with
+    /// those servers and not with the call.
     fn blame(&self, refusing: &[ServerId], list: &mut ServerList, now: Instant) {
         for id in refusing.iter().filter(|id| **id != self.pick.id) {
             list.refused_alone(*id, now);
@@ -182,7 +190,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Starts or ends the pause between dials, and logs a change of the breaker. `failure`: the attempt has got no response.
+    /// Starts or clears the reconnect backoff if this attempt has dialled, and logs any change of the circuit breaker. `failure` is set if
+    /// the attempt got no response.
     fn record_connection(&self, change: Option<BreakerChange>, failure: Option<&Cause>, now: Instant) {
         if self.has_dialled.load(Relaxed) {
             self.record_dial(failure, now);
@@ -193,7 +202,7 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns what a failed attempt says to its server's breaker.
+    /// Returns the outcome to report to the server's circuit breaker for a failed attempt.
     fn outcome_of(&self, cause: &Cause, effect: ServerEffect, latency: Duration) -> Outcome {
         let outcome = match effect {
             ServerEffect::None => Outcome::Abandoned,
@@ -204,25 +213,29 @@ impl Attempt<'_> {
         };
         let is_untrusted_session = self.plan().dialling != Dialling::InBackground && self.has_dialled.load(Relaxed);
         match (&*self.stage.lock(), cause) {
-            // It is another attempt's dial that has failed.
+            // This attempt has not dialled. The failed dial belonged to another attempt, which has already reported it.
             (Stage::Paused, _) => Outcome::Abandoned,
             (Stage::Sent(Some(liveness)), _)
                 if effect == ServerEffect::LateAndLosesPlace && liveness.standing() == Standing::Responsive =>
             {
                 Outcome::Busy
             }
-            // The caller's deadline is no failure of the server, unless its session has no liveness that would show its death.
+            // An expired deadline does not count against the server, because pings detect a dead server. It counts only on a session that
+            // has no such pings.
             (Stage::Starting | Stage::Connecting(_) | Stage::Sent(Some(_)), Cause::TimedOut(_)) => Outcome::Abandoned,
-            // A connection that has not read a request has retired in good order, unless it is a new session that nobody has greeted.
+            // A request that the server has provably not read usually means a graceful close, which is no failure. It is a failure on a new
+            // session on which the server has never responded.
             (Stage::Sent(_), Cause::Open(_) | Cause::Dial(_)) if is_untrusted_session => outcome,
             (Stage::Sent(_), _) if cause.is_unsent() => Outcome::Abandoned,
             _ => outcome,
         }
     }
 
-    /// Records what only the cause of a failure shows, and not its status.
+    /// Records two details that the outcome does not carry: that the server has refused the connection, or that it has reported having no
+    /// leader.
     fn record_cause(&self, list: &mut ServerList, cause: &Cause, effect: ServerEffect, outcome: Outcome, now: Instant) {
-        // A new connection that is closed costs a caller as little as a refused one, so the server does not count as silent.
+        // Treat a new connection that the peer closes like a refused connection. Both fail at once, unlike a server that lets calls time
+        // out.
         let is_refused = cause.is_refused() || cause.is_closed() && self.has_dialled.load(Relaxed);
         match list.by_id(self.pick.id) {
             Some(listed) if outcome == Outcome::Failed && is_refused => listed.health.refused(),
@@ -231,21 +244,25 @@ impl Attempt<'_> {
         }
     }
 
-    /// A new connection that loses its first call counts as a failed dial, because a proxy without a server accepts every connection.
+    /// Starts the reconnect backoff after a failed dial, or clears it after a successful dial.
+    ///
+    /// A new connection that loses its first call counts as a failed dial, because a proxy without a backend accepts every connection.
     fn record_dial(&self, failure: Option<&Cause>, now: Instant) {
         let (router, plan) = (self.call.router, self.plan());
         let is_connected = self.is_sent();
         if failure.is_some() {
             router.unreachable.notify_one();
         }
-        // Calls that fail fast report the pause's cause, and the loss of another call is no error for them.
+        // A fail-fast call returns the backoff's cause as its own error. So for such calls only an unsent failure starts a backoff, or they
+        // would fail because some other call was lost.
         if let Some(cause) = failure.filter(|cause| cause.is_unsent() || plan.wait_for_ready != WaitForReady::Off) {
             let pause = router.pause_dials(self.pick.id, cause, plan.redial(), now);
             if let Some(listed) =
                 router.directory.lock().listed(&self.pick).filter(|_| plan.dialling == Dialling::InBackground)
             {
                 listed.health.dial_pause = Some(pause);
-                // The other protocols know by themselves whether their connection is open.
+                // Only HTTP/1 has to be marked as disconnected. For the other protocols, the directory can ask the connection whether it is
+                // open.
                 listed.disconnected(Protocol::Http1);
                 router.dial_events.signal(self.pick.id);
             }
@@ -255,7 +272,7 @@ impl Attempt<'_> {
     }
 }
 
-/// Logs that a server is left out after this failure, or no longer.
+/// Logs that a server's circuit breaker has opened because of `failure`, or has closed again.
 pub(super) fn log_breaker_change(server: &Peer, change: Option<BreakerChange>, failure: Option<&Cause>) {
     match change {
         Some(BreakerChange::LeftOut) => {

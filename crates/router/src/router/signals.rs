@@ -6,12 +6,12 @@ use tokio::sync::{Notify, futures::OwnedNotified};
 
 use crate::ServerId;
 
-/// A signal for each server that has waiters.
+/// A wake-up signal for each server on which some task is waiting.
 #[derive(Default)]
 pub(crate) struct ServerSignals(Mutex<BTreeMap<ServerId, Arc<Notify>>>);
 
 impl ServerSignals {
-    /// Waits for the server's next signal. Earlier signals do not count.
+    /// Returns a future that resolves at the next signal for this server. Signals from before this call are not remembered.
     pub(crate) fn wait(&self, server: ServerId) -> OwnedNotified {
         Arc::clone(self.0.lock().entry(server).or_default()).notified_owned()
     }

@@ -1,4 +1,4 @@
-//! What moves a call to another server.
+//! Steering: the conditions under which a call moves from one server to another.
 //!
 //! | the attempt | and | so | see |
 //! |---|---|---|---|
@@ -14,11 +14,14 @@
 //! | is a stale read or a watch | its reply is older than what the caller has seen | it is repeated elsewhere | `consul/stale_reads.rs` |
 //! | has failed | `attempts/state.rs` allows a retry | the retry prefers a server that the call has not tried | `remaining` |
 //!
-//! A server is *suspected* once a dial is overdue, or a connection is *silent*: it has not answered a ping. That guess ends no attempt that
-//! was sent. The write of an agent or a server stays even at a suspected server (`write_order.rs`), a watch hedges rather than leave one,
-//! and a call with `Persistence::Once` never moves. An attempt that has no better server to go to stays where it is.
+//! A connection is *silent* while it has not answered a ping in time. A server is *suspected* once its connection is silent or a dial to it
+//! is overdue. The server may only be slow, so suspicion never cancels an attempt that was sent.
 //!
-//! Servers are compared by their [`Fitness`], where less is better.
+//! There are four exceptions to the table. The write of an agent or a server stays even at a suspected server (`write_order.rs`). A watch
+//! sends a hedged request rather than leave a suspected server. A call with `Persistence::Once` never moves. An attempt stays where it is
+//! if there is no better server.
+//!
+//! Servers are compared by their [`Fitness`], in which a lower value is better.
 use std::{
     future::poll_fn,
     sync::atomic::Ordering::Relaxed,
@@ -41,17 +44,20 @@ use crate::{
     request::Target,
 };
 
-/// Longest pause between dials that an attempt waits out. During a longer one, it fails at once with the error of the last dial.
+/// Longest reconnect backoff that an attempt waits for. If more of the backoff remains, the attempt fails at once with the error of the
+/// last dial.
 const DIAL_PAUSE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Interval at which a watch at a server that is not serving looks for a healthy server.
 const ALTERNATIVE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Attempt<'_> {
-    /// Returns the pause after the server's failed dial, as it applies to this attempt. Probes have their own pauses.
+    /// Returns the reconnect backoff of the attempt's server, if there is one that applies to this attempt. Probes usually ignore it,
+    /// because they have a separate schedule.
     pub(super) fn dial_pause(&self) -> Option<DialPause> {
         let mut pause = self.call.router.dial_pauses.lock().get(&self.pick.id)?.clone();
-        // A dial that has timed out was its own pause.
+        // While the call waits for an unresponsive server, redial a server that refuses connections less often. A dial that has timed out
+        // needs no longer backoff, because the timeout has already delayed the next dial.
         if self.call.waits_out_silence() && pause.cause.is_refused_or_closed() {
             pause.until = pause.until.max(pause.since + SILENCE_DIAL_PAUSE);
         } else if self.plan().kind == CallKind::Probe {
@@ -60,7 +66,10 @@ impl Attempt<'_> {
         Some(pause)
     }
 
-    /// Waits out the pause after the server's failed dial. A dial that has failed during this round of the call stands for its own dial.
+    /// Waits for the reconnect backoff of the attempt's server, unless the attempt should fail or move to another server instead.
+    ///
+    /// If a dial to this server has already failed since the call's last backoff, the attempt fails with that dial's error and does not
+    /// dial again.
     pub(super) async fn wait_for_dial(&self) -> Result<(), Cause> {
         if self.shares_connection() {
             return Err(self.leave_closed_connection());
@@ -76,17 +85,21 @@ impl Attempt<'_> {
             }
             self.prefer_untried()?;
             self.call.driver.waits_after(pause.cause);
-            // The attempt comes back if the pause is not over, and a long pause ends early once no server is silent.
+            // Sleep in bounded steps. The caller calls this again if the backoff is not over, and a lengthened backoff can then end early
+            // once no server is unresponsive.
             sleep_until(Some(pause.until.min(now() + DIAL_PAUSE_WAIT_MAX))).await;
-            // A server that has recovered meanwhile is better than one whose last connection has failed.
+            // Another server may have recovered during the sleep. Prefer it to this server, whose last connection has failed.
             self.prefer_untried()?;
         }
         *self.stage.lock() = Stage::Starting;
         self.check_listed()
     }
 
-    /// Returns the cause for an attempt that has found no connection to its ready server. The call chooses again at no cost, unless it has
-    /// waited for that connection, which then counts as a failed dial.
+    /// Handles an attempt whose server was picked as connected, but whose connection has closed since. Returns the attempt's cause of
+    /// failure.
+    ///
+    /// Normally the call picks another server without using up an attempt. If the call had waited for this very connection, the close
+    /// counts as a failed dial.
     fn leave_closed_connection(&self) -> Cause {
         *self.stage.lock() = Stage::Starting;
         let mut directory = self.call.router.directory.lock();
@@ -98,7 +111,10 @@ impl Attempt<'_> {
         if self.pick.has_waited { CLOSED_AT_ONCE } else { Cause::Avoided }
     }
 
-    /// Checks the attempt whenever something may have changed. Returns the cause for which the attempt ends.
+    /// Monitors the running attempt: its deadline, its connection and its server's state. Resolves, with the cause, only if the attempt
+    /// must be cancelled.
+    ///
+    /// It also marks the attempt as suspected while its server seems unresponsive, which lets the driver start a hedged request.
     pub(super) async fn supervise(&self) -> Cause {
         let RoutedCall { router, driver, .. } = self.call;
         let is_retry = driver.earlier_attempts().is_some_and(|attempts| attempts.count.is_retry());
@@ -119,14 +135,14 @@ impl Attempt<'_> {
                 suspicion = is_suspected.then(|| driver.suspect());
                 excludes_server = is_suspected;
             }
-            // The server works, and only this connection is lost. A firewall may have forgotten the connections to all servers at once,
-            // so a hedged request must be able to return to this server.
+            // Only this connection is dead, and the server itself responds. Allow a hedged request to this same server: a firewall may have
+            // dropped the connections to all servers at once, and then no other server would be a better choice.
             if excludes_server && stage.liveness().is_some_and(|liveness| liveness.is_lost_alone()) {
                 excludes_server = false;
                 driver.set_busy(self.pick.id, false);
             }
             let next_check = next_check.into_iter().chain(self.send_deadline(&stage)).min();
-            // The transport is polled just before this future, so a new stage needs no waker.
+            // The same task polls the transport just before this future, so a change of stage is seen without a waker.
             let advanced = poll_fn(|_| if self.stage.lock().is_same(&stage) { Poll::Pending } else { Poll::Ready(()) });
             tokio::select! {
                 biased;
@@ -136,6 +152,8 @@ impl Attempt<'_> {
                 Some(()) = standing_changed => {}
                 Some(()) = stopped_serving => {}
                 () = advanced => {}
+                // A retried blocking query may not respond for minutes. If it has not been rejected by now, tell the retry budget that the
+                // retry has succeeded.
                 () = tokio::time::sleep(QUERY_ACCEPTED_AFTER), if is_moved_query && matches!(stage, Stage::Sent(_)) => {
                     is_moved_query = false;
                     self.call.with_budget(|budget| budget.retried(true, now()));
@@ -145,7 +163,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns whether a hedged request should start beside this one, and the time of the next check if one is needed without an event.
+    /// Checks the attempt once, and returns an error if it must be cancelled. Otherwise returns whether a hedged request should start, and
+    /// when to check again if no event occurs before.
     fn check(&self, stage: &Stage) -> Result<(bool, Option<Instant>), Cause> {
         let plan = self.plan();
         let now = now();
@@ -161,7 +180,8 @@ impl Attempt<'_> {
                 if now < overdue_at {
                     return Ok((self.plan().keeps_dial() && self.pick.is_suspected, Some(overdue_at)));
                 }
-                // The dial goes on, and another server may become usable at any time.
+                // The dial is overdue, and continues. If the attempt cannot move now, check again later, because another server may become
+                // usable at any time.
                 self.steer_away()?;
                 Ok((self.plan().keeps_dial(), (!self.plan().keeps_dial()).then_some(now + SILENCE)))
             }
@@ -194,7 +214,8 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Returns the time at which a dial has used half of the call's wait for a server. The rest is for a failover.
+    /// Returns the time at which a dial that began at `since` has used half of the call's time limit for sending. The other half is
+    /// reserved for a failover to another server.
     pub(super) fn failover_due(&self, since: Instant) -> Option<Instant> {
         since.checked_add(self.plan().send_within? / 2)
     }
@@ -203,7 +224,10 @@ impl Attempt<'_> {
         since + self.call.router.dial_patience(self.plan().send_within)
     }
 
-    /// Suspects the server of an unsent attempt, and leaves it for a server that is not suspected, unless the call stays with its server.
+    /// Marks the server of an unsent attempt as suspected, that is, as possibly unresponsive.
+    ///
+    /// Returns `Cause::Avoided` if the call should move, which requires that it may change servers and that an unsuspected server is
+    /// available.
     pub(super) fn steer_away(&self) -> Result<(), Cause> {
         self.suspect_server();
         let plan = self.plan();
@@ -217,9 +241,10 @@ impl Attempt<'_> {
         if self.call.is_last_hedge() { Err(Cause::Avoided) } else { Ok(()) }
     }
 
-    /// Ends an unsent attempt if the call has a healthy server left to try.
+    /// Returns `Cause::Avoided`, which moves an unsent attempt to another server, if the call has not yet tried some healthy server.
     fn prefer_untried(&self) -> Result<(), Cause> {
-        // A call that has come back to this server has nowhere better to go, whatever another split has.
+        // If the call has already tried this server and was sent here again, the balancer had no better server for it. A healthy server in
+        // another traffic split does not change that.
         let has_come_back = self.call.driver.attempts().servers.tried.contains(&self.pick.id);
         if has_come_back
             || !self.plan().leaves_while_unsent()
@@ -256,27 +281,28 @@ impl Attempt<'_> {
         self.call.router.directory.lock().listed(&self.pick).is_none_or(|listed| listed.is_serving(self.call.method()))
     }
 
-    /// Ends an unsent attempt whose server has left its list.
+    /// Returns `Cause::Avoided`, which moves an unsent attempt to another server, if its server has been removed from the list.
     pub(super) fn check_listed(&self) -> Result<(), Cause> {
         if !self.call.request.to.is_choice() || self.is_listed() { Ok(()) } else { Err(Cause::Avoided) }
     }
 
-    /// Ends an unsent attempt whose server reports that this service is not serving, unless no other server serves.
+    /// Records that the attempt's server reports `service` as not serving. Returns `Cause::Avoided`, which moves the unsent attempt, if
+    /// another server is serving.
     #[cfg(feature = "grpc")]
     pub(super) fn leave_unless_none_serves(&self, service: &str) -> Result<(), Cause> {
-        // With this in the directory, the next pick cannot return here while another server serves.
+        // Record the report first, so that the next pick does not choose this server again while another server is serving.
         self.call.router.set_serving(self.server(), &format!("/{service}"), false);
         if self.call.alternative_to(&[self.pick.id]) < Fitness::NotServing { Err(Cause::Avoided) } else { Ok(()) }
     }
 }
 
 impl RoutedCall<'_> {
-    /// Returns the fitness of the best server that the call could move to from these.
+    /// Returns the fitness of the best server other than `servers`, or `Fitness::Down` if the call's policy does not allow hedging.
     pub(crate) fn alternative_to(&self, servers: &[ServerId]) -> Fitness {
         if self.plan().failover == Failover::Hedging { self.best_other_than(servers) } else { Fitness::Down }
     }
 
-    /// Returns the fitness of the best other server, even if the call has no hold time.
+    /// Returns the fitness of the best server other than `servers`, whether or not the call's policy allows retries or hedging.
     pub(super) fn best_other_than(&self, servers: &[ServerId]) -> Fitness {
         self.with_choice(servers, |choice| self.best(choice))
     }
@@ -285,8 +311,10 @@ impl RoutedCall<'_> {
         self.router.directory.lock().alternative(self.datacenter(), choice, now())
     }
 
-    /// Returns true if the newest attempt is a hedged request that uses up the call's limit. It goes to no suspected server, because the
-    /// call could then not reach the successor of its silent servers.
+    /// Returns true if the newest attempt is a hedged request, and is the last attempt that the call's limit allows.
+    ///
+    /// Such an attempt must not go to a server that seems unresponsive. The call would then have no attempt left for a server that later
+    /// replaces the unresponsive ones.
     pub(super) fn is_last_hedge(&self) -> bool {
         let plan = self.plan();
         let attempts = self.driver.earlier_attempts().filter(|_| plan.commit == Commit::FirstFatalStatus);
@@ -298,7 +326,8 @@ impl RoutedCall<'_> {
         let plan = self.plan();
         let skips_suspected = plan.commit == Commit::FirstFatalStatus && self.driver.attempts().count.left(plan) <= 1;
         let alternative = self.with_choice(&[], |choice| self.best(Choice { skips_suspected, ..choice }));
-        // Suspicion is a guess, and does not override a health report: the suspected server may well be serving.
+        // Do not hedge to a server that reports `NOT_SERVING` while some other server is serving, even if that server seems unresponsive.
+        // The health report is certain, whereas the unresponsive server may only be slow.
         let any_server = Choice { method: self.method(), group: self.group.load(Relaxed), ..Choice::default() };
         alternative < Fitness::Down && (!alternative.is_not_serving() || self.best(any_server) >= Fitness::NotServing)
     }
@@ -314,7 +343,8 @@ impl RoutedCall<'_> {
         if remaining == Remaining::Tried && self.is_final_in_split(&failure.cause) {
             return Remaining::Nothing;
         }
-        // Peers repeat a read after the text of a lost connection. If each attempt would wait, they are told that the datacenter is down.
+        // All servers are down, and time out rather than refuse connections. Report that the datacenter is unavailable. The error of a lost
+        // connection would make Consul's peers retry a read, and each retry would wait for another timeout.
         let is_harmless = plan.is_repeatable() || failure.cause.is_unsent();
         if remaining == Remaining::Nothing && !failure.cause.is_refused_or_closed() && is_harmless {
             *failure = Cause::NoRoute(NoRoute::NoServer).into();
@@ -330,7 +360,8 @@ impl RoutedCall<'_> {
         let (datacenter, has_fixed_server) = (self.datacenter(), self.has_fixed_server());
         let best = self.with_choice(&[], |choice| self.router.directory.lock().best_fitness(datacenter, choice, now()));
         let attempts = self.driver.attempts();
-        // Unlike the choice of the next attempt, this ignores keys, answers and excluded servers.
+        // Look only at which servers the call has tried. Unlike the choice of the next server, this ignores the call's hash key and its
+        // lists of answered and excluded servers.
         let untried = Choice {
             avoid: &attempts.servers.tried,
             protocol: self.connection_kind(),
@@ -345,7 +376,8 @@ impl RoutedCall<'_> {
         let is_ordered_write = self.plan().kind == CallKind::OrderedWrite;
         match (best, &failure.server) {
             (Some(Fitness::Down), _) => Remaining::Nothing,
-            // The retry of a write must not overtake a given-up write either.
+            // Writes are pinned to this server, because an abandoned write may still be applied there. A retry at another server could
+            // overtake that write.
             (_, Some((id, _))) if is_ordered_write && directory.is_pinned(datacenter, *id) => Remaining::Tried,
             _ if failure.cause.fact() == Fact::Refused && has_fixed_server => Remaining::Tried,
             (_, Some((id, _))) if has_other && directory.is_behind(datacenter, *id) => Remaining::WithLeader,
@@ -355,18 +387,23 @@ impl RoutedCall<'_> {
         }
     }
 
-    /// Returns true if a server that could not connect onwards may have tried another datacenter, and not its leader.
-    /// No election helps then. A client need not know its datacenter's name, so a listed address in the error decides too.
+    /// Returns true if a server that could not forward the call may have been dialling another datacenter, and not its own leader. Waiting
+    /// for an election would then not help.
+    ///
+    /// The client may not know the real name of its servers' datacenter. So if the error names the address of a listed server, the call
+    /// counts as local whatever datacenter the request names.
     fn may_be_for_other_datacenter(&self, cause: &Cause) -> bool {
         let names_other = datacenter_of(self.request.content.encoded())
             .is_some_and(|named| named.to_str_lossy() != self.datacenter());
-        // Some datacenters may have applied a write that goes to all of them.
+        // A write that goes to all datacenters must not be retried either, because some of them may already have applied it.
         self.plan().goes_to_all_datacenters()
             || names_other
                 && !self.router.directory.lock().has_server_named(self.datacenter(), |name| cause.names_dialled(name))
     }
 
-    /// Returns true if this failure ends the call as soon as its split has no untried server.
+    /// Returns true if the failure is a failed dial that ends the call once it has tried every server of its traffic split.
+    ///
+    /// That applies to proxied traffic in a split that does not fail over to other splits.
     pub(super) fn is_final_in_split(&self, cause: &Cause) -> bool {
         self.plan().wait_for_ready == WaitForReady::UnlessSplitFails
             && matches!(cause, Cause::Dial(_))

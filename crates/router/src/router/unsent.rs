@@ -1,6 +1,7 @@
-//! An attempt whose request waits in its connection, for a stream or behind a full socket.
+//! Handles an attempt whose request is queued in its connection, waiting for a free stream or for room in the socket.
 //!
-//! Such an attempt has reached [`Stage::Sent`], but it can be taken back until the socket has its first byte. It then counts as unsent.
+//! Such an attempt has reached [`Stage::Sent`], but its request can be withdrawn until the first byte is written to the socket. A withdrawn
+//! request counts as unsent.
 use std::{
     future::{pending, poll_fn},
     task::Poll,
@@ -19,14 +20,15 @@ use crate::{
 };
 
 impl Attempt<'_> {
-    /// As [`supervise`](Self::supervise). An attempt that is ended before its first byte has left, as by its deadline, has not run.
+    /// Like [`supervise`](Self::supervise), but withdraws a request that is still queued when the attempt is cancelled, for example at its
+    /// deadline. The call is then known not to have run.
     pub(super) fn supervise_request<'a>(&'a self, exchange: &'a impl Exchange) -> BoxFuture<'a, Cause> {
         let supervised = move || {
             self.supervise().inspect(move |_| {
                 self.withdraw(exchange);
             })
         };
-        // Consul's callers keep their servers, and their many blocking queries keep the smaller future.
+        // Calls to Consul do not move a queued request. Leaving out that branch keeps the future small for their many blocking queries.
         if self.plan().dialling != Dialling::InBackground {
             return supervised().boxed();
         }
@@ -39,10 +41,10 @@ impl Attempt<'_> {
         })
     }
 
-    /// Ends the attempt once its server is suspected, if its request still waits and another server can take it at once. A request that
-    /// only waits for a stream or for the socket of a responsive server keeps its place.
+    /// Withdraws a queued request, and resolves, if its connection stops responding and another server can take the request at once. A
+    /// request that is queued at a responsive server stays in its queue.
     async fn leave_while_unsent(&self, exchange: &impl Exchange) -> Cause {
-        // The transport is polled just before this future, so the request needs no waker.
+        // The same task polls the transport just before this future, so the queued request is seen without a waker.
         let queued = poll_fn(|_| self.queued.get().map_or(Poll::Pending, Poll::Ready)).await;
         while queued.is_unsent()
             && let Some(liveness) = self.liveness()
@@ -57,21 +59,21 @@ impl Attempt<'_> {
             {
                 return cause;
             }
-            // Another server may become ready at any time.
+            // Check again later, because another server may become ready at any time.
             sleep(SILENCE).await;
         }
         pending().await
     }
 
-    /// Returns true if another server is healthy, and one is connected. A call that left for a dial would lose its place for a server
-    /// that may be down.
+    /// Returns true if some other server is healthy and some other server is connected. Without the second condition, the call could give
+    /// up its place in the queue for a dial to a server that is down.
     fn has_ready_alternative(&self) -> bool {
         let is_connected = |protocol| self.call.router.directory.lock().has_other_ready(&self.pick, protocol);
         self.call.connection_kind().is_some_and(is_connected)
             && self.call.best_other_than(&[self.pick.id]) == Fitness::Fresh
     }
 
-    /// Takes the request back if none of it has left, and returns true if so.
+    /// Removes the request from its connection's queue if no byte of it has been sent. Returns true if it was removed.
     fn withdraw(&self, exchange: &impl Exchange) -> bool {
         let is_withdrawn = self.queued.get().is_some_and(Queued::withdraw);
         if is_withdrawn {

@@ -1,4 +1,5 @@
-//! The wait of a service's call for a ready server. The call chooses again only when something has changed that may give it one.
+//! Wait-for-ready: a call to a user's service waits here until one of its servers is connected. The call picks a server again only after an
+//! event that may have made one available.
 use futures_util::future::OptionFuture;
 use proconsul_trace::Span;
 use tokio::sync::futures::OwnedNotified;
@@ -15,7 +16,7 @@ use crate::{
     liveness::{now, sleep_until},
 };
 
-/// What a call waits for.
+/// The state of a call that has found no connected server and has to wait.
 pub(super) struct Wait {
     pub(super) unready: Unready,
     pub(super) connector: Connector,
@@ -24,10 +25,12 @@ pub(super) struct Wait {
 }
 
 impl RoutedCall<'_> {
-    /// Waits until the call has a ready server, and lets its servers be dialled meanwhile.
+    /// Waits until a server that the call may use is connected, and picks that server. Meanwhile it keeps background dials to those servers
+    /// running.
     ///
     /// # Errors
-    /// The deadline has passed, no server is listed, or the dials of all servers have failed and the hold time is over.
+    /// The deadline has passed, no server is listed, or the dials of all servers have failed and the time for retries (the hold time) is
+    /// over.
     pub(super) async fn wait_for_server(&self) -> Result<Pick, FailedAttempt> {
         let mut span = Span::child("connect");
         let picked = self.wait_and_pick().await;
@@ -72,7 +75,8 @@ impl RoutedCall<'_> {
             let mut hold_ends = None;
             if unready.awaited.is_none() {
                 let failure = failure(dial_error.unwrap_or(CLOSED_AT_ONCE));
-                // The driver decides when a hedged request is tried again, and which servers it may then use.
+                // A hedged request does not wait for reconnects. It fails, and the driver decides when to hedge again and with which
+                // servers.
                 if is_hedge {
                     return Err(failure);
                 }
@@ -81,6 +85,7 @@ impl RoutedCall<'_> {
                 }
                 hold_ends = driver.hold(failure, now)?;
             }
+            // The background dials continue for as long as some waiting call holds the race.
             _race = Some(router.race(&connector, self.datacenter(), unready.scope, Some(unready.chosen.0), pace));
             tokio::select! {
                 biased;

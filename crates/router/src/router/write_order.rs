@@ -1,8 +1,8 @@
 //! Keeps a write of an agent, or of a forwarding server, from overtaking an earlier one.
 //!
-//! An attempt tells this module that its write was sent, was given up, or has failed. Such a write is a [`CallKind::OrderedWrite`], which
-//! takes the first server and that server's oldest connection, and is never steered away. The list's own part, with the events that give
-//! it another first server, is `directory/write_order.rs`.
+//! An attempt tells this module when its write is sent, is abandoned by its caller, or fails. Such a write is a [`CallKind::OrderedWrite`].
+//! It goes to the first server of the list, on that server's oldest connection, and never moves because the server seems unresponsive.
+//! `directory/write_order.rs` decides when another server becomes the first.
 use std::time::Instant;
 
 use proconsul_msgpack::{GoStr, Wire, from_slice};
@@ -15,11 +15,11 @@ use crate::{
     policy::{CallKind, Classification},
 };
 
-/// The order of writes, as one attempt affects it.
+/// The hooks by which one attempt updates the state that keeps its caller's writes in order.
 pub(super) struct WriteOrder<'a>(&'a Attempt<'a>);
 
 impl<'a> WriteOrder<'a> {
-    /// Returns nothing if the attempt's caller keeps no order.
+    /// Returns `None` if the caller's policy does not keep writes in order.
     pub(super) fn of(attempt: &'a Attempt<'a>) -> Option<Self> {
         attempt.plan().keeps_write_order().then_some(Self(attempt))
     }
@@ -28,14 +28,15 @@ impl<'a> WriteOrder<'a> {
         self.0.plan().kind == CallKind::OrderedWrite
     }
 
-    /// Learns that the request is about to be written.
+    /// Called just before the request is written to its connection.
     pub(super) fn sent(&self) {
         if let Some(retransmissions) = self.0.pool().retransmissions().filter(|_| self.is_write()) {
             retransmissions.writes_go_to(&self.0.server().datacenter, self.0.server().address);
         }
     }
 
-    /// Learns that nobody waits for the sent request any longer. If it is a write, later writes must follow it.
+    /// Called when the caller stops waiting for a request that was sent. A write may still be applied afterwards, so later writes are
+    /// pinned to the same server, where they cannot overtake it.
     pub(super) fn given_up(&self, now: Instant) {
         let Attempt { call, pick, .. } = self.0;
         if !self.is_write() || self.0.plan().is_direct() {
@@ -54,12 +55,13 @@ impl<'a> WriteOrder<'a> {
         tracing::debug!(%server, method, "a sent write was given up, so the next writes stay with its server");
     }
 
-    /// Learns that the attempt has failed. Returns true if the caller leaves the server for that.
+    /// Called when the attempt has failed. Returns true if the failure makes the caller switch to the next server.
     pub(super) fn failed(&self, cause: &Cause, class: &Classification, outcome: Outcome, now: Instant) -> bool {
         let Attempt { call, pick, .. } = self.0;
         let leaves = match cause {
             _ if self.0.is_hedge => false,
-            // A read dials beside a silent session, on which Consul's caller would still be waiting.
+            // A read dials a second connection when the connection of the writes is silent. Consul's client would still be waiting on that
+            // silent connection, so the failure of this extra dial must not switch servers.
             Cause::Dial(_) => self.is_write() || !self.0.pool().has_silent_write_session(&pick.server),
             _ => {
                 class.server.is_servers_error() || matches!(outcome, Outcome::Busy | Outcome::Failed | Outcome::Frozen)
@@ -70,7 +72,8 @@ impl<'a> WriteOrder<'a> {
                 self.given_up(now);
             }
         } else if let Some(list) = call.router.directory.lock().list_of(pick) {
-            // A denial or a rate limit comes at once, and so says nothing about the writes that the server still holds.
+            // A server returns a denial or a rate limit without queueing the write. Such an error therefore says nothing about earlier
+            // writes that may still be pending at that server, so it only rotates the list, as a failed read does.
             if self.is_write() && !cause.is_acl_denial() && !cause.is_rate_limit() {
                 list.leave(pick.id, now);
             } else {

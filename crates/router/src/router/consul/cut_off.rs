@@ -1,4 +1,4 @@
-//! Makes leader checks, and moves reads and streams away from a server that is cut off.
+//! Asks servers whether they have a Raft leader, and moves reads and streams away from a server that is cut off from its leader.
 use std::future::pending;
 
 use bytes::Bytes;
@@ -13,8 +13,8 @@ use crate::{
     router::{Inner, NetRpc, exchange::PROBE_TIMEOUT},
 };
 
-/// The call of a leader check. Every server handles it itself, without a token and outside its rate limits. Its request is
-/// `{"AllowStale": true}`.
+/// The call that asks a server for its Raft leader. Every server answers it locally, without an ACL token and regardless of rate limits.
+/// The body is `{"AllowStale": true}`.
 pub const LEADER_CHECK: Outgoing<'static> = Outgoing {
     method: "Status.Leader",
     body: b"\x81\xaaAllowStale\xc3",
@@ -24,7 +24,8 @@ pub const LEADER_CHECK: Outgoing<'static> = Outgoing {
     caller: None,
 };
 
-/// Reads the result of a [`LEADER_CHECK`]. `None`: the check has shown nothing.
+/// Returns whether the result of a [`LEADER_CHECK`] shows that the server has a leader, or `None` if it is inconclusive. A server that does
+/// not respond counts as having no leader.
 pub fn has_leader(result: &Result<Bytes, Cause>) -> Option<bool> {
     match result {
         Ok(reply) => from_slice::<GoStr>(reply).ok().map(|address| !address.is_empty()),
@@ -35,17 +36,20 @@ pub fn has_leader(result: &Result<Bytes, Cause>) -> Option<bool> {
     }
 }
 
-/// Asks a server for its leader, and moves its waiters if it is cut off.
+/// Asks a server for its Raft leader. If the server turns out to be cut off from the leader, its blocking queries and streams are moved to
+/// another server.
 pub(crate) async fn check(inner: &Inner, pick: Pick) {
     let result = inner.probe(&pick, Outgoing { timeout: Some(PROBE_TIMEOUT), ..LEADER_CHECK }, &NetRpc).await;
     // A server that is slow to respond may well have a leader.
     let is_slow = matches!(&result, Err(cause @ (Cause::TimedOut(_) | Cause::Dial(_))) if !cause.is_refused());
-    // A follower can name a new leader before that leader does so itself. It is no alternative to that leader, to which it would forward.
+    // A follower can report a new leader before that leader reports itself as leader. Ignore such a result: the follower is no better
+    // choice than the leader, to which it would only forward calls.
     let leader = result.as_ref().ok().and_then(|reply| from_slice::<GoStr>(reply).ok()?.to_str_lossy().parse().ok());
     let is_denied = leader.is_some_and(|leader| inner.directory.lock().denies_leading(&pick, leader));
     let finding = has_leader(&result).filter(|_| !is_slow && !is_denied);
     if inner.pool.has_silent_write_session(&pick.server) {
-        // The check has taken another connection than the writes, which may not have reached the server yet.
+        // This check has used another connection than the writes, whose connection is silent. So its response does not show that those
+        // writes have reached the server.
         inner.directory.lock().write_is_unlimited(&pick, now());
     }
     let is_cut_off = inner.directory.lock().leader_checked(&pick, finding, now());
@@ -57,7 +61,8 @@ pub(crate) async fn check(inner: &Inner, pick: Pick) {
     }
 }
 
-/// A stream's use of a server. Like a blocking query, it keeps that server under leader checks.
+/// A guard that counts a stream as using its server. As with a blocking query, the server gets periodic leader checks while the guard
+/// lives.
 struct InUse<'r>(&'r Inner, Pick);
 
 impl Drop for InUse<'_> {
@@ -66,18 +71,23 @@ impl Drop for InUse<'_> {
     }
 }
 
-/// Resolves when a gRPC stream would leave this server. It is for simulations whose network has no HTTP/2.
+/// Resolves when a gRPC stream to this server would be moved to another server. It is for simulations, whose network has no HTTP/2.
 pub async fn until_stream_moves(router: &crate::Router, server: &Peer) {
     router.0.until_stream_moves(server, None).await;
 }
 
 impl Inner {
-    /// Resolves when a stream that its reader can start again should leave its server: that server is cut off or has left, or gossip has
-    /// lost it and the stream's connection is silent. A stream stays while no other server responds. Otherwise an isolated agent would
-    /// move it from server to server as gossip loses them, and would fail a watch that outlasts the isolation with Consul.
+    /// Resolves when a restartable stream should move to another server.
+    ///
+    /// That is when its server is cut off from the leader or has left the cluster, or when gossip reports the server as failed and the
+    /// stream's connection has stopped responding.
+    ///
+    /// In the last two cases, the stream stays until another server is usable. Otherwise an agent that is itself isolated would move the
+    /// stream from server to server as gossip marks each of them as failed, and would fail a watch that survives such an isolation in
+    /// Consul.
     pub(crate) async fn until_stream_moves(&self, server: &Peer, connection: Option<&Liveness>) -> Cause {
         let picked = self.directory.lock().pick_at(&server.datacenter, server.address, now());
-        // A server that has left closes its connections itself.
+        // The server is not listed any more. It will close the connection itself, which ends the stream.
         let Ok(mut pick) = picked else { return pending().await };
         self.directory.lock().waits(&mut pick);
         let in_use = InUse(self, pick);

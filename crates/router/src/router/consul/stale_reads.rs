@@ -1,4 +1,5 @@
-//! Keeps a caller's view from going back. Its stale reads stay with one server, and another server's reply counts only if it is as current.
+//! Keeps stale reads monotonic. A caller's stale reads stay with one server, and a reply from another server is accepted only if its index
+//! is at least as high as the index that the caller has seen.
 use std::collections::HashMap;
 
 use proconsul_msgpack::from_slice;
@@ -13,10 +14,12 @@ use crate::{
     router::Attempt,
 };
 
-/// Number of queries whose last index is remembered at least. Twice as many are remembered at most.
+/// Number of queries in one generation of the cache of indexes. The cache has two generations, so it remembers up to twice as many queries.
 const QUERIES_MAX: usize = 4096;
 
-/// The latest reply to each stale query. A query that is not repeated is forgotten with its generation.
+/// The index of the latest reply to each stale query, by the query's hash, in two generations.
+///
+/// When the newer generation is full, the older generation is dropped, together with the queries that were not repeated.
 #[derive(Default)]
 pub(crate) struct SeenIndexes([HashMap<u64, Seen>; 2]);
 
@@ -27,7 +30,8 @@ struct Seen {
     server: ServerId,
     /// The query was a blocking one.
     has_blocked: bool,
-    /// The index that the same query has got from the leader since then, or 0.
+    /// The index of a later reply to the same query without `AllowStale`, which the leader has answered. It is 0 if there was no such
+    /// reply.
     leader_index: u64,
 }
 
@@ -51,12 +55,13 @@ impl SeenIndexes {
 }
 
 impl Attempt<'_> {
-    /// Returns true if the call has spent its wait at a server that lags.
+    /// Returns true if the call is a blocking query that has already blocked at another server, and got an outdated reply there.
     fn has_waited_elsewhere(&self) -> bool {
         self.call.driver.earlier_attempts().is_some_and(|attempts| attempts.servers.has_waited)
     }
 
-    /// Returns the request as a query that does not block, if the call has waited elsewhere.
+    /// Returns the request's body with `MinQueryIndex` set to 0, if the query has already blocked at another server and so must not block
+    /// again.
     pub(crate) fn without_wait(&self) -> Option<Vec<u8>> {
         let body = self.has_waited_elsewhere().then_some(self.call.request.content.encoded())?;
         let (_, index) = fields(body).find(|(name, _)| *name == b"MinQueryIndex")?;
@@ -64,13 +69,16 @@ impl Attempt<'_> {
         Some([&body[..start], &[0], &body[start + index.len()..]].concat())
     }
 
-    /// Rejects the reply of a server that lags behind what the caller has seen, as long as another server may do better. A lower index from
-    /// the same server is accepted, because it stems from a restore. But a server that lags forwards a blocking query to its leader, so
-    /// the reply to that query says nothing about the state that its plain reads show.
+    /// Rejects a reply whose index is lower than the index that the caller has already seen, provided that another server may be more
+    /// current.
     ///
-    /// A server that stands in for a suspected one must also be as current as the leader's latest reply to the same query. Consul's
-    /// caller would be waiting at its own server, so the search for a better reply delays nothing. The caller's own server is not held
-    /// to that index, because every follower is a moment behind its leader.
+    /// A lower index from the same server is accepted, because it means that a snapshot was restored. The exception is a plain read after a
+    /// blocking query. A lagging server forwards a blocking query to its leader, so the index of that reply may never have been the
+    /// server's own.
+    ///
+    /// A server that substitutes for an unresponsive server must also be as current as the leader's latest reply to the same query.
+    /// Consul's client would still be waiting at the unresponsive server, so looking for a better reply is no slower than Consul. The
+    /// caller's usual server need not reach the leader's index, because every follower is slightly behind its leader.
     pub(crate) fn check_current(&self, reply: &[u8]) -> Result<(), Cause> {
         let (call, plan) = (self.call, self.plan());
         let is_second_query = plan.affinity == Affinity::StickyWatch && self.has_rival();
@@ -97,7 +105,8 @@ impl Attempt<'_> {
             tracing::debug!(server = %self.pick.server, index, "a server lags behind what the caller has seen");
             let has_waited = plan.affinity == Affinity::StickyWatch && !is_second_query;
             call.driver.lags(self.pick.id, has_waited);
-            // The caller's next query should not begin at this server. Its own server gets a whole wait to catch up.
+            // Move the lagging server to the end of the list, so that the next query does not start there. The caller's usual server is
+            // moved only if it has failed to catch up during a whole blocking query.
             let mut directory = call.router.directory.lock();
             if has_waited || directory.is_stand_in(&self.pick) {
                 directory.list_of(&self.pick).into_iter().for_each(|list| list.move_to_end(self.pick.id));
