@@ -236,7 +236,9 @@ impl Pipe {
         let flow = account.pace(stream, Unfinished { kind, arrived, has_window });
         if flow == Flow::GiveUp {
             (self.input, self.asked, self.has_stalled) = (BytesMut::new(), None, true);
-            self.reader.take().into_iter().for_each(Waker::wake);
+            if let Some(reader) = self.reader.take() {
+                reader.wake();
+            }
         }
         Some(flow)
     }

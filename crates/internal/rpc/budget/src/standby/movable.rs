@@ -88,7 +88,9 @@ impl Movable {
             state.wait = Wait::NotDue;
         }
         drop(state);
-        replaced.into_iter().for_each(Waker::wake);
+        if let Some(replaced) = replaced {
+            replaced.wake();
+        }
         // Without the future, a substitute or a guest is in the middle of a poll. It wakes the new runner afterwards, if another poll is due.
         future.map_or(Poll::Pending, |future| self.run(future, waker))
     }
@@ -114,7 +116,9 @@ impl Movable {
         let mut state = lock(&self.state);
         let runner = if state.wait != Wait::NotDue && state.future.is_some() { state.runner.take() } else { None };
         drop(state);
-        runner.into_iter().for_each(Waker::wake);
+        if let Some(runner) = runner {
+            runner.wake();
+        }
     }
 
     fn run(self: &Arc<Self>, mut future: BoxedFuture, waker: &Waker) -> Poll<()> {
@@ -140,7 +144,9 @@ impl Movable {
         if state.wait != Wait::NotDue {
             let runner = state.runner.take();
             drop(state);
-            runner.into_iter().for_each(Waker::wake);
+            if let Some(runner) = runner {
+                runner.wake();
+            }
         } else if !coop::has_budget_remaining() {
             // tokio holds back the wake-up of a task without budget until the worker is idle, which a handler may prevent.
             self.mark_due(state);
@@ -180,7 +186,9 @@ impl Movable {
             let (this, term) = (Arc::clone(self), state.term);
             drop(state);
             self.runtime.spawn(async move {
-                ON_TAKEOVER.get().into_iter().for_each(|report| report());
+                if let Some(report) = ON_TAKEOVER.get() {
+                    report();
+                }
                 let waker = Waker::from(Arc::clone(&this));
                 poll_fn(|cx| this.poll(Some(term), &waker, cx)).await;
             });
@@ -194,7 +202,9 @@ impl Movable {
         state.has_ended = true;
         let (future, runner) = (state.future.take(), state.runner.take());
         drop(state);
-        runner.into_iter().for_each(Waker::wake);
+        if let Some(runner) = runner {
+            runner.wake();
+        }
         drop(future);
     }
 }
@@ -210,7 +220,9 @@ impl Wake for Movable {
         let is_deferred = state.future.is_none() || state.is_offered && HeldTurn::intercepts(self);
         let runner = if is_deferred { None } else { state.runner.take() };
         self.mark_due(state);
-        runner.into_iter().for_each(Waker::wake);
+        if let Some(runner) = runner {
+            runner.wake();
+        }
     }
 }
 
