@@ -239,7 +239,8 @@ impl Share {
     ) -> Ran<AnyOutput> {
         loop {
             if is_read && *self.holds_reads.borrow() {
-                let _sender_lives = self.holds_reads.subscribe().wait_for(|holds| !holds).await.map(drop);
+                // The wait cannot fail, because `self` owns the channel's sender.
+                let _ = self.holds_reads.subscribe().wait_for(|holds| !holds).await.map(drop);
             }
             let share = Arc::clone(self);
             let attempt = pool::in_own_task(async move {

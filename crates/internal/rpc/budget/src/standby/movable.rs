@@ -107,7 +107,8 @@ impl Movable {
         {
             state.wait = Wait::NotDue;
             drop(state);
-            let _the_end_wakes_the_runner = self.run(future, &Waker::from(Arc::clone(self)));
+            // The result is not needed: if the future completes, `end` wakes the runner, which then finishes.
+            let _ = self.run(future, &Waker::from(Arc::clone(self)));
         }
     }
 

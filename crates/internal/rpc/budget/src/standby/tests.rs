@@ -210,6 +210,7 @@ struct Tell(mpsc::Sender<()>);
 
 impl std::task::Wake for Tell {
     fn wake(self: Arc<Self>) {
-        let _test_has_ended = self.0.send(());
+        // Sending fails only if the test has already ended.
+        let _ = self.0.send(());
     }
 }
