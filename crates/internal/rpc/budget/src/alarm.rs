@@ -1,7 +1,8 @@
 //! A timer that the calls of a thread share.
 //!
-//! Nearly every call ends long before its deadline. A timer for each would cost an allocation, a lock and often a system call that wakes
-//! the runtime's poller. So a call first joins the alarm that an earlier call has set, and sets a timer of its own only if that alarm rings.
+//! Nearly every call ends long before its deadline. A timer for each call would cost an allocation, a lock and often a system call that
+//! wakes the runtime's poller. So a call first waits on a shared timer, the *alarm*, which an earlier call has usually set already and
+//! which fires before the call's deadline. Only a call that is still pending when the alarm fires needs a separate timer.
 use std::{
     cell::RefCell,
     pin::{Pin, pin},
@@ -23,9 +24,10 @@ thread_local! {
 
 struct Alarm {
     due: Instant,
-    /// Another runtime of this thread may stand still, and its timers with it.
+    /// The runtime that drives the timer. Calls on another runtime must not share the alarm, because this runtime may not be running, and
+    /// its timers would then never fire.
     runtime: Id,
-    /// `None`: it has rung.
+    /// The timer and the tasks that wait for it, or `None` once the alarm has fired.
     waiting: Mutex<Option<Waiting>>,
 }
 
@@ -39,7 +41,8 @@ impl Alarm {
     #[cold]
     fn set(due: Instant, runtime: Id) -> Arc<Self> {
         let alarm = Arc::new(Self { due, runtime, waiting: Mutex::new(Some(Waiting::default())) });
-        // The alarm is its own timer's waker, so it needs no task. A runtime that shuts down fires its timers, which breaks this cycle.
+        // The alarm itself is the waker of its timer, so no task is needed. That forms a reference cycle, which is broken when the timer
+        // fires. A runtime that shuts down fires all its timers, so the cycle cannot leak.
         let waker = Waker::from(Arc::clone(&alarm));
         let mut timer = Box::pin(sleep_until(due.into()));
         if pin!(unconstrained(&mut timer)).poll(&mut Context::from_waker(&waker)).is_ready() {
@@ -63,14 +66,14 @@ impl Wake for Alarm {
     }
 }
 
-/// A future that resolves early: at any time up to a limit.
+/// A timer future that may complete at any time up to a given limit. This imprecision lets many calls share one tokio timer.
 pub struct SharedAlarm {
     alarm: Arc<Alarm>,
     key: Option<usize>,
 }
 
 impl SharedAlarm {
-    /// Returns an alarm that rings within `wait_max` of `now`, and no later than the deadline. Must be called within a tokio runtime.
+    /// Returns an alarm that fires no later than `now + wait_max`, and no later than `deadline`. Must be called within a tokio runtime.
     pub fn new(now: Instant, wait_max: Duration, deadline: Option<Instant>) -> Self {
         let runtime = Handle::current().id();
         let latest = deadline.into_iter().fold(now + wait_max, Instant::min);
@@ -78,7 +81,7 @@ impl SharedAlarm {
         let alarm = LATEST.with_borrow_mut(|latest| match latest {
             Some(alarm) if fits(alarm) => Arc::clone(alarm),
             _ => {
-                // Half of the time limit, so that later calls with a shorter limit can join too.
+                // Wait at most half of the time until the deadline, so that later calls with a shorter timeout can share this alarm too.
                 let wait = deadline.map_or(wait_max, |end| wait_max.min(end.saturating_duration_since(now) / 2));
                 Arc::clone(latest.insert(Alarm::set(now + wait, runtime)))
             }
@@ -109,7 +112,7 @@ impl Future for SharedAlarm {
 
 impl Drop for SharedAlarm {
     fn drop(&mut self) {
-        // The waker is dropped after the lock.
+        // Binding the waker delays its drop until the lock has been released.
         let _waker = self.alarm.waiting().as_mut().zip(self.key).map(|(waiting, key)| waiting.wakers.remove(key));
     }
 }

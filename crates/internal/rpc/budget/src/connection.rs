@@ -1,7 +1,8 @@
-//! A connection's share of the pool, and its turn on a thread of the runtime.
+//! Fairness between connections: limits how much of the thread pool one connection may use, and how much work it may do in one poll of its
+//! task. One such poll is called the connection's *turn*.
 //!
-//! The layers between a connection and its handlers know nothing of budgets, so the connection's account is found through the thread
-//! that polls it.
+//! The tower layers between a connection and its handlers do not carry the connection's [`Account`]. So the account is stored in a
+//! thread-local while the connection is polled.
 use std::{
     cell::{Cell, RefCell},
     fmt,
@@ -20,26 +21,30 @@ use crate::{
     pool::{self, AnyOutput, AnyWork, LanePermits, Ran},
 };
 
-/// Units of work after which a connection starts no further call until the other connections have had their turn.
+/// Units of work that a connection may do in one poll of its task. After that, it starts no further call until it has yielded to other
+/// connections.
 pub const CONNECTION_TURN_UNITS: u64 = 8 * 1024;
 
-/// Bytes of a connection's large requests that may be in flight at once.
+/// Limit on the total size of the large requests that one connection may have in flight.
 pub const LARGE_REQUESTS_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// Words of [`Share::costly`]. Methods whose numbers differ by 256 share a bit.
+/// Number of 64-bit words in the bit set [`Share::costly`]. Methods whose indexes differ by a multiple of 256 share a bit.
 const COSTLY_WORDS: usize = 4;
 
-/// A connection's use of the pool. It is one pointer until the connection has made a costly call.
+/// Tracks one connection's use of the thread pool. Its state is allocated only when it is first needed, usually for the connection's first
+/// costly call.
 #[derive(Default)]
 pub struct Account(Option<Arc<Share>>);
 
 #[derive(Default)]
 pub(crate) struct Share {
-    /// A connection queues no more work for a lane than the lane has threads. So connections take turns, however many calls each has.
+    /// Per-connection permits, as many for each lane of the pool as the lane has threads. A job needs one before it may queue for the lane,
+    /// so a connection with many calls cannot fill the pool's queue ahead of other connections.
     places: LanePermits,
     /// One bit for each method whose last call was costly.
     costly: [AtomicU64; COSTLY_WORDS],
-    /// True while the peer has too many unread responses. Each read that waits for that to end holds a receiver.
+    /// True while costly reads are paused because the peer has left too many responses unread. Each paused read holds a receiver of this
+    /// channel.
     holds_reads: watch::Sender<bool>,
     /// Sum of the connection's [`Reservation`]s.
     reserved_bytes: AtomicUsize,
@@ -47,11 +52,12 @@ pub(crate) struct Share {
 
 thread_local! {
     static SHARE: RefCell<Option<Arc<Share>>> = const { RefCell::new(None) };
-    /// Units of this thread at which the current connection's turn is over. `None`: the thread polls no connection.
+    /// The value of this thread's work counter at which the connection that is being polled has to yield. `None` if the thread is not
+    /// polling a connection.
     static TURN_END: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// A connection's turn on this thread.
+/// A guard for one poll of a connection. While it lives, the work of this thread is charged to the connection's [`Account`].
 #[must_use = "the account is lost unless `end` returns it"]
 pub struct Serving {
     outer: Option<Arc<Share>>,
@@ -59,7 +65,8 @@ pub struct Serving {
 }
 
 impl Account {
-    /// Begins a turn. Calls on this thread are charged to this account until [`Serving::end`] returns it.
+    /// Begins one poll of the connection, by moving the account into a thread-local. Calls on this thread are charged to the account until
+    /// [`Serving::end`] returns it.
     #[inline]
     pub fn begin_turn(&mut self) -> Serving {
         let outer_end = TURN_END.replace(Some(spent().saturating_add(CONNECTION_TURN_UNITS)));
@@ -68,7 +75,7 @@ impl Account {
 }
 
 impl Serving {
-    /// Ends the turn, and returns the connection's account.
+    /// Ends the poll of the connection, and takes the connection's account back out of the thread-local.
     #[inline]
     pub fn end(self) -> Account {
         Account(SHARE.take())
@@ -95,7 +102,7 @@ impl fmt::Debug for Serving {
     }
 }
 
-/// Room for a large request of the current connection, from its arrival until its response.
+/// Counts a large request towards its connection's limit, [`LARGE_REQUESTS_BYTES_MAX`], from the request's arrival until its response.
 #[must_use = "dropping it frees the room"]
 pub struct Reservation {
     share: Arc<Share>,
@@ -124,7 +131,8 @@ impl fmt::Debug for Reservation {
     }
 }
 
-/// Charges a future to the current connection, although another task polls it.
+/// Wraps `future` so that its work is charged to the connection that this thread is polling now, even if another task polls the future
+/// later.
 pub fn charged_to_connection<F: Future>(future: F) -> impl Future<Output = F::Output> {
     let mut account = Account(Some(Share::current()));
     async move {
@@ -139,19 +147,22 @@ pub fn charged_to_connection<F: Future>(future: F) -> impl Future<Output = F::Ou
     }
 }
 
-/// Returns true if the current connection has used up its turn, and should yield before its next call.
+/// Returns true if the connection that this thread is polling has used up its work budget for this poll, and should yield before it starts
+/// another call.
 #[inline]
 pub fn connection_turn_is_over() -> bool {
     TURN_END.get().is_some_and(|end| spent() >= end)
 }
 
-/// Ends the current connection's turn, because one of its calls has used up a turn.
+/// Makes the current connection yield before it starts another call. This is used when one of its calls has run for a whole time slice.
 pub(crate) fn end_connection_turn() {
     TURN_END.set(TURN_END.get().map(|_| 0));
 }
 
-/// Holds back the current connection's costly reads, or releases them. A connection holds them while its peer has many unread
-/// responses, so that no more responses are produced.
+/// Pauses the current connection's costly reads before they run on the pool, or resumes them if `holds` is false.
+///
+/// This is backpressure: a connection pauses its reads while its peer has left many responses unread, so that it does not produce more
+/// responses.
 pub fn hold_reads(holds: bool) {
     let apply = |share: &Share| share.holds_reads.send_if_modified(|held| std::mem::replace(held, holds) != holds);
     if holds {
@@ -178,7 +189,8 @@ pub(crate) fn was_costly(method: u16) -> bool {
 }
 
 impl Share {
-    /// Returns the share of the current connection. Work outside of a connection's turn gets a new one.
+    /// Returns the state of the connection that this thread is polling. If it is not polling a connection, returns a fresh state that
+    /// belongs to no connection.
     pub(crate) fn current() -> Arc<Self> {
         if TURN_END.get().is_none() {
             return Arc::default();
@@ -199,7 +211,7 @@ impl Share {
         (&self.costly[usize::from(method / 64) % COSTLY_WORDS], 1 << (method % 64))
     }
 
-    /// Runs `work` in a lane of the pool, once the connection may queue more work for that lane.
+    /// Runs `work` in a lane of the pool, after waiting for one of this connection's permits for that lane.
     pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         lane: usize,
@@ -216,7 +228,8 @@ impl Share {
         }
     }
 
-    /// Boxes the future here, because an `async fn` is compiled again in each crate that awaits it.
+    /// Returns the future of [`queue`](Self::queue) in a box, because an `async fn` is otherwise compiled again in each crate that awaits
+    /// it.
     #[inline(never)]
     fn run_any<'a>(
         self: &'a Arc<Self>,
@@ -228,8 +241,12 @@ impl Share {
         Box::pin(self.queue(lane, is_read, interruptible, work))
     }
 
-    /// A separate task waits for the places and holds them. The caller may be part of a future that runs on the pool itself, and is
-    /// polled only when that future gets a place. If the caller held a place meanwhile, a few such calls would block a lane for good.
+    /// Waits for the connection's permit and the pool's permit for `lane`, and then runs `work`. A read also waits while the connection's
+    /// reads are paused.
+    ///
+    /// A separate task acquires and holds the permits, to avoid a deadlock. The caller may be part of a future that itself runs on the
+    /// pool, and so is polled only when that future gets a permit. If the caller held a permit while it waited to be polled, a few such
+    /// calls would block a lane forever.
     async fn queue(
         self: &Arc<Self>,
         lane: usize,
@@ -246,7 +263,8 @@ impl Share {
             let attempt = pool::in_own_task(async move {
                 let _place = share.places.take(lane).await;
                 if is_read && *share.holds_reads.borrow() {
-                    // A held read gives its place back, because writes go on.
+                    // Reads were paused while this read waited for its permit. It releases the permit, because writes are not paused and
+                    // may need it.
                     return Err(work);
                 }
                 Ok(pool::run(lane, interruptible, work).await)

@@ -1,15 +1,17 @@
 //! Keeps costly calls off the threads that serve connections.
 //!
-//! Nobody knows in advance what a call costs: the same list is ten rows in one datacenter and a million in another. So every call
-//! begins on its connection's thread, and the loops whose length a caller decides report their progress with [`spend`]. A read that
-//! has used up its turn is interrupted there, and starts again on a bounded pool. A cheap call never reads a clock or changes threads.
+//! The cost of a call is not known in advance: the same list has ten rows in one datacenter and a million in another. So every call starts
+//! on the thread that polls its connection, and loops whose length depends on the request report their progress with [`spend`]. A call may
+//! run there for one time slice of a millisecond, which this crate calls a *turn*. A read-only call that exceeds its turn is interrupted,
+//! and restarts from the beginning on a thread pool of limited size. A cheap call never reads a clock or changes threads.
 //!
 //! An interruption unwinds the stack as a panic does, without the panic hook. It never yields a partial result, but code that calls
 //! [`spend`] must leave shared data consistent when it unwinds. With `panic = "abort"` nothing is interrupted.
 //!
-//! Without the feature `tokio` there is only [`spend`], which does nothing then. Not here: what a call is, and which calls are reads.
+//! Without the feature `tokio`, no work is metered, and [`spend`] does nothing. This crate does not define what a call is, or which calls
+//! are read-only; the servers that use it decide that.
 //!
-//! The module `spare` saves those threads the page faults of large messages.
+//! The module `spare` reuses the buffers of large messages, so that the threads that serve connections take fewer page faults.
 #[cfg(feature = "tokio")]
 mod alarm; // a timer that calls share
 #[cfg(feature = "tokio")]
@@ -39,15 +41,17 @@ pub use {
     work::{Work, move_to_pool, poll_move_to_pool, run_on_pool},
 };
 
-/// Size of a request from which on it is decoded on the pool.
+/// A request of at least this size is decoded on the thread pool instead of its connection's thread.
 pub const LARGE_REQUEST_BYTES: usize = 32 * 1024;
 
 /// Bytes that count as one unit of work when they are copied or searched.
 pub const BYTES_PER_UNIT: usize = 128;
 
-/// Reports work of the current thread. One unit is about one row that is visited, or [`BYTES_PER_UNIT`] bytes.
+/// Reports that the current thread has done `units` of work. One unit is about the cost of visiting one row, or of copying
+/// [`BYTES_PER_UNIT`] bytes.
 ///
-/// The units decide when the clock is read, so they need not be exact. This call unwinds if the work is interrupted.
+/// The units mainly decide how often the clock is read, so they need not be exact. If the current work has exceeded its time limit and may
+/// be interrupted, this function unwinds the stack.
 #[inline]
 pub fn spend(units: usize) {
     #[cfg(feature = "tokio")]
@@ -56,7 +60,7 @@ pub fn spend(units: usize) {
     let _unmetered = units;
 }
 
-/// As [`spend`], for one item of this many bytes.
+/// Calls [`spend`] for one item of the given size: one unit for the item, and one for every [`BYTES_PER_UNIT`] bytes.
 #[inline]
 pub fn spend_on_bytes(bytes: usize) {
     spend(1 + bytes / BYTES_PER_UNIT);

@@ -8,16 +8,18 @@ use std::{
 
 use crate::pool;
 
-/// Time for which a call may run on the thread of its connection.
+/// The time slice for which a call may run on its connection's thread. A call that needs longer moves to the thread pool.
 pub const TURN: Duration = Duration::from_millis(1);
 
-/// Units between two readings of the clock. The first reading starts the clock, so work below this is never interrupted.
+/// Units of work between two readings of the clock. Timing starts at the first reading, so work that spends fewer units than this never
+/// reads the clock and is never interrupted.
 const UNITS_PER_CHECK: u64 = 256;
 
-/// Units that take at least a microsecond. Work that announces a large step by its units is interrupted before that step.
+/// This many units of work are assumed to take at least a microsecond. So work that reports the units of a large step in advance is
+/// interrupted before that step, although the clock has not advanced yet.
 const UNITS_PER_MICROSECOND: u64 = 64;
 
-/// Parts of some work that may be interrupted, because starting again does no harm.
+/// Says where a piece of work may be interrupted. An interruption is allowed only where restarting the work from its beginning is harmless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interruptible {
     Everywhere,
@@ -26,11 +28,11 @@ pub(crate) enum Interruptible {
     Nowhere,
 }
 
-/// Limit of some work.
+/// The time limit of a piece of work.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Limit {
     Time(Duration),
-    /// The work runs on the pool, which knows its lane.
+    /// The work runs on the pool, and has the time limit of the pool's lane that it is currently in.
     Lane,
 }
 
@@ -41,7 +43,7 @@ struct Scope {
     interruptible: Interruptible,
     /// Units that the thread had spent when the work began.
     first_unit: u64,
-    /// Time of the first check.
+    /// The time at which the clock was first read for this work.
     began: Option<Instant>,
     is_over: bool,
 }
@@ -56,7 +58,7 @@ thread_local! {
     static METER: Meter = const { Meter { spent: Cell::new(0), next_check: Cell::new(u64::MAX), scope: Cell::new(None) } };
 }
 
-/// Payload of the unwinding.
+/// The panic payload that distinguishes an interruption from a real panic.
 struct Interruption;
 
 /// Result of work that had a limit.
@@ -132,7 +134,8 @@ pub fn is_on_pool() -> bool {
     METER.with(|meter| meter.scope.get().is_some_and(|scope| matches!(scope.limit, Limit::Lane)))
 }
 
-/// Runs `work`, which must be safe to start again, for about `limit` at most. `None` if it was interrupted.
+/// Runs `work`, and interrupts it after about `limit`, in which case the result is `None`. The work must be safe to restart, and can be
+/// interrupted only where it calls `spend`.
 ///
 /// ```
 /// # use proconsul_budget::{TURN, spend, within};
@@ -147,13 +150,16 @@ pub fn within<T>(limit: Duration, work: impl FnOnce() -> T) -> Option<T> {
     }
 }
 
-/// Spends a whole turn, before a step that would block the thread.
+/// Reports a whole time slice ([`TURN`]) of work. Call it before a step that would block the thread, so that an interruptible call restarts
+/// on the pool instead.
 pub fn give_up_turn() {
     spend(TURN.as_micros() as u64 * UNITS_PER_MICROSECOND);
 }
 
-/// Marks the beginning of a write, up to which it has had no effect. If that part uses up the turn, the whole call starts again on the
-/// pool.
+/// Runs `beginning`, the first part of a write, and allows interruptions during that part. Neither it nor anything before it in the call
+/// may have side effects.
+///
+/// If the call exceeds its time slice within `beginning`, the whole call restarts on the pool.
 pub fn repeatable<T>(beginning: impl FnOnce() -> T) -> T {
     /// Changes the scope's setting if it is `from`. Returns true if it did.
     fn switch(from: Interruptible, to: Interruptible) -> bool {

@@ -1,8 +1,9 @@
-//! Lanes of threads for costly work.
+//! The thread pool for costly work. It is a multilevel feedback queue, whose three levels are called *lanes*.
 //!
-//! Work begins in the first lane. When it has run for that lane's time, it takes a free place in the next lane and goes on. If there is
-//! none, it is interrupted and queues for the next lane. So work of seconds fills only the last lane, and never delays work of
-//! milliseconds for longer than the first lane's time.
+//! Each lane has a limited number of permits, called *places*, and a time limit. A job normally starts in the first lane. When it reaches
+//! that lane's time limit, it takes a free place in the next lane and continues. If no place is free, the job is interrupted and queues for
+//! the next lane. So jobs that take seconds fill only the last lane, and occupy a place that short jobs need for no longer than the first
+//! lane's time limit.
 use std::{
     any::Any,
     cell::RefCell,
@@ -23,15 +24,16 @@ use tokio::{
 
 use crate::meter::{Interruptible, Limit, Metered, metered};
 
-/// Time for which work may run in each lane of the pool.
+/// The time limit of each lane (priority level) of the thread pool. A job that reaches its lane's limit has to move to the next lane.
 pub const LANE_TIMES: [Duration; LANES] = [Duration::from_millis(25), Duration::from_millis(400), Duration::MAX];
 
-/// Threads of one lane, at most. The first two lanes have one thread for each core, and the last has half as many.
+/// Limit on the threads of one lane (priority level) of the pool. Up to this limit, the first two lanes have one thread for each core. The
+/// last lane has half as many.
 pub const LANE_WIDTH_MAX: usize = 16;
 
 pub(crate) const LANES: usize = 3;
 
-/// Free places in each lane, handed out in the order of arrival.
+/// One fair semaphore for each lane of the pool. A job needs a permit of a lane to run in that lane.
 pub(crate) struct LanePermits([Arc<Semaphore>; LANES]);
 
 impl Default for LanePermits {
@@ -43,7 +45,7 @@ impl Default for LanePermits {
 }
 
 impl LanePermits {
-    /// Waits for a place. The semaphores are never closed, so the result is never `None`.
+    /// Waits for a permit to run in `lane`. The semaphores are never closed, so the result is never `None`.
     pub(crate) async fn take(&self, lane: usize) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.0[lane]).acquire_owned().await.ok()
     }
@@ -53,7 +55,7 @@ impl LanePermits {
     }
 }
 
-/// The pool is one for the process, as its cores are.
+/// The permits of the pool. The whole process shares one pool, because all its servers compete for the same cores.
 static POOL: LazyLock<LanePermits> = LazyLock::new(LanePermits::default);
 
 /// Work that runs on a thread of the pool.
@@ -67,7 +69,7 @@ thread_local! {
     static JOB: RefCell<Option<Job>> = const { RefCell::new(None) };
 }
 
-/// Tells a job that nobody waits for its result any more.
+/// Sets a job's cancellation flag when the future that waits for the job's result is dropped.
 struct CancelOnDrop(Arc<AtomicBool>);
 
 impl Drop for CancelOnDrop {
@@ -76,7 +78,7 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Frees the place of this thread's job, also after a panic.
+/// Drops this thread's job, and so releases the job's lane permit, even if the job panics.
 struct FreeOnDrop;
 
 impl Drop for FreeOnDrop {
@@ -85,21 +87,24 @@ impl Drop for FreeOnDrop {
     }
 }
 
-/// Result of some work, without its type.
+/// The type-erased result of a job.
 pub(crate) type AnyOutput = Box<dyn Any + Send>;
 
-/// Work for the pool, without its type, so that the pool and the runtime's tasks are compiled once for all work.
+/// A type-erased job. Erasing the type means that the pool and its tokio tasks are compiled once, and not once for each kind of job.
 pub(crate) type AnyWork = Box<dyn FnOnce() -> AnyOutput + Send>;
 
 /// Outcome of a job.
 pub(crate) enum Ran<T> {
-    /// The result, and the time that it took.
+    /// The job has finished. These are its result and its running time.
     Done(T, Duration),
-    /// The work was interrupted, and needs this lane.
+    /// The job was interrupted, and has to be restarted in the lane with this index.
     Needs(usize),
 }
 
-/// Returns true if this thread's job may go on after running for `used`. It moves to the next lane if it must and can.
+/// Returns true if this thread's job may continue after it has run for `used`.
+///
+/// A job that has exceeded its lane's time limit moves to the next lane if a permit is free there. The result is false if no permit is
+/// free, or if the job has been cancelled.
 pub(crate) fn may_continue(used: Duration) -> bool {
     JOB.with_borrow_mut(|job| {
         let Some(job) = job else { return true };
@@ -111,7 +116,8 @@ pub(crate) fn may_continue(used: Duration) -> bool {
     })
 }
 
-/// Runs `work` in a lane, after the work that queued earlier. Dropping the future interrupts the work, if it is interruptible.
+/// Runs `work` on a blocking thread as soon as it gets a permit for `lane`. Permits are granted in order of arrival. Dropping the future
+/// interrupts the work, if it is interruptible.
 ///
 /// # Panics
 /// The work has panicked.
@@ -131,7 +137,8 @@ pub(crate) async fn run(lane: usize, interruptible: Interruptible, work: AnyWork
     joined(running).await
 }
 
-/// Runs a future in a task, so that it makes progress while the caller is not polled. Dropping the caller cancels it.
+/// Runs `future` in a separate task, so that it makes progress even while the returned future is not polled. Dropping the returned future
+/// aborts the task.
 pub(crate) async fn in_own_task<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> T {
     struct AbortOnDrop(AbortHandle);
 
@@ -151,7 +158,7 @@ async fn joined<T>(task: JoinHandle<T>) -> T {
     match task.await.map_err(JoinError::try_into_panic) {
         Ok(output) => output,
         Err(Ok(panic)) => resume_unwind(panic),
-        // The runtime shuts down, and drops this future.
+        // The task was cancelled because the runtime is shutting down. The runtime will drop this future too.
         Err(Err(_)) => std::future::pending().await,
     }
 }

@@ -1,4 +1,5 @@
-//! Thread-local values that last for a scope. An interruption unwinds, so only a guard restores the outer value reliably.
+//! Thread-local values that are set for the duration of a scope. Interrupting costly work unwinds the stack, so only a drop guard restores
+//! the previous value reliably.
 use std::{
     cell::{Cell, RefCell},
     thread::LocalKey,
@@ -29,7 +30,7 @@ impl<T: 'static> Slot for RefCell<Option<T>> {
     }
 }
 
-/// Gives a thread-local its outer value back when it is dropped, so that scopes can nest.
+/// A guard that restores the previous value of a thread-local when it is dropped, so that scopes can nest.
 #[must_use]
 pub struct Scoped<S: Slot> {
     key: &'static LocalKey<S>,

@@ -1,10 +1,11 @@
 //! Reuses the buffers of large messages.
 //!
-//! The messages of a connection are interleaved, so several large buffers are in use at once, and are freed at about the same time.
-//! glibc's allocator then returns their pages to the kernel, and the next messages pay a page fault for every 4 KiB. That costs more
-//! than all their copies. So the process keeps such buffers for a second or two, within [`SPARE_BYTES_MAX`].
+//! The messages of a connection are interleaved, so several large buffers are in use at once, and are freed at about the same time. glibc's
+//! allocator then returns their pages to the kernel, and the next messages pay a page fault for every 4 KiB. Those faults cost more than
+//! all the copying of a message. So the process caches such buffers for a second or two, up to [`SPARE_BYTES_MAX`] in total. A cached
+//! buffer is called a *spare* buffer.
 //!
-//! Buffers have the capacities of [`size_class`]. Only those are kept, because nobody would ask for any other.
+//! Capacities are rounded up by [`size_class`]. A buffer with any other capacity is not cached, because no lookup would ever match it.
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -14,50 +15,52 @@ use std::{
 
 use crate::LARGE_REQUEST_BYTES;
 
-/// Limit on the capacity of all spare buffers, together with the buffers that are [on loan](borrow). It is the size of eight of the
-/// largest requests.
+/// Limit on the total capacity of the cached buffers and of those that are [on loan](borrow). It equals eight requests of the maximum size.
 pub const SPARE_BYTES_MAX: usize = 128 << 20;
 
-/// Number of spare buffers, which bounds the time of a search.
+/// Limit on the number of cached buffers, which keeps the linear search for a buffer short.
 const SPARE_BUFFERS_MAX: usize = 64;
 
 /// Time between two sweeps. A buffer that stays unused from one sweep to the next is freed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Room in each size class for the other fields of a message whose large field has a round size.
+/// Extra capacity in each size class. A message often has one large field of a round size, such as 1 MiB, and its other fields should not
+/// push it into the next class.
 const HEADROOM_BYTES: usize = 7 * 1024;
 
 static POOL: Mutex<Pool> = Mutex::new(Pool::new());
 
-/// Returns the capacity of a buffer for so many bytes. There are four classes for each doubling of the size.
+/// Rounds `bytes` up to a size class, which is a capacity that the buffer cache uses. There are four classes for each doubling of the size.
 pub fn size_class(bytes: usize) -> usize {
     let round = bytes.saturating_sub(HEADROOM_BYTES).max(LARGE_REQUEST_BYTES);
     round.next_multiple_of(1 << (round.ilog2() - 2)) + HEADROOM_BYTES
 }
 
-/// As [`Vec::reserve`], but a large buffer gets a size class, and is a spare buffer if there is one.
+/// Like [`Vec::reserve`], but a large reservation is rounded up to a size class, and reuses a cached buffer of that class if there is one.
 pub fn reserve(buffer: &mut Vec<u8>, additional: usize) {
     let needed = buffer.len() + additional;
     if needed <= buffer.capacity() || additional < LARGE_REQUEST_BYTES {
         return buffer.reserve(additional);
     }
-    // Growth stays geometric, for a message with many large fields.
+    // At least double the size, so that a message with many large fields is not copied again for each field.
     let capacity = size_class(needed.max(2 * buffer.len()));
     let Some(mut spare) = take(capacity, 0) else { return buffer.reserve_exact(capacity - buffer.len()) };
     spare.extend_from_slice(buffer);
     *buffer = spare;
 }
 
-/// Returns an empty spare buffer for a message whose length a peer has only declared. It never allocates.
+/// Takes an empty buffer from the cache for a message whose length a peer has declared, but whose bytes have not all arrived. It never
+/// allocates, and returns `None` if no cached buffer fits.
 ///
-/// Keep the loan until the message has arrived. The pool is not refilled in its place, so all peers that stop within their messages
-/// together hold no more than [`SPARE_BYTES_MAX`].
+/// Keep the [`Loan`] until the whole message has arrived. Until then, the buffer still counts towards the cache's limit. So peers that
+/// declare large messages and then stall can together pin no more than [`SPARE_BYTES_MAX`].
 pub fn borrow(declared_bytes: usize) -> Option<(Vec<u8>, Loan)> {
     let capacity = (declared_bytes <= SPARE_BYTES_MAX).then(|| size_class(declared_bytes))?;
     Some((take(capacity, capacity)?, Loan(capacity as u32)))
 }
 
-/// Counts a [borrowed](borrow) buffer towards [`SPARE_BYTES_MAX`] until it is dropped. The default counts nothing.
+/// A guard that counts a [borrowed](borrow) buffer towards [`SPARE_BYTES_MAX`] until the guard is dropped. The default value counts
+/// nothing.
 #[derive(Debug, Default)]
 pub struct Loan(u32);
 
@@ -70,7 +73,7 @@ impl Drop for Loan {
     }
 }
 
-/// A shared buffer that becomes a spare one when its last clone is dropped. `Bytes::from_owner` takes it.
+/// A reference-counted buffer that returns to the buffer cache when its last clone is dropped. It can be passed to `Bytes::from_owner`.
 #[derive(Clone)]
 pub struct Recycled(Arc<Returning>);
 
@@ -80,7 +83,7 @@ impl Recycled {
         Self(Arc::new(Returning(buffer)))
     }
 
-    /// Returns the bytes from `start` on. They stay in their allocation, unless there are none or a clone still uses it.
+    /// Returns the bytes from `start` to the end. The allocation is reused, unless that range is empty or a clone still shares the buffer.
     pub fn into_rest(mut self, start: usize) -> Vec<u8> {
         match Arc::get_mut(&mut self.0) {
             Some(Returning(buffer)) if start < buffer.len() => {
@@ -106,7 +109,7 @@ impl Drop for Returning {
     }
 }
 
-/// Makes a buffer a spare one if it has a size class, and frees it otherwise.
+/// Puts a buffer into the cache if its capacity is exactly a size class, and frees it otherwise.
 #[inline]
 pub fn recycle(buffer: Vec<u8>) {
     if buffer.capacity() > LARGE_REQUEST_BYTES && buffer.capacity() == size_class(buffer.capacity()) {
@@ -119,19 +122,20 @@ fn keep(buffer: Vec<u8>) {
     pool.has_sweeper = pool.has_sweeper || thread::Builder::new().name("rpc-buffers".into()).spawn(sweep).is_ok();
     if pool.has_sweeper {
         let evicted = pool.keep(buffer);
-        // Freeing a large buffer takes a system call, for which no other thread should wait.
+        // Unlock first: freeing a large buffer takes a system call, and other threads should not wait for it.
         drop(pool);
         drop(evicted);
     }
 }
 
-/// Takes a spare buffer, and counts `lent_bytes` for it. Without one, older buffers are freed for the allocation that follows.
+/// Takes a cached buffer of this capacity, and records `lent_bytes` as on loan. On a cache miss, it frees some old buffers instead, to
+/// offset the allocation that the caller will make.
 fn take(capacity: usize, lent_bytes: usize) -> Option<Vec<u8>> {
     let taken = pool().take(capacity, lent_bytes);
     taken.ok()
 }
 
-/// Frees unused buffers, until none is left.
+/// The body of the sweeper thread. It periodically frees the buffers that have stayed unused, and exits when the cache is empty.
 fn sweep() {
     let mut has_buffers = true;
     while has_buffers {
@@ -168,8 +172,8 @@ impl Pool {
 
     /// Takes the newest buffer of a class, which is the most likely to be in the processor's cache.
     ///
-    /// If there is none, the error has the oldest buffers, of up to twice that capacity in all. So messages of many sizes do not pile up
-    /// buffers of every class, and a small message does not evict the buffer of a large one.
+    /// On a miss, it evicts the oldest buffers, up to twice `capacity` in total, and returns them as the error. Evicting keeps messages of
+    /// many sizes from piling up buffers of every class. The limit keeps a small message from evicting the buffer of a large message.
     fn take(&mut self, capacity: usize, lent_bytes: usize) -> Result<Vec<u8>, Vec<Spare>> {
         let position = self.spares.iter().rposition(|spare| spare.buffer.capacity() == capacity);
         let Some(spare) = position.and_then(|position| self.spares.remove(position)) else {
@@ -180,7 +184,7 @@ impl Pool {
         Ok(spare.buffer)
     }
 
-    /// Adds a buffer, and returns the oldest buffers for which there is no room any more.
+    /// Adds a buffer to the cache. Evicts and returns the oldest buffers if the cache then exceeds its limits.
     fn keep(&mut self, mut buffer: Vec<u8>) -> Vec<Spare> {
         buffer.clear();
         self.spares.push_back(Spare { buffer, is_swept: false });
@@ -189,7 +193,7 @@ impl Pool {
         self.spares.drain(..excess).collect()
     }
 
-    /// Takes the buffers that were already spare at the previous sweep.
+    /// Removes and returns the buffers that have been in the cache since the previous sweep, and marks the others for the next sweep.
     fn take_unused(&mut self) -> Vec<Spare> {
         let count = self.spares.iter().take_while(|spare| spare.is_swept).count();
         self.spares.iter_mut().for_each(|spare| spare.is_swept = true);
@@ -197,7 +201,7 @@ impl Pool {
     }
 }
 
-/// Returns the number of first buffers whose capacities together are at most `bytes_max`.
+/// Returns the length of the longest prefix of `spares` whose total capacity is at most `bytes_max`.
 fn count_within<'p>(spares: impl Iterator<Item = &'p Spare>, bytes_max: usize) -> usize {
     let sums = spares.scan(0, |sum, spare| {
         *sum += spare.buffer.capacity();
@@ -227,7 +231,7 @@ mod tests {
         for bytes in (LARGE_REQUEST_BYTES..20 * MIB).step_by(4093) {
             let class = size_class(bytes);
             assert!((bytes..=bytes + bytes / 4).contains(&class) && size_class(class) == class, "{bytes}");
-            // Those are the capacities of buffers that have grown by themselves.
+            // A `Vec` that has grown by doubling has such a capacity, and must not be mistaken for a buffer of the cache.
             assert!(!class.is_power_of_two(), "{bytes}");
         }
     }

@@ -7,13 +7,12 @@
 //! 2. **The connection's task is in the busy worker's LIFO slot.** A task that another task wakes or spawns goes there, and no other worker
 //!    can steal it. A handler wakes a connection whenever it reads an upload, sends an item, drops a stream or makes a call.
 //!
-//! Waking a second worker each time would cost more than a short call does. So the fast path only leaves a note for the standby thread,
-//! which checks its notes within [`TICK`]. For the first case it spawns an empty task, unless all workers are idle by
-//! then: the worker that wakes up for that task then waits for sockets. For the second case it moves the connection to
-//! a substitute task, as [`spawn`] describes.
+//! Waking a second worker each time would cost more than a short call does. So the fast path only adds an entry, called a *note*, to a
+//! list, which a watchdog thread checks within [`TICK`]. That thread is called the *standby thread*. For the first case it spawns an empty
+//! task, unless all workers are idle by then. The worker that wakes up for the empty task goes on to poll the sockets. For the second case
+//! it moves the connection to a substitute task, as [`spawn`] describes.
 //!
-//! The thread sleeps without a timer once the notes stop. Consul's handlers never block, so an agent does not [`start`]
-//! it.
+//! When no more notes arrive, the thread sleeps without a timer. Consul's handlers never block, so an agent does not [`start`] the thread.
 mod movable; // a future that a substitute task can take over
 mod schedule; // when the thread checks its notes
 mod turn; // a lone call's task polls its connection
@@ -44,10 +43,11 @@ pub use self::{
     turn::{HeldTurn, offer_turn},
 };
 
-/// Set once the thread runs. Each substitute task calls the function.
+/// Set when the standby thread has been started. The function is called each time a substitute task takes over a stuck connection.
 static ON_TAKEOVER: OnceLock<fn()> = OnceLock::new();
 
-/// What the thread checks next. Each task and each [`PollFlag`] has at most one note.
+/// The list of things that the standby thread has to check next. It has at most one entry for each connection task and for each
+/// [`PollFlag`].
 static NOTES: Mutex<Notes> = Mutex::new(Notes { list: Vec::new(), is_thread_asleep: false });
 static HAS_NOTES: Condvar = Condvar::new();
 
@@ -59,14 +59,14 @@ struct Notes {
 enum Note {
     /// A handler was polled on this runtime.
     Polled(PollFlag, Handle),
-    /// A task was woken.
+    /// A connection's task was woken, and may be stuck behind a busy worker.
     Woken(Arc<Movable>),
 }
 
 /// Starts the standby thread of the process, unless it runs already or the current runtime has no second worker.
 ///
 /// # Errors
-/// The operating system has refused a thread. Until a later call succeeds, [`spawn`] is tokio's.
+/// The operating system could not create the thread. Until a later call succeeds, [`spawn`] behaves like `tokio::spawn`.
 pub fn start(on_takeover: fn()) -> io::Result<()> {
     // The lock keeps two callers from starting two threads.
     let _notes = lock(&NOTES);
@@ -91,17 +91,19 @@ pub fn spawn(connection: impl Future<Output = ()> + Send + 'static) -> JoinHandl
     }
 }
 
-/// Returns true if the standby thread watches the connections that are [spawned](spawn) on the current runtime.
+/// Returns true if the standby (watchdog) thread monitors the connections that are [spawned](spawn) on the current runtime.
 pub fn is_watching() -> bool {
     watched_runtime().is_some()
 }
 
-/// Tells the standby thread that handlers are being polled. Clones share one flag.
+/// A flag that tells the standby (watchdog) thread that a worker is polling a handler, which might block that worker. Clones share one
+/// flag.
 #[derive(Clone, Debug, Default)]
 pub struct PollFlag(Arc<AtomicBool>);
 
 impl PollFlag {
-    /// Makes sure that an idle worker is woken if this one is still busy after [`TICK`]. That usually costs one load.
+    /// Makes sure that an idle worker is woken to poll the sockets if the current worker is still busy after [`TICK`]. This usually costs
+    /// one atomic load.
     #[inline]
     pub fn raise(&self) {
         if !self.0.load(Relaxed) {
@@ -111,7 +113,7 @@ impl PollFlag {
 
     #[cold]
     fn leave_note(&self) {
-        // Where no worker could take over, the flag stays raised.
+        // If the standby thread does not watch this runtime, nothing ever clears the flag, so later calls of `raise` stay on the fast path.
         if let (false, Some(runtime)) = (self.0.swap(true, Relaxed), watched_runtime()) {
             leave(Note::Polled(self.clone(), runtime));
         }
@@ -151,8 +153,10 @@ fn run() {
     }
 }
 
-/// Keeps only the notes that need another check, and wakes a worker of each of their runtimes that is busy. `runtimes`
-/// is an empty buffer.
+/// Checks each note, and removes those that need no further check. For each runtime that has a note and a busy worker, it spawns an empty
+/// task to wake an idle worker.
+///
+/// `runtimes` is an empty vector that is passed in only to reuse its allocation.
 fn check(notes: &mut Vec<Note>, runtimes: &mut Vec<Handle>) -> Found {
     if notes.is_empty() {
         return Found::NoNotes;
@@ -164,7 +168,8 @@ fn check(notes: &mut Vec<Note>, runtimes: &mut Vec<Handle>) -> Found {
         }
         stays
     });
-    // The flags are lowered before the workers are looked at, so a handler that begins after the look leaves a new note.
+    // The poll flags must be cleared before the workers' states are read. A handler that starts after that read then finds its flag clear,
+    // and leaves a new note.
     fence(SeqCst);
     for runtime in runtimes.drain(..).filter(has_busy_worker) {
         runtime.spawn(async {});
@@ -172,9 +177,10 @@ fn check(notes: &mut Vec<Note>, runtimes: &mut Vec<Handle>) -> Found {
     if notes.is_empty() { Found::Settled } else { Found::WaitingTask }
 }
 
-/// Returns false if all workers are parked. One of them then waits for the sockets.
+/// Returns true if any worker is running. If all workers are parked, one of them is waiting for socket events, so none has to be woken.
 fn has_busy_worker(runtime: &Handle) -> bool {
     let metrics = runtime.metrics();
+    // tokio increments this counter when a worker parks and when it unparks, so an even count means that the worker is running.
     (0..metrics.num_workers()).any(|worker| metrics.worker_park_unpark_count(worker).is_multiple_of(2))
 }
 
@@ -187,7 +193,8 @@ fn wait_for_notes() {
 }
 
 impl Note {
-    /// Returns the runtime whose sockets may be unattended, and whether the note needs another check.
+    /// Checks the note. Returns the note's runtime, in which possibly no worker is polling the sockets, and whether the note needs another
+    /// check.
     fn check(&self) -> (&Handle, bool) {
         match self {
             Self::Polled(flag, runtime) => {
@@ -199,7 +206,8 @@ impl Note {
     }
 }
 
-/// No code of a user runs under these locks, so a poisoned one has nothing broken.
+/// Locks `mutex`, and ignores poisoning. No user code runs under this module's locks, so a user's panic cannot leave their data
+/// inconsistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

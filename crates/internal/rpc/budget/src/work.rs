@@ -1,4 +1,4 @@
-//! Drives a call in its connection's turns, and on the pool once it is costly.
+//! Runs a call on its connection's thread, and moves it to the thread pool once it turns out to be costly.
 use std::{
     cell::Cell,
     future::{Future, poll_fn},
@@ -17,15 +17,16 @@ use crate::{
     pool::Ran,
 };
 
-/// Size of a request from which on it skips the first lane. A write cannot be interrupted, so it would hold up that lane.
+/// A request of at least this size skips the pool's first lane, which is for short jobs. A write cannot be interrupted, so a huge write
+/// would block that lane.
 const HUGE_REQUEST_BYTES: usize = 1024 * 1024;
 
 thread_local! {
-    /// `Some` while [`Work`] polls a future in a turn; true once that future has asked for the pool.
+    /// `Some` while [`Work`] polls a future on its connection's thread. The value becomes true when that future asks to move to the pool.
     static WANTS_POOL: Cell<Option<bool>> = const { Cell::new(None) };
 }
 
-/// One call, and the place where it runs.
+/// Decides whether one call runs on its connection's thread or on the thread pool, and drives it there.
 ///
 /// ```
 /// # use proconsul_budget::{Work, spend};
@@ -43,7 +44,7 @@ thread_local! {
 pub struct Work {
     method: u16,
     is_read: bool,
-    /// Lane of the pool. `None`: the call runs in its connection's turns.
+    /// The lane (priority level) of the pool in which the call runs, or `None` while it runs on its connection's thread.
     lane: Option<usize>,
 }
 
@@ -64,13 +65,14 @@ impl Work {
         Self { method, is_read: false, lane: is_costly.then_some(usize::from(request_bytes >= HUGE_REQUEST_BYTES)) }
     }
 
-    /// Moves the call to the pool from its start.
+    /// Makes the call start on the pool, without first trying it on the connection's thread.
     #[must_use]
     pub fn on_pool(self) -> Self {
         Self { lane: self.lane.or(Some(0)), ..self }
     }
 
-    /// Moves a call to the pool that has used up its turn. The connection yields, and starts its next call of the method on the pool.
+    /// Moves the call to the pool because it has exceeded its time slice. The connection then yields, and starts its next call of the same
+    /// method directly on the pool.
     #[must_use]
     pub fn used_up_its_turn(self) -> Self {
         Share::current().set_costly(self.method, true);
@@ -78,8 +80,10 @@ impl Work {
         self.on_pool()
     }
 
-    /// Runs the first, synchronous step of the call in the current turn. `None` if it was interrupted, or is known to be costly and
-    /// did not run: [`complete_or_restart`](Self::complete_or_restart) then starts it on the pool.
+    /// Runs the first, synchronous step of the call on the current thread, with a limit of one time slice.
+    ///
+    /// Returns `None` if the step was interrupted, or was not run because the call is already known to be costly. In that case, use
+    /// [`complete_or_restart`](Self::complete_or_restart) to start the call on the pool.
     #[inline]
     pub fn begin<T>(&mut self, step: impl FnOnce() -> T) -> Option<T> {
         if self.lane.is_some() {
@@ -88,7 +92,7 @@ impl Work {
         self.in_turn(if self.is_read { Interruptible::Everywhere } else { Interruptible::WhereMarked }, step)
     }
 
-    /// Drives the future of a call to its end, and never interrupts it. It moves to the pool after a poll that took a whole turn.
+    /// Polls the call's future to completion, and never interrupts it. If one poll exceeds the time slice, all later polls run on the pool.
     ///
     /// # Panics
     /// The future has panicked.
@@ -103,8 +107,10 @@ impl Work {
         }
     }
 
-    /// Drives the future of a call to its end: `begun`, or else a new one from `start`. After each interruption of a read, `start` is
-    /// called again. It must not do the work itself, as it runs on the caller's thread.
+    /// Polls the call's future to completion. That future is `begun` or, if there is none, a new future from `start`.
+    ///
+    /// Each time a read is interrupted, `start` is called to create a fresh future. `start` runs on the caller's thread, so it must only
+    /// create the future, and not do the work itself.
     ///
     /// # Panics
     /// The future has panicked.
@@ -132,7 +138,7 @@ impl Work {
         value
     }
 
-    /// Polls the future until it is ready. After an interruption, returns the lane that a new start needs.
+    /// Polls the future until it is ready. If it is interrupted, the error is the lane of the pool in which the call has to restart.
     async fn drive<F>(mut self, mut future: F, interruptible: Interruptible) -> Result<F::Output, usize>
     where
         F: Future<Output: Send> + Unpin + Send + 'static,
@@ -155,11 +161,12 @@ impl Work {
         if let Some(result) = in_turns.await {
             return result;
         }
-        // Boxed, because every pending call holds this function's state, and few calls get here.
+        // Few calls get here. Boxing this future keeps it out of the state of `drive`, which every pending call has in memory.
         Box::pin(self.drive_on_pool(future, interruptible)).await
     }
 
-    /// Runs each poll of the future as a job of the pool. While the future waits, it holds no thread and no place.
+    /// Runs each poll of the future as a separate job on the pool. Between polls, the future occupies neither a thread nor a permit of the
+    /// pool.
     async fn drive_on_pool<F>(self, mut future: F, interruptible: Interruptible) -> Result<F::Output, usize>
     where
         F: Future<Output: Send> + Unpin + Send + 'static,
@@ -202,7 +209,7 @@ impl Wake for Woken {
 /// # Panics
 /// The step has panicked.
 pub async fn run_on_pool<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
-    // A step cannot be interrupted, so it leaves the first lane to the reads that can.
+    // The step cannot be interrupted, so it starts in the second lane. That keeps the first lane free for interruptible reads.
     match Share::current().run(1, false, Interruptible::Nowhere, step).await {
         Ran::Done(value, _) => value,
         // Work that is interruptible nowhere has no other outcome.
@@ -210,14 +217,16 @@ pub async fn run_on_pool<T: Send + 'static>(step: impl FnOnce() -> T + Send + 's
     }
 }
 
-/// Moves the current call to the pool, before a step that is known to be costly. It is ready at once on the pool, and in a future that
-/// no [`Work`] drives.
+/// Moves the current call to the pool. Use it before a step that is known to be costly.
+///
+/// It returns `Ready` immediately if the call already runs on the pool, or if the current future is not driven by a [`Work`].
 pub fn poll_move_to_pool(cx: &mut Context<'_>) -> Poll<()> {
     if is_on_pool() || WANTS_POOL.get().is_none() {
         return Poll::Ready(());
     }
     WANTS_POOL.set(Some(true));
-    // `Work` polls its future again anyway, but a combinator in between may poll only the parts that were woken.
+    // `Work` polls the outer future again without a wake-up. But a combinator in between, such as `FuturesUnordered`, may poll only those
+    // of its futures that were woken.
     cx.waker().wake_by_ref();
     Poll::Pending
 }

@@ -1,12 +1,13 @@
 //! A future that a substitute task can take over while its own task is stuck behind a busy worker.
 //!
-//! The future lives outside of any task, and gets a waker of its own. That waker notes that a poll is due, and passes the wake-up to the
-//! *runner*: the task that has polled last. The runner is normally the *owner*, which is the task that was spawned for the future.
+//! The future is stored outside of any task, and is polled with a custom waker. That waker records that a poll is due, and forwards the
+//! wake-up to the *runner*, which is the task that polled the future last. The runner is normally the *owner*, which is the task that was
+//! spawned for the future.
 //!
-//! A substitute is spawned only while the runner is scheduled. So the owner is sure to run again once its worker is free. It then takes the
-//! future back, and the substitute ends. A substitute that gets stuck is replaced in the same way.
+//! A substitute is spawned only while the runner is already scheduled, so the owner is sure to run again once its worker is free. The owner
+//! then takes the future back, and the substitute exits. A substitute that gets stuck is replaced in the same way.
 //!
-//! A *guest* is the task of a call that [takes one turn](super::turn). It never becomes the runner.
+//! A *guest* is a call's task that [polls the future once](super::turn) to write the call's response. A guest never becomes the runner.
 use std::{
     future::poll_fn,
     mem::{forget, replace},
@@ -30,18 +31,19 @@ pub(super) struct Movable {
 }
 
 struct State {
-    /// `None` during a poll, and after the end.
+    /// The future. It is `None` while a task is polling it, and after it has ended.
     future: Option<BoxedFuture>,
     /// The future has completed or panicked, or its owner was aborted.
     has_ended: bool,
-    /// `None` once the runner has been woken.
+    /// The waker of the task that is responsible for polling the future. It is `None` once that task has been woken.
     runner: Option<Waker>,
-    /// Counts the changes of the runner. A substitute that was spawned in an earlier term ends.
+    /// A generation number, which is incremented when the owner polls and when a substitute is spawned. A substitute exits when it finds
+    /// that the number has changed since it was spawned.
     term: u64,
     wait: Wait,
-    /// The standby thread has a note of this future.
+    /// This future is in the list that the standby thread checks.
     is_noted: bool,
-    /// The last poll has offered the next one to a guest.
+    /// The future called `offer_turn` during its last poll, so a call's task may perform the next poll.
     is_offered: bool,
 }
 
@@ -50,9 +52,9 @@ struct State {
 enum Wait {
     NotDue,
     Due,
-    /// The standby thread has found it due once.
+    /// The standby thread has seen once that the poll is due. If the poll is still due at the next check, that thread intervenes.
     Checked,
-    /// A substitute is in the runtime's global queue, which every free worker serves.
+    /// A substitute task has been spawned to poll the future. It is in the runtime's global queue, from which any free worker can take it.
     Substituted,
 }
 
@@ -68,14 +70,16 @@ impl Movable {
             is_offered: false,
         };
         let this = Arc::new(Self { runtime, state: Mutex::new(state) });
-        // A new task goes to the LIFO slot too.
+        // Like a woken task, a newly spawned task goes into the current worker's LIFO slot and can get stuck there, so the standby thread
+        // has to watch the first poll too.
         this.mark_due(lock(&this.state));
         let waker = Waker::from(Arc::clone(&this));
         let owner = EndOnDrop(this);
         tokio::spawn(poll_fn(move |cx| owner.poll(&waker, cx)))
     }
 
-    /// Polls the future for the owner, or for the substitute of `term`. `waker` is this value as a waker.
+    /// Polls the future from the task that was spawned for it (`term` is `None`), or from the substitute task that was spawned in
+    /// generation `term`. `waker` is `self`, converted to a `Waker`.
     fn poll(self: &Arc<Self>, term: Option<u64>, waker: &Waker, cx: &mut Context<'_>) -> Poll<()> {
         let mut state = lock(&self.state);
         if state.has_ended || term.is_some_and(|term| term != state.term) {
@@ -88,14 +92,15 @@ impl Movable {
             state.wait = Wait::NotDue;
         }
         drop(state);
+        // Wake the task that this task has displaced, so that a superseded substitute exits.
         if let Some(replaced) = replaced {
             replaced.wake();
         }
-        // Without the future, a substitute or a guest is in the middle of a poll. It wakes the new runner afterwards, if another poll is due.
+        // If the future is missing, another task is polling it right now. Afterwards, that task wakes this task if another poll is due.
         future.map_or(Poll::Pending, |future| self.run(future, waker))
     }
 
-    /// Polls the future once, if a poll is due and the runner has not been woken for it.
+    /// Polls the future once from a call's task, if a poll is due and the task that normally polls the future has not been woken for it.
     pub(super) fn poll_as_guest(self: &Arc<Self>) {
         if !coop::has_budget_remaining() {
             return self.wake_runner_if_due();
@@ -107,12 +112,12 @@ impl Movable {
         {
             state.wait = Wait::NotDue;
             drop(state);
-            // The result is not needed: if the future completes, `end` wakes the runner, which then finishes.
+            // The result is not needed: if the future completes, `end` wakes the task that normally polls it, and that task finishes.
             let _ = self.run(future, &Waker::from(Arc::clone(self)));
         }
     }
 
-    /// Delivers a wake-up that a guest has held back.
+    /// Wakes the task that normally polls the future, if a poll is due. This delivers a wake-up that a call's task has suppressed.
     pub(super) fn wake_runner_if_due(&self) {
         let mut state = lock(&self.state);
         let runner = if state.wait != Wait::NotDue && state.future.is_some() { state.runner.take() } else { None };
@@ -126,7 +131,8 @@ impl Movable {
         IS_OFFERED.set(false);
         let ending = EndUnlessForgotten(self);
         if future.as_mut().poll(&mut Context::from_waker(waker)).is_ready() {
-            // The owner must not finish before the future's resources are released.
+            // Drop the future before `ending` wakes the spawned task, so that the task does not finish before the future's resources are
+            // released.
             drop(future);
             return Poll::Ready(());
         }
@@ -149,7 +155,8 @@ impl Movable {
                 runner.wake();
             }
         } else if !coop::has_budget_remaining() {
-            // tokio holds back the wake-up of a task without budget until the worker is idle, which a handler may prevent.
+            // When a task has exhausted its cooperative budget, tokio defers its wake-up until the worker runs out of other tasks. A
+            // blocking handler may prevent that, so mark the poll as due for the standby thread to watch.
             self.mark_due(state);
         }
         Poll::Pending
@@ -166,7 +173,8 @@ impl Movable {
         }
     }
 
-    /// Runs on the standby thread, and gets an overdue future polled. Returns true if the future needs another check.
+    /// Called by the standby thread. If the future has waited too long for a poll, this wakes its task or spawns a substitute task. Returns
+    /// true if the future needs another check.
     pub(super) fn check(self: &Arc<Self>) -> bool {
         let mut state = lock(&self.state);
         if state.has_ended || matches!(state.wait, Wait::NotDue | Wait::Substituted) {
@@ -174,11 +182,12 @@ impl Movable {
             return false;
         }
         if state.future.is_none() {
-            // It is being polled.
+            // A task is polling the future right now, so it is not stuck in a queue.
         } else if state.wait == Wait::Due {
             state.wait = Wait::Checked;
         } else if let Some(runner) = state.runner.take() {
-            // The runner's wake-up was held back. One from this thread goes to the global queue.
+            // The task was never woken, because its wake-up was suppressed or deferred. A wake-up from the standby thread puts it into the
+            // global queue, where any free worker finds it.
             drop(state);
             runner.wake();
         } else {
@@ -197,7 +206,7 @@ impl Movable {
         true
     }
 
-    /// Drops the future unless it is being polled, and lets the runner finish.
+    /// Marks the future as ended, drops it unless a task is polling it, and wakes the task that waits for it so that this task can finish.
     fn end(&self) {
         let mut state = lock(&self.state);
         state.has_ended = true;
@@ -217,7 +226,8 @@ impl Wake for Movable {
 
     fn wake_by_ref(self: &Arc<Self>) {
         let mut state = lock(&self.state);
-        // During a poll, `put_back` wakes the runner.
+        // Do not wake the task during a poll, because `put_back` does so afterwards. Do not wake it either if a call's task is going to
+        // poll the future itself.
         let is_deferred = state.future.is_none() || state.is_offered && HeldTurn::intercepts(self);
         let runner = if is_deferred { None } else { state.runner.take() };
         self.mark_due(state);
@@ -227,7 +237,7 @@ impl Wake for Movable {
     }
 }
 
-/// The owner's handle. Aborting the owner drops the future.
+/// The handle that the originally spawned task holds. If that task is aborted, dropping the handle drops the future.
 struct EndOnDrop(Arc<Movable>);
 
 impl EndOnDrop {
@@ -242,7 +252,8 @@ impl Drop for EndOnDrop {
     }
 }
 
-/// Ends a future that completes or panics, whichever task polls it.
+/// A guard around one poll, which is forgotten if the poll returns `Pending`. So it marks the future as ended exactly when the future
+/// completes or panics, whichever task polls it.
 struct EndUnlessForgotten<'a>(&'a Movable);
 
 impl Drop for EndUnlessForgotten<'_> {

@@ -1,13 +1,14 @@
-//! Decides when the standby thread checks its notes.
+//! Decides when the standby (watchdog) thread checks its *notes*, which are the records of possibly stuck workers and tasks.
 //!
 //! A thread that sleeps until the next note wakes twice for it: once to set its timer, and once for the check. So while
 //! notes follow each other closely, the thread keeps ticking, as the monitor thread of Go's runtime does.
 use std::time::Duration;
 
-/// The longest time from a note to its first check.
+/// The longest time from when a possibly stuck worker or task is reported to the standby thread until that thread first checks it.
 pub const TICK: Duration = Duration::from_millis(10);
 
-/// Time after which a task that was found waiting is checked again. It is overdue if it still waits then.
+/// When the standby thread finds a woken task that has not been polled yet, it checks again after this time. If the task is still waiting
+/// then, it counts as stuck.
 const GRACE: Duration = Duration::from_millis(3);
 
 /// The result of a check.
@@ -24,12 +25,13 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// Begins a series of checks, after the thread has waited for a note for the time `idle`.
+    /// Begins a series of checks. `idle` is the time for which the standby thread slept before new work arrived; less than one tick counts
+    /// as steady traffic.
     pub(super) fn after(idle: Duration) -> Self {
         Self { is_traffic_steady: idle < TICK }
     }
 
-    /// Returns the time until the next check, or `None` if the thread should wait for a note.
+    /// Returns the time until the next check, or `None` if the standby thread should sleep until it is notified.
     pub(super) fn pause(&self, found: Found) -> Option<Duration> {
         match found {
             Found::NoNotes => None,

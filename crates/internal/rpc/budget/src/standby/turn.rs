@@ -1,40 +1,45 @@
-//! Lets the task that ends a connection's only call poll that connection, and so write its own response.
+//! Lets the task that finishes a connection's only call poll the connection itself, and so write the call's response without waking another
+//! task.
 //!
-//! tokio runs three woken tasks in a row on one worker, and wakes a second worker for the fourth. A call whose handler awaits one other
-//! task reaches that limit when it wakes its connection, and the second worker costs more than the rest of a short call.
+//! tokio runs up to three tasks in a row from a worker's LIFO slot, and wakes a second worker for the fourth. A call whose handler awaits
+//! one other task reaches that limit when it wakes its connection, and waking the second worker costs more than the rest of a short call.
 //!
-//! So a connection with one call [offers](offer_turn) its next turn. The call's task [holds back](HeldTurn::hold) the wake-up for its
-//! response, and [takes](HeldTurn::take) the turn when it has run the last of the user's code. Any other wake-up, such as the socket's,
-//! reaches the connection's task as usual. If the user's code blocks meanwhile, the standby thread delivers the held wake-up.
+//! So a connection with one call [offers](offer_turn) its next poll, called a *turn*, to the call's task. That task
+//! [suppresses](HeldTurn::hold) the wake-up that its response would cause, and [polls the connection](HeldTurn::take) once it has run the
+//! last of the user's code. Any other wake-up, such as the socket's, reaches the connection's task as usual. If the user's code blocks in
+//! between, the standby thread delivers the suppressed wake-up.
 use std::{cell::Cell, sync::Arc};
 
 use super::movable::Movable;
 use crate::Scoped;
 
 thread_local! {
-    /// Set by the connection that this thread is polling.
+    /// True if the connection that this thread is polling has called [`offer_turn`] during this poll.
     pub(super) static IS_OFFERED: Cell<bool> = const { Cell::new(false) };
-    /// `Some` within [`HeldTurn::hold`].
+    /// Records the suppressed wake-up. It is `Some` only while [`HeldTurn::hold`] runs.
     static HELD: Cell<Option<HeldTurn>> = const { Cell::new(None) };
 }
 
-/// Offers the next turn of the connection that is being polled to the task of a call. The offer lasts until the connection's next poll.
+/// Allows a call's task to perform the next poll of the connection that is being polled now. The offer lasts until that next poll.
 ///
-/// A connection with several calls makes no offer, because its own task gathers their responses into one write.
+/// A connection with several calls in flight should not call this, because the connection's task batches their responses into one write.
 #[inline]
 pub fn offer_turn() {
     IS_OFFERED.set(true);
 }
 
-/// The wake-up of a connection that a call's task has held back, if any. Dropping it delivers the wake-up.
+/// A connection's wake-up that a call's task has suppressed in order to poll the connection itself. It may be empty. Dropping it delivers
+/// the wake-up.
 #[derive(Default)]
 pub struct HeldTurn(Option<Arc<Movable>>);
 
 impl HeldTurn {
-    /// Runs `wake`, which passes a response or a part of one to a connection. The wake-up is held back if the connection was
-    /// [spawned](super::spawn) under the standby thread, and has offered its turn.
+    /// Runs `wake`, which hands a response or a part of a response to a connection, and suppresses the resulting wake-up of that connection
+    /// if possible.
     ///
-    /// The task must take or drop the turn before it yields.
+    /// That is possible if the connection was [spawned](super::spawn) while the standby thread was running, and has called [`offer_turn`].
+    ///
+    /// Before the calling task yields, it must call [`take`](Self::take) or drop this value.
     #[inline]
     pub fn hold(&mut self, wake: impl FnOnce()) {
         let _scope = Scoped::set(&HELD, std::mem::take(self));
@@ -42,8 +47,10 @@ impl HeldTurn {
         *self = HELD.take().unwrap_or_default();
     }
 
-    /// Polls the connection, unless another task does so or is about to. The caller must hold no lock, and must have left the span and the
-    /// task-local values of its call, because the connection may begin other calls.
+    /// Polls the connection whose wake-up was suppressed, unless another task is polling it or is about to.
+    ///
+    /// The connection may start other calls during this poll. So the caller must hold no lock, and must have left its call's tracing span
+    /// and task-local scopes.
     #[inline]
     pub fn take(mut self) {
         if let Some(connection) = self.0.take() {
@@ -51,9 +58,10 @@ impl HeldTurn {
         }
     }
 
-    /// Returns true if this thread holds back the current wake-up of `connection`.
+    /// Returns true if the current wake-up of `connection` is to be suppressed. That is so within [`hold`](Self::hold), for the first
+    /// connection that is woken there.
     pub(super) fn intercepts(connection: &Arc<Movable>) -> bool {
-        // The destructor of another thread-local may wake a connection.
+        // `HELD` may already be destroyed, because the destructor of another thread-local can wake a connection.
         let Ok(Some(mut turn)) = HELD.try_with(Cell::take) else { return false };
         let is_held = Arc::ptr_eq(turn.0.get_or_insert_with(|| Arc::clone(connection)), connection);
         HELD.set(Some(turn));
