@@ -1,4 +1,4 @@
-//! Typed calls to one list of servers. The router below makes every decision.
+//! A client that makes typed calls to one list of servers. It is a thin layer over a router, which does all balancing and retrying.
 mod builder; // settings
 mod dial; // the type byte and TLS
 mod error; // errors of calls and of settings
@@ -33,7 +33,8 @@ use crate::{
     router::{ext::RouterExt, named::named_server},
 };
 
-/// Most attempts of a read that may have run. A request that crashes its server would do the same to each further server.
+/// Maximum number of attempts of a read that may reach a handler. Without a limit, a request that crashes its server would crash every
+/// server.
 const RUNS_MAX: u32 = 3;
 
 /// A net/rpc client of several servers, with a pool of connections, load balancing and failover.
@@ -55,7 +56,8 @@ struct Inner {
     router: Router,
     datacenter: String,
     limits: TimeLimits,
-    /// The user's dialler may take any name, such as a path.
+    /// The user has supplied a dialler, so server names are not validated as `host:port`. Such a dialler may accept any name, such as a
+    /// path.
     has_own_dialler: bool,
     /// The task of [`Router::run`].
     maintenance: AbortHandle,
@@ -67,11 +69,12 @@ impl Client {
         ClientBuilder::default()
     }
 
-    /// Calls a read, or a write with an idempotency key. If its server fails or is silent, the call also goes to another server.
-    /// At most three of its attempts may run.
+    /// Calls an idempotent method: a read, or a write with an idempotency key.
+    ///
+    /// If the server fails or stops responding, the call is retried or hedged at another server. At most three of its attempts may run.
     ///
     /// # Errors
-    /// The server has returned an error, no attempt has succeeded in time, or the reply is no `R`.
+    /// The server has returned an error, no attempt has succeeded in time, or the reply cannot be decoded as `R`.
     pub async fn read<R: DeserializeOwned>(
         &self,
         method: &'static str,
@@ -94,7 +97,8 @@ impl Client {
         self.send(Request::write(method, argument)?).await?.decode()
     }
 
-    /// Calls a method by its marker, which has the name and the types, and says whether it is a read.
+    /// Calls the method that the type `M` describes. `M` supplies the method's name, its argument and reply types, and whether it is a
+    /// read.
     ///
     /// ```
     /// use proconsul_structs::{kvs::KeyRequest, methods::kvs};
@@ -128,8 +132,10 @@ impl Client {
         }
     }
 
-    /// Forwards a request that a `proconsul-netrpc` server has received, with any method and the body as it is, and returns the encoded
-    /// reply. A repeatable request is sent as by [`read`](Self::read), and any other as by [`write`](Self::write).
+    /// Forwards a request that a `proconsul-netrpc` server has received, and returns the encoded reply.
+    ///
+    /// The request may have any method, and its body is sent unchanged. A repeatable request is retried like a [`read`](Self::read), and
+    /// any other request like a [`write`](Self::write).
     ///
     /// ```
     /// use proconsul_netrpc::Server;
@@ -143,15 +149,15 @@ impl Client {
     /// }
     /// ```
     ///
-    /// The body is not checked against the method's type, and Go's decoder can take the end of a mistyped body for another request. So a
-    /// gateway that restricts its callers must decode each argument, and use `read` or `write`.
+    /// The body is not checked against the method's type. If a body has the wrong type, Go's decoder can mistake its remaining bytes for
+    /// another request. So a gateway that restricts what its callers may do must decode each argument, and use `read` or `write`.
     ///
     /// # Errors
-    /// The error for the request's caller: the server's error unchanged, or else the text with which a Consul server reports a call that
-    /// it could not forward, so that an agent retries what it may.
+    /// The error to send to the request's caller. A server's error is returned unchanged. Any other failure gets the text with which a
+    /// Consul server reports a call that it could not forward, so that an agent can tell whether it may retry.
     pub async fn forward(&self, request: &proconsul_netrpc::Request, is_repeatable: bool) -> Result<Bytes, Fault> {
         let (method, body) = (request.method(), request.body());
-        // Zero would mean no limit.
+        // Keep at least 1 ns, because a timeout of zero would mean no limit.
         let timeout = request.timeout().map(|left| left.max(Duration::from_nanos(1)));
         let call = Outgoing { method, body, repeatable: is_repeatable, timeout, ..Outgoing::default() };
         let sent = self
@@ -159,14 +165,15 @@ impl Client {
             .send(RpcRequest { content: Content::Forwarded(body), ..self.0.request(call, SendOptions::default()) })
             .await;
         sent.map_err(|error| match &error.cause {
-            // The server's own bytes need not be UTF-8.
+            // Forward the original bytes of the server's error, which need not be UTF-8.
             Cause::Answered(ErrorResponse { received: Some(response), .. }) => Fault::answer(response.error.clone()),
             Cause::Answered(_) | Cause::Refused(_) => Fault::answer(error.cause.message()),
             _ => RouteError::from(error).wire_text().into(),
         })
     }
 
-    /// Connects to a healthy server on another route of its port, such as gRPC or snapshots. The route's type byte is already sent.
+    /// Opens a connection to a healthy server for another protocol of its RPC port, such as gRPC or snapshots. The type byte that selects
+    /// the protocol has already been sent when this returns.
     ///
     /// # Errors
     /// No server can be connected to, or [`ClientBuilder::opened_max`] connections are open.
@@ -184,7 +191,8 @@ impl Client {
         Ok(())
     }
 
-    /// Returns each server under the name that you gave it, with its latency and health. A DNS name has no `address`.
+    /// Returns each server under the name that you gave it, with its latency and health. For a server given by DNS name, `address` is
+    /// `None`.
     pub fn servers(&self) -> Vec<ServerView> {
         let suffix = format!(".{}", self.0.datacenter);
         let as_given = |view: ServerView| {
@@ -194,19 +202,21 @@ impl Client {
         self.0.router.view().into_iter().map(as_given).collect()
     }
 
-    /// Returns the router below, for its pool and its gRPC channels. It probes failed servers for as long as this client lives.
+    /// Returns the underlying router, which gives access to the connection pool and to gRPC channels. The router probes failed servers only
+    /// for as long as this client lives.
     ///
-    /// Those channels begin each connection with Consul's type byte 8, so they reach only a server port such as Consul's.
-    /// Call any other gRPC server with `proconsul-rpc` or tonic.
+    /// The router's gRPC channels start each connection with Consul's type byte 8, so they work only with a multiplexed server port such as
+    /// Consul's. Call any other gRPC server with `proconsul-rpc` or tonic.
     pub fn router(&self) -> &Router {
         &self.0.router
     }
 }
 
 impl Inner {
-    /// Returns the record of a call with the client's limits, unless it has its own timeout.
+    /// Builds the router's request for a call. The call gets the client's timeout unless it has a timeout already.
     fn request<'a>(&'a self, call: Outgoing<'a>, options: SendOptions<'a>) -> RpcRequest<'a> {
-        // The codec also reads a list as a struct, so a tuple that begins with a number would pass for `MinQueryIndex`.
+        // Look for the fields of a blocking query only in a msgpack map. The codec also decodes an array as a struct, so the first number
+        // of a tuple would be mistaken for `MinQueryIndex`.
         let is_map = matches!(call.body.first(), Some(0x80..=0x8f | 0xde | 0xdf));
         let row = MethodRow { blocking: is_map, ..MethodRow::bare("") };
         let timeout = call.timeout.or_else(|| self.limits.of(&row, call.body)).filter(|limit| !limit.is_zero());

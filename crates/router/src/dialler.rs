@@ -1,4 +1,4 @@
-//! Connections to servers, as traits.
+//! The traits for opening connections to servers.
 #[cfg(feature = "tls")]
 mod transport; // dialling by address, in clear or in TLS
 
@@ -21,6 +21,6 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 /// Makes connections to servers. `Transport` is the usual one; others are for tests, tunnels and proxies.
 pub trait Dialler: Send + Sync + 'static {
-    /// Connects to `server`, `host:port`, and announces `route` to it.
+    /// Connects to `server`, which is `host:port`, and tells the server which protocol (`route`) the connection will carry.
     fn dial<'a>(&'a self, server: &'a str, route: Route) -> BoxFuture<'a, Result<Box<dyn Io>, DialError>>;
 }

@@ -1,4 +1,4 @@
-//! Channels for tonic's generated clients. The feature `grpc`.
+//! Channels for tonic's generated clients. This module requires the feature `grpc`.
 pub(crate) mod channel; // the channel
 mod final_status; // follows a response to its trailers
 pub(crate) mod replayable; // a request for the attempts of another crate's picker

@@ -1,4 +1,5 @@
-//! The transport of gRPC: the HTTP/2 connections to one server. It makes one attempt and reports what became of it. It decides nothing.
+//! The gRPC transport: the HTTP/2 connections to one server. It makes one attempt and reports how that attempt ended. Retries and the
+//! choice of a server are left to the router.
 pub(crate) mod answer; // response bodies, which end with the call's deadline
 mod connection; // one HTTP/2 connection
 pub(crate) mod connections; // the connections to one server

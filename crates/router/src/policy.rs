@@ -43,7 +43,7 @@ enum Caller {
     Service,
     /// A program that calls Consul's servers through a library.
     Program,
-    /// Like `Program`, but the program was given a fixed list of server names or addresses, which is never shuffled.
+    /// Like `Program`, but the program was given its list of server names or addresses, and that list is never shuffled.
     NamedProgram,
     /// A client agent.
     Agent,

@@ -37,7 +37,7 @@ impl Default for ClientBuilder {
             connect_timeout: None,
             balance: None,
             policy: Policy::CONSUL_NAMED,
-            // Only the servers know their `max_query_time`, and they reply by then in any case.
+            // Do not cap a blocking query's wait here. Only the servers know their `max_query_time`, and they reply within it anyway.
             limits: TimeLimits { max_query_time: Duration::MAX, ..TimeLimits::default() },
             options: RouterOptions::default(),
         }
@@ -45,8 +45,10 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Adds servers: socket addresses, or `host:port` as text. A DNS name counts as one server. It is resolved for each new
-    /// connection, and its next address is dialled after 250 ms without a result (RFC 8305).
+    /// Adds servers, as socket addresses or as `host:port` strings.
+    ///
+    /// A DNS name counts as one server, and is resolved for each new connection. If one of its addresses has not connected within 250 ms,
+    /// the next address is dialled too (RFC 8305).
     pub fn servers(mut self, servers: impl IntoIterator<Item = impl fmt::Display>) -> Self {
         self.servers.extend(servers.into_iter().map(|server| server.to_string()));
         self
@@ -96,8 +98,9 @@ impl ClientBuilder {
         self
     }
 
-    /// Lets a dialler make the connections, with their type byte and TLS: a `Transport` with Consul's TLS settings and
-    /// reloadable certificates, or your own for a tunnel or a Unix socket.
+    /// Sets the dialler that opens connections, including their type byte and TLS.
+    ///
+    /// Use a `Transport` for Consul's TLS settings and reloadable certificates, or your own dialler for a tunnel or a Unix socket.
     pub fn dialler(self, dialler: impl Dialler) -> Self {
         Self { own_dialler: Some(ConnectByName::new(dialler)), ..self }
     }
@@ -122,8 +125,10 @@ impl ClientBuilder {
         self
     }
 
-    /// Chooses how calls are spread. By default, reads go by latency and load. Writes go to one server, and leave it
-    /// when it fails or is silent for about a second, so a write can overtake one that has timed out.
+    /// Sets the load-balancing policy.
+    ///
+    /// By default, reads are balanced by latency and load. Writes all go to one server, and switch to another server when it fails or has
+    /// not responded for about a second. So a later write can overtake a write that has timed out.
     ///
     /// With [`Policy::SERVICE`], the default is [`Balance::LeastRequest`], as in `proconsul-rpc`.
     pub fn balance(self, balance: Balance) -> Self {
@@ -136,14 +141,16 @@ impl ClientBuilder {
         Self { policy, ..self }
     }
 
-    /// Limits the connections from [`Client::open`] that are open at once. The default is 128. Calls have connections of their own.
+    /// Limits how many connections from [`Client::open`] may be open at once. The default is 128. The connections of calls do not count.
     pub fn opened_max(mut self, connections: usize) -> Self {
         self.options.pool.opened_max = connections;
         self
     }
 
-    /// Names the list of servers in logs, in metrics and in [`Client::router`]. The default is `dc1`. The name is never sent.
-    /// Set it if your requests name their datacenter: only calls to the servers' own datacenter wait out a leader's crash.
+    /// Sets the name of the servers' datacenter, which is used in logs, in metrics and by [`Client::router`]. The default is `dc1`.
+    ///
+    /// The name is never sent. Set it if your requests name their datacenter: after a leader's crash, a call is retried through the
+    /// election only if it is for the servers' own datacenter.
     pub fn datacenter(self, name: impl Into<String>) -> Self {
         Self { datacenter: name.into(), ..self }
     }

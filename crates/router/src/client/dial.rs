@@ -18,7 +18,8 @@ use crate::{Dialler, Io};
 #[cfg(feature = "tls")]
 const CONSUL_TLS_BYTE: u8 = 3;
 
-/// Dials a port whose routes have type bytes. A byte that is not set is Consul's.
+/// Dials a port on which the first byte of a connection selects the protocol. Any byte that the user has not set defaults to Consul's
+/// value.
 #[derive(Default)]
 pub(super) struct PortDialler {
     pub(super) type_byte: Option<u8>,
@@ -27,7 +28,7 @@ pub(super) struct PortDialler {
     pub(super) tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
 }
 
-/// Where a connection has its TLS handshake.
+/// Whether the TLS handshake is the first thing on a connection, or follows a plaintext type byte.
 #[derive(Clone, Copy)]
 #[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "only the settings of TLS choose it"))]
 pub(super) enum TlsStart {
@@ -52,13 +53,13 @@ impl Dialler for PortDialler {
         Box::pin(async move {
             let byte = match route {
                 Route::RpcMulti => self.type_byte.or(preamble(route)),
-                // This byte starts a handshake of its own, which only `Transport` makes.
+                // The insecure route needs a special TLS handshake, which only `Transport` implements. So this dialler rejects the route.
                 Route::RpcInsecure => None,
                 _ => preamble(route),
             };
             let no_way =
                 || DialError { server: server.to_owned(), step: Step::Preamble, cause: Cause::NoWay("type byte") };
-            // `ConnectByName` has the time limit.
+            // No timeout is needed here, because `ConnectByName` applies the dial timeout.
             let dialler = proconsul_mux::Dialler::new(Match::Byte(byte.ok_or_else(no_way)?)).timeout(Duration::MAX);
             #[cfg(feature = "tls")]
             let dialler = match self.tls.clone() {

@@ -72,7 +72,7 @@ pub enum BuildError {
     /// The datacenter's name is empty.
     #[error("the datacenter's name is empty: give a name, or keep the default")]
     EmptyDatacenter,
-    /// There is a dialler, and also a setting that only the built-in dialler follows.
+    /// A custom dialler is combined with `type_byte` or `tls`, which apply only to the built-in dialler.
     #[error("`dialler` makes the whole connection, so it cannot be combined with `type_byte` or `tls`")]
     DiallerConflict,
     /// A setting says where TLS starts, but there is no TLS configuration.

@@ -28,7 +28,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// Encodes a read, or a write with an idempotency key, which is retried and hedged.
+    /// Encodes an idempotent call: a read, or a write with an idempotency key. Such a call may be retried and hedged.
     ///
     /// # Errors
     /// The argument cannot be encoded.
@@ -88,7 +88,7 @@ impl Reply {
     /// Decodes the reply. Fields that `R` lacks are skipped.
     ///
     /// # Errors
-    /// The reply is no `R`.
+    /// The reply cannot be decoded as `R`.
     pub fn decode<R: DeserializeOwned>(&self) -> Result<R, CallError> {
         proconsul_msgpack::from_bytes(&self.body)
             .map_err(|error| CallError::of_codec(self.method, Cause::Decode(Arc::new(error))))

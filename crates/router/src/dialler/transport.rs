@@ -1,4 +1,4 @@
-//! Connections to servers, in clear or in TLS.
+//! Dials Consul's server port, in plaintext or with TLS.
 use std::fmt;
 
 use futures_util::future::BoxFuture;
@@ -11,40 +11,41 @@ use proconsul_tls::{Outgoing, Tls};
 
 use crate::{DIAL_TIMEOUT, Dialler, Io};
 
-/// Method of dialling a server port: in clear, or in TLS in one of its two ways.
+/// How to dial Consul's server port: in plaintext, or with TLS that is started by a type byte or selected by ALPN.
 ///
 /// The certificates are read at every connection, so that reloaded files are used from the next one on.
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum Transport {
-    /// In clear, by the type byte alone.
+    /// Plaintext. The connection's first byte selects the protocol.
     Plain,
-    /// In TLS after type byte 3, as Consul's own agents do. The settings say what is verified; with `verify_server_hostname`, the
-    /// certificate must belong to a server of this datacenter.
+    /// TLS that starts after the plaintext type byte 3, as Consul's own agents use it.
+    ///
+    /// The TLS settings say what is verified. With `verify_server_hostname`, the certificate must belong to a server of this datacenter.
     TypeByte {
         /// CAs, and a client certificate if the servers demand one.
         tls: Tls,
         /// The servers' datacenter.
         datacenter: String,
     },
-    /// In TLS from the first byte, by the route's ALPN name. Servers demand a certificate for it.
+    /// TLS from the first byte, with ALPN selecting the protocol. Servers require a client certificate for this.
     Alpn {
         /// CAs, and a client certificate.
         tls: Tls,
         /// The servers' datacenter.
         datacenter: String,
     },
-    /// In this way, whatever the route.
+    /// Dials every route in the given way.
     Via(Via),
 }
 
 impl Transport {
-    /// In TLS after type byte 3 with these certificates.
+    /// Returns a transport that starts TLS after type byte 3, with these certificates.
     pub fn type_byte(tls: Tls, datacenter: impl Into<String>) -> Self {
         Self::TypeByte { tls, datacenter: datacenter.into() }
     }
 
-    /// In TLS by ALPN with these certificates.
+    /// Returns a transport that uses TLS from the first byte and selects the protocol by ALPN, with these certificates.
     pub fn alpn(tls: Tls, datacenter: impl Into<String>) -> Self {
         Self::Alpn { tls, datacenter: datacenter.into() }
     }
@@ -55,7 +56,8 @@ impl Transport {
             Self::Plain => return Ok(Via::Plain),
             Self::Via(via) => return Ok(via.clone()),
             Self::TypeByte { tls, datacenter } => tls.outgoing(Outgoing::TypeByte { dc: datacenter }),
-            // A client that asks for its first certificate has none to show: only byte 7 leads there.
+            // The insecure route is for a client that is requesting its first certificate. ALPN requires a client certificate, so this
+            // route can be reached only by its type byte, 7.
             Self::Alpn { tls, datacenter } if route == Route::RpcInsecure => {
                 tls.outgoing(Outgoing::TypeByte { dc: datacenter })
             }
@@ -77,7 +79,7 @@ impl Dialler for Transport {
         Box::pin(async move {
             let failed = |cause| DialError { server: server.to_owned(), step: Step::Handshake, cause };
             let via = self.via(route).map_err(failed)?;
-            // The caller has a shorter time limit.
+            // This timeout is only a backstop. The caller applies a shorter timeout.
             let dialled = dial(server, route, &via, DIAL_TIMEOUT * 6).await?;
             Ok(Box::new(InWords(dialled)) as Box<dyn Io>)
         })

@@ -34,17 +34,17 @@ use crate::{
     router::{Connector, connected::Unconnected, ext::RouterExt, named::named_server},
 };
 
-/// Name of the list in the router of a channel to one server.
+/// The datacenter name under which a channel to a single server lists that server in its private router.
 const ONE_SERVER: &str = "channel";
-/// Silence of a server with calls in progress after which it is pinged; as in Consul's agents.
+/// A server with calls in flight is pinged after it has sent nothing for this long. The value is the same as in Consul's agents.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
-/// Wait for the answer to a ping; as in Consul's agents.
+/// Time to wait for the response to a keepalive ping, as in Consul's agents.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Wait for a server's first frame; as in Consul's agents.
+/// Time to wait for a server's first HTTP/2 frame, as in Consul's agents.
 const CONSUL_CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Number of calls of a channel that are in progress at once; others wait. A stream counts for as long as it lasts.
+/// Default limit on a channel's calls in flight. Further calls wait. A stream counts for as long as it lasts.
 pub const CALLS_MAX: usize = 4096;
-/// Pauses between attempts to connect. Calls in between fail at once with the last attempt's error.
+/// Default reconnect backoff. During the backoff, calls fail at once with the error of the last dial.
 pub const REDIAL: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(120) };
 
 /// Settings of a channel.
@@ -54,8 +54,9 @@ pub struct GrpcOptions {
     pub dial_timeout: Duration,
     /// See [`REDIAL`].
     pub redial: Backoff,
-    /// Retries calls as Consul's agents do, with [`ATTEMPTS_MAX`](super::ATTEMPTS_MAX) attempts at most: every method after
-    /// `RESOURCE_EXHAUSTED`, and methods that only read after other failures, too.
+    /// Retries calls as Consul's agents do, with at most [`ATTEMPTS_MAX`](super::ATTEMPTS_MAX) attempts.
+    ///
+    /// Every method is retried after `RESOURCE_EXHAUSTED`, and read-only methods are retried after other failures too.
     pub retries: bool,
     /// See [`CALLS_MAX`]; at least one.
     pub calls_max: usize,
@@ -75,11 +76,14 @@ impl Default for GrpcOptions {
     }
 }
 
-/// A channel to one server, for generated clients: `ResourceServiceClient::new(channel)`. Clones are the same channel:
-/// one connection, made at the first call, and again when it is lost.
+/// A gRPC channel for tonic's generated clients, as in `ResourceServiceClient::new(channel)`.
 ///
-/// `Transport` leads to gRPC on the server port (byte 8, or `consul/rpc-grpc`), [`Router::grpc`] to the servers of a router,
-/// and `GrpcPort` of `proconsul-client` to a gRPC port. Errors are a [`Status`]; a server that cannot be reached is `UNAVAILABLE`.
+/// A channel to one server has one connection, which its clones share. It connects at the first call, and reconnects when the connection is
+/// lost.
+///
+/// To reach gRPC on Consul's server port (type byte 8, or the ALPN name `consul/rpc-grpc`), dial with a `Transport`. To reach a dedicated
+/// gRPC port, dial with `GrpcPort` of `proconsul-client`. To balance over the servers of a router, use [`Router::grpc`]. Errors are a
+/// [`Status`], which is `UNAVAILABLE` if the server cannot be reached.
 #[derive(Clone)]
 pub struct GrpcChannel(Arc<Inner>, Option<Arc<dyn Fn() -> Secret + Send + Sync>>);
 
@@ -91,9 +95,10 @@ struct Inner {
 }
 
 impl Router {
-    /// Returns a channel to the servers of a datacenter. Its calls are balanced, held and retried one by one, by the same rules as net/rpc
-    /// calls. A request may have the extensions [`Repeatable`](super::Repeatable), [`BalanceKey`](super::BalanceKey) and
-    /// [`RetryPolicy`](crate::RetryPolicy).
+    /// Returns a channel to the servers of a datacenter.
+    ///
+    /// Each call is balanced and retried separately, by the same rules as a net/rpc call. A request may have the extensions
+    /// [`Repeatable`](super::Repeatable), [`BalanceKey`](super::BalanceKey) and [`RetryPolicy`](crate::RetryPolicy).
     ///
     /// ```
     /// # fn example(router: proconsul_router::Router) {
@@ -108,7 +113,7 @@ impl Router {
     /// As [`grpc`](Self::grpc), with the settings for Consul's servers.
     pub fn consul_grpc(&self, datacenter: &str, options: GrpcOptions) -> GrpcChannel {
         let settings = Http2Settings {
-            // A further connection opens only at the server's own limit of streams.
+            // Set no client-side limit, so that another connection is opened only when the server's limit of streams is reached.
             streams_max: usize::MAX,
             connections_max: 4,
             connect_timeout: CONSUL_CONNECT_TIMEOUT,
@@ -131,7 +136,7 @@ impl Router {
     }
 }
 
-/// As [`consul_grpc`](Router::consul_grpc), for servers that are dialled by name. A call tries each server once, and is not held.
+/// Like [`consul_grpc`](Router::consul_grpc), for servers that are dialled by name. A call tries each server once, without a backoff.
 pub fn named_grpc(router: &Router, datacenter: &str, options: GrpcOptions) -> GrpcChannel {
     let settings = Http2Settings {
         origin: Some(Arc::new(|server| origin_of(&server.name))),
@@ -146,7 +151,8 @@ pub fn named_grpc(router: &Router, datacenter: &str, options: GrpcOptions) -> Gr
 impl GrpcChannel {
     /// A channel to `server` (`host:port`). Nothing is connected yet.
     pub fn new(server: impl Into<Arc<str>>, dialler: impl Dialler, options: GrpcOptions) -> Self {
-        // No other server could take a call, so an early suspicion would be of no use.
+        // Use the normal keepalive interval for the first probe too. There is no other server to fail over to, so detecting silence early
+        // would not help.
         let settings = Http2Settings {
             first_probe: KEEPALIVE_INTERVAL,
             keepalive_interval: KEEPALIVE_INTERVAL,
@@ -159,7 +165,8 @@ impl GrpcChannel {
         let mut connect = ConnectByName::new(dialler);
         connect.dial_timeout = options.dial_timeout;
         let pool = PoolOptions { connect_timeout: options.dial_timeout, ..PoolOptions::default() };
-        // Consul's order has no breaker. Nothing runs this router's maintenance, so the channel needs no runtime yet.
+        // Use `Order::Consul`, which has no circuit breaker. This router's maintenance task is never started, so creating the channel needs
+        // no tokio runtime.
         let directory = Directory::new(ONE_SERVER, "", Order::Consul, 0);
         let policy = ServiceConfig::of_channel(options.retries).with_redial(options.redial);
         let router =
@@ -175,7 +182,7 @@ impl GrpcChannel {
         Self(Arc::new(Inner { server, routed, permits }), None)
     }
 
-    /// Sends Consul's ACL token, as `x-consul-token`, with each call that has none. `token` is asked at each call, so its result
+    /// Sends Consul's ACL token as `x-consul-token` with each call that lacks this header. `token` is called for each call, so the token
     /// may change. An empty token is not sent.
     ///
     /// ```
@@ -188,7 +195,7 @@ impl GrpcChannel {
         Self(self.0, Some(Arc::new(token)))
     }
 
-    /// Returns the current result of [`with_token`](Self::with_token), for a method that takes its token in its message.
+    /// Returns the current token from [`with_token`](Self::with_token). Use it for a method that takes its token in the request message.
     pub fn token(&self) -> Option<Secret> {
         self.1.as_ref().map(|token| token()).filter(|token| !token.is_empty())
     }
@@ -216,7 +223,7 @@ impl GrpcChannel {
         Box::pin(self.0.routed.connect()).await
     }
 
-    /// Waits for a place among the channel's calls. The semaphore is never closed.
+    /// Waits until the channel is below its limit of calls in flight. The semaphore is never closed, so the result is always `Some`.
     async fn permit(&self) -> Option<OwnedSemaphorePermit> {
         Box::pin(Arc::clone(&self.0.permits).acquire_owned()).await.ok()
     }
@@ -228,11 +235,14 @@ pub trait GrpcChannelExt {
     /// it at once, and the previous connection closes after its last call.
     fn set_server(&self, server: &str);
 
-    /// Returns a channel that shares the server and the connection of a channel from [`new`](GrpcChannel::new). Each of its
-    /// attempts waits, for up to `wait_max`, until `in_use` has the signal of a server that does not shed load.
+    /// Returns a channel that shares the server and the connection of a channel from [`new`](GrpcChannel::new), but holds back its
+    /// attempts.
+    ///
+    /// Each attempt waits, for up to `wait_max`, until `in_use` shows that a server is selected and is not shedding load.
     fn gated(&self, options: &GrpcOptions, in_use: Receiver<Option<Overload>>, wait_max: Duration) -> Self;
 
-    /// Waits until one of the servers has a connection. Unlike [`connect`](GrpcChannel::connect), it dials until `limit`.
+    /// Waits until one of the servers is connected. Unlike [`connect`](GrpcChannel::connect), this keeps redialling until `limit` has
+    /// passed.
     ///
     /// # Errors
     /// `limit` has passed.

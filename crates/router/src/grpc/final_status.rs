@@ -1,4 +1,4 @@
-//! Follows a routed call's response to its final status, which most servers send in the trailers.
+//! Observes a response's body in order to report the call's final status, which most servers send in the trailers.
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, Response};
@@ -16,15 +16,17 @@ use crate::{
 
 struct Follower {
     call: OpenCall,
-    /// The wait for the head of the response, if the request was no upload.
+    /// The time until the response headers arrived. It is `None` for a large or streaming request, whose time is no measure of latency.
     latency: Option<Duration>,
     messages: MessageCount,
     is_grpc: bool,
-    /// The code of a response that ends without a status, to a request that is not gRPC's. A channel may also carry plain HTTP.
+    /// The code to report if the response ends without `grpc-status`. That is `INTERNAL` for a gRPC response. A channel may also carry
+    /// plain HTTP, whose code follows from the HTTP status.
     code_without_status: Code,
 }
 
-/// Reports the final status of `response` to `call`. `latency_starts` is `None` for an upload.
+/// Arranges for the final status of `response` to be reported to `call`. `latency_starts` is the time from which latency is measured, or
+/// `None` for a large or streaming request.
 pub(super) fn follow(call: OpenCall, latency_starts: Option<Instant>, response: &mut Response<AnswerBody>) {
     let content_type = fields::find(response.headers(), "content-type");
     let is_grpc = content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
@@ -62,7 +64,8 @@ impl BodyObserver for Follower {
             }
         };
         if trailers.and_then(|trailers| fields::find(trailers, "grpc-status")).is_some_and(|code| code == "0") {
-            // The wire does not say which methods are unary. A stream's head may come at once or with its first message, however late.
+            // Record the latency only for a response with exactly one message, because the wire does not say which methods are unary. A
+            // stream's headers may arrive at once or only with its first message, so their time means nothing.
             return self.call.report(Code::Ok, "", self.latency.filter(|_| self.messages.is_one()), Origin::Other);
         }
         let Some(status) = trailers.and_then(Status::from_header_map) else {
@@ -79,8 +82,9 @@ impl BodyObserver for Follower {
 
 impl Drop for Follower {
     fn drop(&mut self) {
-        // The size limit belongs to tonic's decoder, which does not tell the channel of its error. But it gets the prefix
-        // of a large first message alone, and reads on at once unless the length exceeds that limit.
+        // Detect a message that exceeds the size limit of tonic's decoder, which does not report this error to the channel. The decoder is
+        // given the length prefix of a large first message on its own. If it drops the body right after that prefix, the length has
+        // exceeded its limit.
         if self.messages.is_only_prefix() && self.is_grpc {
             self.call.finish(Code::OutOfRange);
         }

@@ -28,7 +28,7 @@ use crate::{
     router::{Attempt, CONNECT, Connector, Exchange, MethodName, OpenCall, OpenSpan, RoutedCall},
 };
 
-/// Extension of a request: the [hash](crate::key_of) of the key by which its server is chosen.
+/// A request extension with the [hash](crate::key_of) of a key. Calls with the same key go to the same server while that server is healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BalanceKey(u64);
 
@@ -38,7 +38,7 @@ impl From<u64> for BalanceKey {
     }
 }
 
-/// The servers of a channel.
+/// The router through which a channel sends its calls, with the channel's datacenter, settings and retry policy.
 #[derive(Clone)]
 pub(super) struct Routed {
     pub(super) router: Router,
@@ -62,7 +62,7 @@ impl Gate {
         let given_up_at = Instant::now() + self.wait_max;
         let deadline = deadline.filter(|deadline| *deadline < given_up_at);
         let mut in_use = self.in_use.clone();
-        // The channel's owner is about to leave a server that sheds load.
+        // Wait while the server sheds load, because the channel's owner is about to switch to another server.
         let is_open = in_use.wait_for(|server| server.as_ref().is_some_and(|overload| !overload.is_shown()));
         match timeout_at(deadline.unwrap_or(given_up_at), is_open).await {
             Ok(Ok(_)) => Ok(()),
@@ -73,7 +73,7 @@ impl Gate {
 }
 
 impl Routed {
-    /// Sends a request. `timeout` limits the wait for the head of the response, beside the request's own deadline.
+    /// Sends a request. `timeout` limits the wait for the response headers. It applies in addition to the request's own deadline.
     pub(super) async fn send(
         &self,
         request: &GrpcRequest,
@@ -134,7 +134,7 @@ fn status_of(error: SendError, policy: Policy) -> Status {
 struct GrpcCall<'a> {
     routed: &'a Routed,
     request: &'a GrpcRequest,
-    /// The call is repeatable, and its channel may have other servers.
+    /// The call may be retried or hedged at another server: it is idempotent, and its channel can choose among servers.
     may_move: bool,
     is_subscription: bool,
     follows_leader: bool,
@@ -151,7 +151,8 @@ impl Exchange for GrpcCall<'_> {
         self.request.count_unsent();
     }
 
-    /// A hedged request of a subscription would win before its first event could show whether its server lags.
+    /// Subscriptions are never hedged. The hedged request would win with its response headers, before any event could show that its
+    /// server's state is outdated.
     fn can_hedge(&self) -> bool {
         self.may_move && self.request.body.is_complete() && !self.is_subscription
     }
@@ -160,7 +161,7 @@ impl Exchange for GrpcCall<'_> {
         self.request.body.is_unary()
     }
 
-    /// Only a response that ends with its headers has its error here.
+    /// Finds the error of a Trailers-Only response. An error in the trailers of any other response arrives later, with the body.
     fn error_in(response: &Self::Output) -> Option<Cause> {
         fields::find(response.headers(), "grpc-status").filter(|code| *code != "0")?;
         retryable_status(response).map(|status| Cause::Grpc(Fact::Answered, status))
@@ -210,7 +211,7 @@ impl Exchange for Routed {
 
     async fn run(&self, attempt: &Attempt<'_>) -> Result<(), Cause> {
         self.router.0.grpc.connections(attempt.server(), &self.router.0, &self.settings).get(attempt).await?;
-        // This ends the pause between dials.
+        // Nothing is sent, but marking the attempt as sent records the dial as successful, which clears the reconnect backoff.
         attempt.sending(None)
     }
 }

@@ -15,7 +15,7 @@ pub(super) fn begin(request: &mut Parts, is_forwarded: bool) -> OpenSpan {
     if span.is_recording() {
         span.set("rpc.system.name", "grpc");
         span.set("rpc.method", method.to_owned());
-        // This stays if the call is dropped before the router has it.
+        // Preset the status to `CANCELLED`, in case the call is dropped before it reaches the router. The final status overwrites it.
         span.set_error(Some(Code::Cancelled.name()));
     }
     if let Some(baggage) = propagate_trace(&span, &mut request.headers, is_forwarded) {
@@ -24,9 +24,13 @@ pub(super) fn begin(request: &mut Parts, is_forwarded: bool) -> OpenSpan {
     OpenSpan::take_over(&mut span)
 }
 
-/// Takes the hops from the head of a response, and ends the span of a call that has failed before the router had it.
+/// Finishes the tracing work when the response headers or an error arrive.
 ///
-/// The span of a forwarded call ends here too, because it has to be among the hops in the head of the caller's response.
+/// It collects the hops from the headers. Hops are the spans that downstream processes return to a caller that asks for them. After an
+/// error it ends the span, in case the call failed before it reached the router.
+///
+/// The span of a forwarded call also ends here, because it must be included in the hops that this process returns in its own response
+/// headers.
 pub(super) fn responded<B>(span: &OpenSpan, result: &mut Result<Response<B>, Status>, is_forwarded: bool) {
     match result {
         Ok(response) => {

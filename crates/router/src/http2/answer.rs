@@ -1,4 +1,6 @@
-//! Response bodies, which end with the call's deadline unless they are a complete unary reply, and the statuses of calls without a response.
+//! The bodies of gRPC responses, and the statuses of calls that get no gRPC response.
+//!
+//! A body fails at the call's deadline, unless it is a unary reply that has already arrived in full.
 use std::{
     collections::VecDeque,
     fmt,
@@ -40,19 +42,20 @@ use crate::{
     liveness::InFlight,
 };
 
-/// Metadata key with which a server's dispatch says that it has refused the call before any handler.
+/// Metadata key with which a server marks a call that it has rejected before any handler ran.
 const NOT_RUN_KEY: &str = "proconsul-not-run";
 
-/// Size of gRPC's prefix of a message.
+/// Size of gRPC's message prefix: a compression flag and a four-byte length.
 pub(crate) const PREFIX_BYTES: usize = 5;
 
-/// Most frames of a first message that are read before the caller gets the response.
+/// Maximum number of frames of the first message that are buffered before the response is returned to the caller.
 const READ_AHEAD_FRAMES_MAX: usize = 4096;
 
-/// Time by which a peer's timer may be early, because proxies round a deadline down to milliseconds.
+/// A failure up to this long before the deadline counts as `DEADLINE_EXCEEDED`, because proxies round a deadline down to milliseconds.
 const DEADLINE_SLACK: Duration = Duration::from_millis(1);
 
-/// Learns how a response goes on after its head. It is dropped without [`ended`](Self::ended) if the caller drops the response.
+/// Observes the data and the end of a response's body. If the caller drops the response, the observer is dropped without a call of
+/// [`ended`](Self::ended).
 pub(crate) trait BodyObserver: Send + Sync {
     fn data(&mut self, data: &[u8]);
 
@@ -63,7 +66,8 @@ pub(crate) trait BodyObserver: Send + Sync {
     fn server_stops(&mut self);
 }
 
-/// Tells a body with exactly one message from a stream, by the first message's prefix and the size of all data.
+/// Finds out whether a body consists of exactly one message, by comparing the length in the first message's prefix with the size of all
+/// data.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MessageCount {
     first_bytes: Option<u64>,
@@ -92,8 +96,8 @@ impl MessageCount {
     }
 }
 
-/// Body of a channel's response. The call counts as in progress until it is dropped. The default is an empty body,
-/// which tonic needs for `with_interceptor`.
+/// The body of a channel's response. The call counts as in flight until the body is dropped. `Default` gives an empty body, which tonic
+/// needs for `with_interceptor`.
 #[derive(Default)]
 pub struct AnswerBody {
     /// `None`: the response has ended.
@@ -102,29 +106,31 @@ pub struct AnswerBody {
     pub(crate) permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Dropping this cancels the call at the server, once the request has been sent to its end.
+/// A response that has not ended yet. Dropping it cancels the call at the server, by default only after the request has been sent
+/// completely.
 struct OpenStream {
     stream: ResponseReader,
-    /// What was read before the caller got the response.
+    /// Parts of the response that were read from the stream, and that the caller has not got yet.
     read_ahead: VecDeque<Piece>,
-    /// What the caller has read.
+    /// Counts the data that the caller has got so far.
     delivered: MessageCount,
     /// The peer [may be a proxy](unavailable_of_possible_proxy).
     may_be_proxy: bool,
-    /// The response is gRPC's, and its head had no status.
+    /// This is a gRPC response whose headers had no `grpc-status`, so its trailers must have that status.
     awaits_status: bool,
     deadline: Option<Instant>,
-    /// The timer of the deadline. A response that came whole with its head needs none.
+    /// The timer for the deadline. It is `None` without a deadline, and if the whole response had already arrived with the headers.
     timer: Option<Pin<Box<Sleep>>>,
     response_timer: Option<Box<ResponseTimer>>,
-    /// The mutex only makes the body `Sync`.
+    /// A future that makes the body fail when it resolves. The mutex is never contended, and exists only to make the body `Sync`.
     failure: Mutex<Option<BoxFuture<'static, Cause>>>,
     observer: Option<Box<dyn BodyObserver>>,
     call: Option<(Arc<Connection>, InFlight)>,
 }
 
 impl AnswerBody {
-    /// `call` is `None` for a health watch, which neither keeps its connection open nor causes probes.
+    /// Wraps a response stream. `call` keeps the connection open and its keepalive probes running. It is `None` for a health watch, which
+    /// must do neither.
     pub(crate) fn new(
         stream: ResponseReader,
         call: Option<(Arc<Connection>, InFlight)>,
@@ -160,12 +166,15 @@ impl AnswerBody {
         self
     }
 
-    /// Waits for the rest of a first message that has begun to arrive, so that a repeatable call can still move if a large reply is cut.
-    /// Headers alone are not held back, because a stream may send them long before its first message.
+    /// Buffers the rest of the first message, if that message has begun to arrive.
+    ///
+    /// An idempotent call can then still be retried if the connection fails in the middle of a large reply. If only the headers have
+    /// arrived, this returns at once, because a stream may send its headers long before its first message.
     pub(crate) async fn complete_first_message(&mut self) -> Result<(), Cause> {
         let Some(open) = &mut self.open else { return Ok(()) };
         let mut missing = None;
-        // A caller that leaves now has not got the response, and so gives up the whole call.
+        // If the caller drops the call during this wait, it has never seen the response. So cancel the whole stream in that case, including
+        // any upload.
         let cancels_request = std::mem::replace(&mut open.stream.cancels_request, true);
         poll_fn(|cx| {
             while missing != Some(0) && open.read_ahead.len() < READ_AHEAD_FRAMES_MAX {
@@ -186,7 +195,7 @@ impl AnswerBody {
                     Poll::Ready(Err(error)) if error.failure.is_of_connection() => {
                         return Poll::Ready(Err(Cause::Grpc(Fact::Lost, status(&error.failure, open.deadline))));
                     }
-                    // The next poll reports the end or the reset again.
+                    // Nothing is lost by stopping here: the stream reports its end or its reset again when the caller polls the body.
                     _ => break,
                 };
                 let expected = missing.unwrap_or_else(|| match data[..] {
@@ -228,7 +237,8 @@ impl OpenStream {
         if self.may_be_proxy && self.delivered.is_none() { unavailable_of_possible_proxy(trailers) } else { None }
     }
 
-    /// Returns true if the whole response has arrived, and has no second message. A channel does not know which methods are unary.
+    /// Returns true if the whole response has arrived and has at most one message. This stands in for "is unary", because a channel does
+    /// not know the methods' types.
     fn is_complete_unary_reply(&mut self, cx: &mut Context<'_>) -> bool {
         if !self.stream.has_arrived() {
             return false;
@@ -247,7 +257,7 @@ impl OpenStream {
     }
 
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        // The deadline comes first, because a busy stream always has a frame ready.
+        // Check the deadline first. Otherwise a busy stream, which always has a frame ready, would never time out.
         let has_expired = match &mut self.timer {
             Some(timer) => timer.poll_unpin(cx).is_ready(),
             None => self.deadline.is_some_and(|deadline| deadline <= Instant::now()),
@@ -256,15 +266,16 @@ impl OpenStream {
             if !self.is_complete_unary_reply(cx) {
                 return Poll::Ready(Some(Err(deadline_exceeded(false))));
             }
-            // The server and the network have been in time. Only the caller is late, as it is in `buffer_unordered`.
+            // The whole reply has arrived, and only the caller is late in reading it, as happens in `buffer_unordered`. Deliver the reply
+            // despite the deadline.
             (self.timer, self.deadline) = (None, None);
         }
         let piece =
             self.read_ahead.pop_front().map_or_else(|| self.stream.poll_body(cx), |piece| Poll::Ready(Ok(piece)));
         Poll::Ready(match ResponseTimer::limit(&mut self.response_timer, piece, cx)? {
             Poll::Ready(Ok(Piece::Data(mut data))) => {
-                // A full frame usually begins a larger message. The decoder sizes its buffer when it sees the prefix, and would copy again
-                // whatever has come with the prefix.
+                // A full frame is usually the start of a larger message, so deliver its length prefix separately. tonic's decoder grows its
+                // buffer when it sees the prefix, and would have to copy again any data that came with the prefix.
                 if self.delivered.is_none() && data.len() >= PAYLOAD_BYTES_MAX {
                     self.read_ahead.push_front(Piece::Data(data.split_off(PREFIX_BYTES)));
                 }
@@ -274,7 +285,7 @@ impl OpenStream {
             Poll::Ready(Ok(Piece::End(trailers))) if self.lacks_status(trailers.as_ref()) => {
                 Some(Err(missing_status(self.deadline)))
             }
-            // A proxy may end the stream at the deadline, also in the middle of a message.
+            // A proxy may end the stream without trailers at the deadline, even in the middle of a message.
             Poll::Ready(Ok(Piece::End(None))) if is_due(self.deadline) => Some(Err(deadline_exceeded(false))),
             Poll::Ready(Ok(Piece::End(trailers))) => trailers.map(|mut trailers| {
                 take_not_run_mark(&mut trailers);
@@ -335,12 +346,13 @@ impl fmt::Debug for AnswerBody {
     }
 }
 
-/// Removes a server's mark of a refusal from a head or trailers, and returns true if it was there.
+/// Removes the header with which a server marks a call as rejected before any handler, and returns true if the header was present.
 pub(crate) fn take_not_run_mark(metadata: &mut HeaderMap) -> bool {
     fields::find(metadata, NOT_RUN_KEY).is_some() && metadata.remove(NOT_RUN_KEY).is_some()
 }
 
-/// Returns the status of a head or of trailers that may come from another library's connection, and so may have malformed details.
+/// Parses the gRPC status in headers or trailers, ignoring malformed status details. Use it for metadata from another library's connection,
+/// which has not been checked for them.
 pub fn status_in(metadata: &HeaderMap) -> Option<Status> {
     if !fields::has_malformed_details(metadata) {
         return Status::from_header_map(metadata);
@@ -350,7 +362,7 @@ pub fn status_in(metadata: &HeaderMap) -> Option<Status> {
     Status::from_header_map(&metadata)
 }
 
-/// Status of a call without an answer.
+/// Returns a status for a call that got no response from a handler. The status is marked as "may have run".
 pub(crate) fn no_answer(code: Code, why: impl Into<String>) -> Status {
     with_outcome(Status::new(code, why), true)
 }
@@ -364,8 +376,8 @@ pub(crate) fn has_status(metadata: &HeaderMap) -> bool {
     fields::find(metadata, "grpc-status").is_some()
 }
 
-/// Status of a call whose response has ended without one, as etcd's do when it stops. No handler has reported a result, so the attempt is
-/// lost, as with its connection.
+/// Returns the status of a call whose response has ended without `grpc-status`, as happens when etcd stops. No handler has reported a
+/// result, so this is treated like a lost connection.
 pub(crate) fn missing_status(deadline: Option<Instant>) -> Status {
     if is_due(deadline) {
         return deadline_exceeded(false);
@@ -377,16 +389,17 @@ fn is_due(deadline: Option<Instant>) -> bool {
     deadline.is_some_and(|deadline| deadline <= Instant::now() + DEADLINE_SLACK)
 }
 
-/// Returns the status of a head or of trailers if it is `UNAVAILABLE`, as a status that is not a handler's.
+/// If these headers or trailers have the status `UNAVAILABLE`, returns that status, marked as possibly coming from a proxy.
 ///
-/// Envoy reports its own failures to gRPC callers in that way, with the HTTP status 200. So before the first message of
-/// a peer that may be a proxy, this status does not say whether a handler has run.
+/// Envoy reports its own failures to gRPC clients as `UNAVAILABLE` with the HTTP status 200. So if the peer may be a proxy and no message
+/// has arrived yet, this status does not show whether a handler has run.
 pub(crate) fn unavailable_of_possible_proxy(fields: &HeaderMap) -> Option<Status> {
     fields::find(fields, "grpc-status").filter(|code| *code == "14")?;
     Some(of_possible_proxy(Status::from_header_map(fields)?))
 }
 
-/// Returns the status for the head of a response that is no gRPC server's, such as the error page of a proxy.
+/// Returns the gRPC status for a response that does not come from a gRPC server, such as a proxy's error page. Returns `None` for a gRPC
+/// response.
 ///
 /// Source: gRPC's `http-grpc-status-mapping.md`.
 pub(crate) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Option<Status> {
@@ -396,11 +409,12 @@ pub(crate) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Op
     }
     let content_type = content_type.and_then(|value| value.to_str().ok());
     let is_of_gateway = matches!(http_status.as_u16(), 502..=504);
-    // A handler may forward this status. With the page's length and without its body, that response would be malformed.
+    // The headers become the status's metadata, which a handler may forward. Remove the page's `content-length`, which would make that
+    // forwarded response malformed.
     let mut headers = headers.clone();
     headers.remove(CONTENT_LENGTH);
     if let Some(status) = Status::from_header_map(&headers) {
-        // A proxy that has lost its server does not know whether a handler has run, whichever status it sends.
+        // With HTTP 502 to 504, a proxy has lost its backend. Whatever gRPC status it adds, it cannot know whether a handler has run.
         return (is_of_gateway && status.code() != Code::Ok).then(|| with_outcome(status, true));
     }
     let code = match http_status.as_u16() {
@@ -418,11 +432,12 @@ pub(crate) fn status_of_page(http_status: StatusCode, headers: &HeaderMap) -> Op
     Some(with_outcome(Status::with_metadata(code, text, MetadataMap::from_headers(headers)), true))
 }
 
-/// Status that Go's library gives this failure of HTTP/2. A lost connection is `UNAVAILABLE`, so that a retry may help.
+/// Returns the status that grpc-go uses for this HTTP/2 failure. A lost connection is `UNAVAILABLE`, which is retryable.
 pub(crate) fn status(failure: &Failure, deadline: Option<Instant>) -> Status {
     let code = match *failure {
         Failure::Reset(code) if code == ErrorCode::RefusedStream as u32 => Code::Unavailable,
-        // The server has the same deadline, and its reset can beat the client's timer. So can the timer of the upload.
+        // The server has the same deadline, and its reset can arrive before the client's timer fires. The upload's timer can also cancel
+        // the stream first. Both mean that the deadline has passed.
         Failure::Reset(_) | Failure::Cancelled if is_due(deadline) => return deadline_exceeded(false),
         Failure::Reset(code) if code == ErrorCode::Cancel as u32 => Code::Cancelled,
         Failure::Reset(code) if code == ErrorCode::EnhanceYourCalm as u32 => Code::ResourceExhausted,

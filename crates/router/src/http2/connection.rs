@@ -28,41 +28,43 @@ pub(crate) struct Connection {
     pub(crate) shared: Arc<Shared>,
     /// Duration of the dial and the handshake.
     pub(crate) handshake: Duration,
-    /// The server has announced itself as `proconsul-rpc`'s. No handler of such a server can mark a call as not run.
+    /// The server has identified itself as a `proconsul-rpc` server. Its mark on a rejected call can be trusted, because its handlers
+    /// cannot set that mark.
     pub(crate) marks_refusals: bool,
     /// The peer is neither a server of `proconsul-rpc` nor a port of Consul, and so may be a proxy.
     pub(crate) may_be_proxy: bool,
 }
 
-/// What the connection's task shares with its calls. It has no `Debug`, because its buffers hold tokens.
+/// The state that the connection's task shares with its calls. It does not implement `Debug`, because its buffers hold ACL tokens.
 pub(crate) struct Shared {
     state: Mutex<State>,
     pub(crate) liveness: Arc<Liveness>,
     pub(crate) health: HealthWatches,
     /// The connection has closed, or its server has sent GOAWAY.
     is_over: AtomicBool,
-    /// Learns that the server has sent GOAWAY because of the connection's age.
+    /// A callback that runs if the server sends GOAWAY because the connection has reached its maximum age.
     pub(crate) on_max_age: OnceLock<OnMaxAge>,
-    /// The session's value, for the pool.
+    /// A copy of the server's limit of concurrent streams, so that the pool can read it without locking the session.
     streams_max: AtomicU32,
-    /// The session holds resets back.
+    /// The session is delaying `RST_STREAM` frames until the server has accepted their streams.
     holds_resets: AtomicBool,
-    /// The session's value, for calls.
+    /// A copy of the server's limit on the size of request headers, so that calls can read it without locking the session.
     pub(crate) request_header_bytes_max: AtomicU32,
 }
 
 struct State {
     session: Session,
     last_input: Instant,
-    /// `None`: the connection's task has been woken.
+    /// The waker of the connection's task. It is `None` if the task has already been woken.
     task: Option<Waker>,
     /// The [`Connection`] has been dropped.
     is_abandoned: bool,
 }
 
 impl Connection {
-    /// Starts HTTP/2 on a connection whose dial `began` earlier, and waits for the server's SETTINGS. The kernel of a frozen server, and a
-    /// proxy without a server, accept connections too.
+    /// Starts HTTP/2 on a connection, and waits for the server's SETTINGS. `began` is the start of the dial.
+    ///
+    /// A TCP connection alone proves nothing: the kernel of a frozen server accepts connections, and so does a proxy without a backend.
     pub(crate) async fn start(
         io: Box<dyn Io>,
         server: &str,
@@ -111,7 +113,8 @@ impl Connection {
         self.is_over() && self.shared.go_away().is_some_and(|go_away| go_away.is_graceful())
     }
 
-    /// Returns false if the connection is over, or for as long as it is silent.
+    /// Returns false if the connection has closed or got a GOAWAY, and also while it has been unresponsive for long enough to need a
+    /// replacement.
     pub(crate) fn takes_calls(&self) -> bool {
         self.shared.takes_calls()
     }
@@ -152,7 +155,8 @@ impl Shared {
         result
     }
 
-    /// Takes no more calls. The health watches go too, because a stopping server would wait for them.
+    /// Marks the connection as taking no more calls. This also stops its health watches, because a server that is shutting down gracefully
+    /// would wait for them.
     fn retire(&self) {
         if !self.is_over.swap(true, Relaxed) {
             self.health.stop();

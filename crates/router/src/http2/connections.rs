@@ -1,4 +1,5 @@
-//! The HTTP/2 connections to one server: one is dialled at the first call, and another whenever all are full or silent.
+//! The HTTP/2 connections to one server. The first call dials a connection, and another is dialled whenever all connections are full or
+//! unresponsive.
 use std::{
     sync::{Arc, Weak},
     time::{Duration, Instant},
@@ -23,20 +24,20 @@ use crate::{
 
 /// Time after which a call that waits for a dial checks the existing connections again.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// Pause after a failed dial before full connections lead to another dial.
+/// After a failed dial, no additional connection is dialled for this long, even if all open connections are full.
 const EXTRA_DIAL_PAUSE: Duration = Duration::from_secs(1);
 
-/// Takes each health report: the name of a service, which is empty for the server itself, and whether it is serving.
+/// A callback for each health report. Its arguments are the service's name, which is empty for the whole server, and whether it is serving.
 pub(crate) type OnHealth = Arc<dyn Fn(&str, bool) + Send + Sync>;
 
-/// Learns that the server has closed a connection because of its age.
+/// A callback that runs when the server closes a connection because it has reached its maximum age.
 pub(crate) type OnMaxAge = Arc<dyn Fn() + Send + Sync>;
 
 /// The result of a dial, for all calls that wait for it.
 type Dial = Shared<oneshot::Receiver<Result<(), Cause>>>;
 
 pub(crate) struct Connections {
-    /// The server, as errors name it.
+    /// The server's name in error messages.
     pub(crate) server: Arc<str>,
     pub(crate) origin: (Scheme, Authority),
     pub(crate) settings: Arc<Http2Settings>,
@@ -49,14 +50,17 @@ pub(crate) struct Connections {
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// Each call holds a reference to its connection. A silent connection stays here until it has a successor.
+    /// The open connections. Each call holds a clone of its connection's `Arc`, so the reference count measures the load. An unresponsive
+    /// connection stays here until a new connection replaces it.
     open: Vec<Arc<Connection>>,
-    /// The connection of the latest ordered write. It stays open beside a successor, and gets the next ordered write.
+    /// The connection that carried the latest write whose order matters. It gets the next such write too, and so stays open even after a
+    /// new connection has replaced it for other calls.
     writes: Weak<Connection>,
     dial: Option<(Instant, Dial)>,
-    /// Time at which the latest dial has failed. Until a dial succeeds, no call waits for an extra connection.
+    /// The time at which the latest dial failed, or `None` if it succeeded. While this is set, a call queues on a full connection and does
+    /// not wait for an additional connection.
     failed_at: Option<Instant>,
-    /// Time since which the reaper has seen no call.
+    /// The time at which `reap` first found no call in flight. It is reset by the next call.
     idle_since: Option<Instant>,
 }
 
@@ -67,7 +71,10 @@ impl State {
 }
 
 impl Connections {
-    /// Returns a connection with room for a call. If all are full and no other can be had, the call queues on one of them.
+    /// Returns a connection that has a free stream, and dials if necessary.
+    ///
+    /// If all connections are full and no further connection can be opened, it returns the least busy connection, on which the call will
+    /// queue.
     pub(crate) async fn get(self: &Arc<Self>, progress: &dyn Progress) -> Result<Arc<Connection>, Cause> {
         let mut has_dialled = false;
         loop {
@@ -94,11 +101,13 @@ impl Connections {
                 let is_responsive = state.usable().any(|it| it.shared.liveness.standing() == Standing::Responsive);
                 (began, dial, is_extra, is_responsive, !state.open.is_empty())
             };
-            // A slow dial says nothing against a server that responds on another connection.
+            // Report the wait for the dial only if no connection is responsive. A slow dial must not count against a server that responds
+            // on another connection.
             if !is_responsive {
                 progress.connecting(began)?;
             }
-            // While the dial lasts, a full connection may get room, and a silent connection may recover.
+            // Check the other connections periodically during the dial. A full connection may get a free stream, and an unresponsive
+            // connection may recover.
             let dialled = if has_others { Box::pin(timeout(RECHECK_INTERVAL, dial)).await } else { Ok(dial.await) };
             match dialled {
                 Ok(Ok(Ok(()))) => has_dialled = true,
@@ -109,7 +118,8 @@ impl Connections {
         }
     }
 
-    /// Returns the name that is reported as `NOT_SERVING` on this connection, if any: this service, or the empty name of the server.
+    /// Returns the name that the server reports as `NOT_SERVING` on this connection, if any: `service`, or the empty name for the whole
+    /// server.
     pub(crate) async fn not_serving<'s>(
         self: &Arc<Self>,
         service: &'s str,
@@ -122,7 +132,7 @@ impl Connections {
         connection.shared.health.not_serving(service, connection, self).await
     }
 
-    /// Returns the connection for a call, unless the call has to wait for a dial.
+    /// Returns the connection for a call, or `None` if the call has to wait for a dial.
     fn choose(self: &Arc<Self>, state: &mut State, follows_writes: bool) -> Option<Arc<Connection>> {
         let has_room = |connection: &&Arc<Connection>| {
             let allowed = connection.streams_max().saturating_sub(connection.shared.health.count());
@@ -132,7 +142,8 @@ impl Connections {
         if let Some(connection) = of_writes.chain(state.usable()).find(has_room) {
             return Some(Arc::clone(connection));
         }
-        // The connection queues a call until the server allows another stream.
+        // All usable connections are full. Take the least busy, which queues the call until the server allows another stream. Below
+        // `connections_max`, the `?` on `failed_at` makes the call wait for a new connection, unless the latest dial has failed.
         let least_busy = Arc::clone(state.usable().min_by_key(|connection| Arc::strong_count(connection))?);
         if state.usable().count() < self.settings.connections_max && state.failed_at? + EXTRA_DIAL_PAUSE <= now() {
             drop(self.shared_dial(state));
@@ -142,12 +153,13 @@ impl Connections {
 
     /// Returns the dial in progress with the time of its start, or starts one.
     fn shared_dial(self: &Arc<Self>, state: &mut State) -> (Instant, Dial) {
-        // A dial that is still listed although it has a result has lost its task.
+        // A dial's task clears `state.dial` before it sends its result. So if the dial here has already resolved, its task was dropped, and
+        // a new dial is needed.
         state.dial.take_if(|(_, dial)| dial.peek().is_some());
         state.dial.get_or_insert_with(|| (now(), self.dial())).clone()
     }
 
-    /// Dials in a separate task, because the call that needs the connection first may leave.
+    /// Starts a dial in a separate task, so that it continues even if the call that started it is cancelled.
     fn dial(self: &Arc<Self>) -> Dial {
         let (tell, told) = oneshot::channel();
         let this = Arc::clone(self);
@@ -181,7 +193,8 @@ impl Connections {
         Cause::Dial(Arc::new(DialError { server: self.server.to_string(), step: Step::Connect, cause }))
     }
 
-    /// Drops the connections that are over, and all of them after `idle_max` without a call, unless the server `is_kept`.
+    /// Drops the connections that have closed or got a GOAWAY. Also drops all connections once there has been no call for `idle_max`,
+    /// unless `is_kept` says that this server should stay connected.
     pub(crate) fn reap(&self, idle_max: Duration, is_kept: bool) {
         let mut state = self.state.lock();
         state.open.retain(|connection| !connection.is_over());
@@ -192,7 +205,7 @@ impl Connections {
         }
     }
 
-    /// Gives the open connections no further call.
+    /// Drains the open connections: they get no further call, and each closes after its last call.
     pub(crate) fn retire(&self) {
         self.state.lock().open.clear();
     }
@@ -205,7 +218,7 @@ impl Connections {
         self.state.lock().open.iter().any(|connection| Arc::strong_count(connection) > 1)
     }
 
-    /// Returns true if streams wait on a connection that is suspected.
+    /// Returns true if streams are in flight on a connection that has not answered a probe in time.
     pub(crate) fn has_stalled_streams(&self) -> bool {
         let is_stalled = |connection: &Arc<Connection>| {
             Arc::strong_count(connection) > 1 && connection.shared.liveness.standing() != Standing::Responsive
@@ -221,7 +234,9 @@ impl Connections {
     }
 }
 
-/// Returns the default origin of a server. A name that is no authority is no address either, which its dial reports.
+/// Returns the default `:scheme` and `:authority` for a server.
+///
+/// A name that is not a valid authority gets a placeholder: such a name is not a valid address either, so the dial will report the error.
 pub(crate) fn origin_of(server: &str) -> (Scheme, Authority) {
     (Scheme::HTTP, server.parse().unwrap_or_else(|_| Authority::from_static("server")))
 }

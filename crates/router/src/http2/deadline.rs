@@ -6,9 +6,9 @@ use proconsul_http2::{fields, hpack};
 
 pub(crate) const TIMEOUT_KEY: HeaderName = HeaderName::from_static("grpc-timeout");
 
-/// Largest number that the header has room for: 8 digits.
+/// Largest number that `grpc-timeout` can hold, which gRPC limits to 8 digits.
 const DIGITS_MAX: u64 = 99_999_999;
-/// Length of those digits with their unit.
+/// Maximum length of the header's value: 8 digits and the letter of the unit.
 const TEXT_BYTES_MAX: usize = 9;
 
 /// Reads the header; `None` where it is absent or invalid.
@@ -28,7 +28,7 @@ pub(crate) fn read(headers: &HeaderMap) -> Option<Duration> {
     Some(unit.saturating_mul(count))
 }
 
-/// Gives a request this time limit, unless it has a shorter one.
+/// Sets a request's `grpc-timeout` to `limit`, unless the request already has a shorter timeout.
 pub fn limit_time(headers: &mut HeaderMap, limit: Duration) {
     if read(headers).is_none_or(|own| own > limit) {
         headers.insert(TIMEOUT_KEY, to_header(limit));
@@ -36,16 +36,16 @@ pub fn limit_time(headers: &mut HeaderMap, limit: Duration) {
 }
 
 fn to_header(limit: Duration) -> HeaderValue {
-    // Digits and a letter are a header's value.
+    // Digits and a letter are always a valid header value, so the fallback is never used.
     HeaderValue::from_bytes(format(limit, &mut [0; TEXT_BYTES_MAX])).unwrap_or_else(|_| HeaderValue::from_static("0n"))
 }
 
-/// Appends the header to a header block.
+/// Appends `grpc-timeout` to an HPACK header block.
 pub(crate) fn put_field(block: &mut Vec<u8>, limit: Duration) {
     hpack::put_literal(block, b"grpc-timeout", format(limit, &mut [0; TEXT_BYTES_MAX]), false);
 }
 
-/// Formats a time limit, in the finest unit in which it has room.
+/// Formats a timeout for `grpc-timeout`, in the finest unit in which it fits into 8 digits.
 fn format(limit: Duration, text: &mut [u8; TEXT_BYTES_MAX]) -> &[u8] {
     let units = [
         (limit.as_nanos(), b'n'),

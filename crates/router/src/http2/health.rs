@@ -1,4 +1,5 @@
-//! Follows a server's `grpc.health.v1.Health/Watch`, for the server as a whole and for each service that is called.
+//! Client-side health checking. It calls `grpc.health.v1.Health/Watch` for the server as a whole, and for each service that the client
+//! calls.
 //!
 //! Source: gRFC A17.
 use std::{
@@ -32,17 +33,17 @@ use crate::{
     liveness::{SILENCE, now},
 };
 
-/// Pauses before a watch that has failed is started again.
+/// Backoff before a failed health watch is restarted.
 const RESTART: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(120) };
-/// Most watches on a connection. Further services have the health of their server.
+/// Maximum number of health watches on a connection. Any further service counts as healthy if its server as a whole is healthy.
 const WATCHES_MAX: usize = 16;
-/// A connection spends at most one in so many of its streams on watches.
+/// Health watches may use at most the connection's limit of concurrent streams divided by this number.
 const STREAMS_PER_WATCH: usize = 4;
-/// Size of the largest report.
+/// Maximum size of a `HealthCheckResponse` message.
 const REPORT_BYTES_MAX: usize = 127;
-/// Tag of a report's only field, its status.
+/// Protobuf tag of `status`, the only field of a `HealthCheckResponse`.
 const STATUS_TAG: u8 = 0x08;
-/// The status of a report without that field.
+/// The status of a `HealthCheckResponse` whose `status` field is absent.
 const UNKNOWN: u8 = 0;
 const SERVING: u8 = 1;
 const NOT_SERVING: u8 = 2;
@@ -64,7 +65,7 @@ struct HealthWatch {
     service: Box<str>,
     /// `None`: there is no report yet.
     is_serving: watch::Receiver<Option<bool>>,
-    /// Calls wait until then for the first report.
+    /// Until this time, calls wait for the watch's first report. After it, they go ahead without a report.
     expected: Instant,
     task: AbortHandle,
 }
@@ -84,7 +85,10 @@ impl HealthWatches {
         self.0.lock().running.len()
     }
 
-    /// Returns this service or the server's empty name, if one of them is not healthy. A server without a health service is serving.
+    /// Returns the name that is reported as unhealthy: `service`, or the empty name for the whole server. Returns `None` if neither is
+    /// unhealthy.
+    ///
+    /// This starts any missing watches, and waits briefly for their first reports. A server without a health service counts as serving.
     pub(crate) async fn not_serving<'s>(
         &self,
         service: &'s str,
@@ -125,7 +129,8 @@ impl Watches {
         if self.is_stopped || self.running.len() >= limit {
             return None;
         }
-        // A length below 128 is one byte in protobuf, and a character of a string.
+        // Encode the `HealthCheckRequest` by hand: gRPC's five-byte prefix, the tag of field 1, the name's length, and the name. With both
+        // lengths below 128, each is one byte and also valid ASCII, so the message can be built as a `String`.
         let length = u8::try_from(service.len()).ok().filter(|length| *length < 126)?;
         let message = [0, 0, 0, 0, length + 2, 0x0a, length].into_iter().map(char::from).chain(service.chars());
         let (reports, is_serving) = watch::channel(None);
@@ -144,10 +149,11 @@ impl Watches {
     }
 }
 
-/// Gives the request of a health watch what a client's calls have, such as a token, and passes it to the [`HealthCall`] in its extensions.
+/// A function that sends the request of a health watch. It adds what the client's other calls carry, such as a token, and then passes the
+/// request to the [`HealthCall`] in the request's extensions.
 pub type HealthCaller = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, Result<Response<Body>, Status>> + Send + Sync>;
 
-/// Extension of a health watch's request: the connection that is watched.
+/// An extension of a health watch's request, which sends that request on the connection that is being watched.
 #[derive(Clone)]
 pub struct HealthCall {
     shared: Arc<Shared>,
@@ -155,10 +161,10 @@ pub struct HealthCall {
 }
 
 impl HealthCall {
-    /// Sends the request on that connection, once.
+    /// Sends the request on the watched connection, without retries.
     ///
     /// # Errors
-    /// There is no response, or it is not gRPC's.
+    /// There is no response, or the response is not a gRPC response.
     pub async fn send(self, request: Request<Body>) -> Result<Response<Body>, Status> {
         let failed = |cause: Cause| status_of_cause(cause, true);
         let (parts, body) = request.into_parts();
@@ -186,14 +192,15 @@ struct Watcher {
     call: HealthCall,
     settings: Arc<Http2Settings>,
     service: Box<str>,
-    /// The request with its prefix.
+    /// The encoded `HealthCheckRequest`, including gRPC's length prefix.
     message: String,
     on_health: OnHealth,
     reports: watch::Sender<Option<bool>>,
 }
 
 impl Watcher {
-    /// Starts the watch again whenever it ends, as a proxy's time limit makes it do. Meanwhile the last report holds.
+    /// Runs the watch, and restarts it whenever its stream ends, for example at a proxy's time limit. The last report stays valid until the
+    /// restart.
     async fn run(self) {
         let mut failures = 0_u32;
         loop {
@@ -223,20 +230,21 @@ impl Watcher {
         match status {
             SERVING => true,
             NOT_SERVING => false,
-            // The server's overall health, which has its own watch, stands for a service that it does not know.
+            // If the server does not know this service, only the server's overall health counts, which has a separate watch.
             SERVICE_UNKNOWN if !self.service.is_empty() => true,
-            // In gRFC A17 only `SERVING` is healthy. But a watch that the user has not asked for takes no calls from a server by a guess.
+            // gRFC A17 treats every status but `SERVING` as unhealthy. Follow it only if the user has asked for health checks of all
+            // servers. The default watch must not take calls away from a server because of an unclear status.
             _ => !self.settings.watches_health_of_all_servers,
         }
     }
 
-    /// Tells the picker, and then the calls that wait on this connection.
+    /// Publishes a health report: first to the load balancer, and then to the calls that are waiting for a report on this connection.
     fn publish(&self, is_serving: bool) {
         (self.on_health)(&self.service, is_serving);
         self.reports.send_replace(Some(is_serving));
     }
 
-    /// Makes one call, and publishes each report until its stream ends.
+    /// Makes one `Watch` call, and publishes each report until the stream ends.
     async fn follow(&self, decoder: &mut HealthReports) -> Result<(), Status> {
         let request = Request::post("/grpc.health.v1.Health/Watch")
             .header(header::CONTENT_TYPE, "application/grpc")
@@ -270,7 +278,7 @@ pub struct HealthReports {
 }
 
 impl HealthReports {
-    /// Takes the next bytes of the stream. `None`: a message is compressed or too large.
+    /// Decodes the next bytes of the stream. Returns `None` if a message is compressed or too large.
     pub fn feed(&mut self, bytes: &[u8]) -> Option<()> {
         for byte in bytes {
             self.partial.push(*byte);

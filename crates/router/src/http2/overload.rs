@@ -1,15 +1,15 @@
-//! Signal that a server sheds load: calls and streams that end with `RESOURCE_EXHAUSTED`.
+//! A signal that a server is shedding load, which is raised when a call or a stream ends with `RESOURCE_EXHAUSTED`.
 use std::sync::Arc;
 
 use tokio::sync::watch::Sender;
 use tonic::Code;
 
-/// State of that signal since the server was connected to.
+/// Whether a server has shed load since the client connected to it. Clones share the signal, and once raised it is never lowered.
 #[derive(Clone, Debug, Default)]
 pub struct Overload(Arc<Sender<bool>>);
 
 impl Overload {
-    /// Takes the status that a call has ended with.
+    /// Records the status with which a call has ended. `RESOURCE_EXHAUSTED` raises the signal.
     pub(crate) fn ended_with(&self, code: Code) {
         if code == Code::ResourceExhausted {
             self.0.send_replace(true);
@@ -21,9 +21,9 @@ impl Overload {
         *self.0.borrow()
     }
 
-    /// Returns when the server sheds load.
+    /// Waits until the server has shed load.
     pub async fn shown(&self) {
-        // The sender is here.
+        // The wait cannot fail, because `self` keeps the sender alive.
         let _ = self.0.subscribe().wait_for(|is_shown| *is_shown).await;
     }
 }

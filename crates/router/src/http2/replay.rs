@@ -1,4 +1,4 @@
-//! Request bodies that can be sent again: what was sent is kept, up to a bound, until an answer begins.
+//! Request bodies that can be replayed for a retry. The data that was sent is buffered, up to a limit, until a response begins.
 use std::{
     pin::Pin,
     sync::Arc,
@@ -17,14 +17,15 @@ use super::{
 };
 use crate::liveness::now;
 
-/// Bytes of a stream of requests that are kept for another attempt once the server has begun to read it, as in Go's library. Until then,
-/// and for a request that is declared repeatable, up to 16 MiB are kept.
+/// Size of the retry buffer of a request that is not idempotent, once the server has begun to read it. grpc-go has the same limit.
+///
+/// Until the server reads the request, and for a request that is declared repeatable, up to 16 MiB are buffered.
 pub(crate) const REPLAY_BYTES_MAX: usize = 256 * 1024;
 
-/// Size of the largest message that is sent again. It is the limit of a net/rpc request.
+/// Size of the largest message that can be replayed. It equals the size limit of a net/rpc request.
 pub(crate) const REPEATABLE_BYTES_MAX: usize = 16 << 20;
 
-/// Largest piece of an upload that has a timer, so that a body of one large piece shows its progress too.
+/// An upload with a timeout is split into chunks of at most this size, so that its timer sees progress even if the body is one large chunk.
 const TIMED_PIECE_BYTES_MAX: usize = 16 << 10;
 
 /// A request body that every attempt sends from its beginning.
@@ -33,30 +34,30 @@ pub(crate) struct Replay(Arc<Mutex<Source>>);
 struct Source {
     body: Body,
     ended: bool,
-    /// Pieces that were sent, from the beginning.
+    /// The retry buffer: the chunks that were sent so far, from the beginning of the body.
     kept: Vec<Bytes>,
     bytes: usize,
     bytes_max: usize,
     messages: MessageCount,
-    /// The caller has not had all of the request ready.
+    /// The body has returned `Pending` at least once, so the caller did not have the whole request ready.
     has_paused: bool,
-    /// The time at which such a request has ended.
+    /// The time at which the body ended, if it had returned `Pending` before. The server's latency is measured from then.
     ended_late: Option<Instant>,
     is_repeatable: bool,
     error: Option<Status>,
-    /// There is no other attempt after this one.
+    /// The call is committed: it cannot have another attempt, so nothing more is buffered.
     settled: bool,
-    /// The attempt that may take from the body.
+    /// The number of the attempt that may read the body. An attempt with another number has been superseded, and its body fails.
     turn: u32,
 }
 
-/// The request as one attempt sends it.
+/// The request's body for one attempt. It replays the buffered chunks, and then continues with the caller's body.
 pub(crate) struct Attempt {
     source: Arc<Mutex<Source>>,
     turn: u32,
-    /// Number of kept pieces that this attempt has sent.
+    /// Number of buffered chunks that this attempt has sent.
     at: usize,
-    /// The progress for a timer, and the rest of the current piece.
+    /// If the attempt has a timeout: the handle that reports progress to its timer, and the unsent rest of the current chunk.
     timed: Option<(UploadProgress, Bytes)>,
 }
 
@@ -79,21 +80,25 @@ impl Replay {
         })))
     }
 
-    /// Starts an attempt from the beginning of the body; attempts before it go on only if the body is complete.
+    /// Returns the body for a new attempt, from its beginning.
+    ///
+    /// The bodies of earlier attempts fail from then on, unless the caller's body has already ended, in which case attempts can send it
+    /// side by side.
     pub(crate) fn attempt(&self) -> Attempt {
         let mut source = self.0.lock();
         source.turn += u32::from(!source.ended);
-        // The upload of the previous attempt outlives it for a moment, and may have dropped the kept beginning.
+        // The previous attempt's upload can run on for a moment after that attempt has failed, and may have overflowed the buffer. The
+        // start of the body is then gone, so give the new attempt a number that makes its body fail.
         let turn = if source.settled { u32::MAX } else { source.turn };
         Attempt { turn, source: Arc::clone(&self.0), at: 0, timed: None }
     }
 
-    /// Returns whether there can be another attempt.
+    /// Returns true if the body can still be replayed from its beginning.
     pub(crate) fn is_whole(&self) -> bool {
         !self.0.lock().settled
     }
 
-    /// Returns whether all of the body is kept, so that attempts can send it side by side.
+    /// Returns true if the body has ended and is fully buffered, so that several attempts can send it at the same time.
     pub(crate) fn is_complete(&self) -> bool {
         let source = self.0.lock();
         source.ended && !source.settled
@@ -105,8 +110,10 @@ impl Replay {
         source.ended && source.messages.is_one()
     }
 
-    /// Returns the time from which the wait for a response is the server's latency, for an attempt that `began`. `None`: the request is an
-    /// upload, because it has several messages or a large one, or has not ended.
+    /// Returns the time from which the server's latency is measured, for an attempt that started at `began`.
+    ///
+    /// Returns `None` if the request is large, has several messages or has not ended, because the time would then mostly measure the
+    /// upload.
     pub(crate) fn latency_starts(&self, began: Instant) -> Option<Instant> {
         let source = self.0.lock();
         let is_unary = source.ended && source.messages.is_one() && source.bytes <= REPLAY_BYTES_MAX;
@@ -118,7 +125,7 @@ impl Replay {
         self.0.lock().error.clone()
     }
 
-    /// Rules out another attempt: kept pieces are dropped as soon as they are sent.
+    /// Commits the call to its current attempt. No further attempt is possible, and the buffer is freed when the next chunk is sent.
     pub(crate) fn settle(&self) {
         self.0.lock().settled = true;
     }
@@ -129,7 +136,9 @@ impl Attempt {
         Self { timed: timer.map(|timer| (timer.upload_progress(), Bytes::new())), ..self }
     }
 
-    /// Notes that the server reads this attempt, and so will hardly refuse it. A long upload then holds no copy of itself.
+    /// Records that the server is reading this request, and so is unlikely to reject it.
+    ///
+    /// Unless the call is idempotent, this shrinks the retry buffer's limit, so that a long upload does not keep a copy of itself.
     pub(crate) fn server_reads(&self) {
         let mut source = self.source.lock();
         if !source.is_repeatable {
@@ -139,7 +148,8 @@ impl Attempt {
 }
 
 impl Source {
-    /// Keeps a piece that is being sent. The attempt has sent all that was kept before.
+    /// Adds a new chunk to the retry buffer. If that exceeds the buffer's limit or the call is already committed, the buffer is freed
+    /// instead.
     fn keep(&mut self, piece: &Bytes) {
         self.bytes = self.bytes.saturating_add(piece.len());
         self.messages.count(piece);
@@ -151,7 +161,7 @@ impl Source {
         }
     }
 
-    /// Returns a piece that an earlier attempt has sent.
+    /// Returns the buffered chunk at this index, which an earlier attempt has sent.
     fn sent(&self, at: usize) -> Option<Bytes> {
         self.kept.get(at).cloned()
     }
@@ -191,7 +201,8 @@ impl Attempt {
         let Self { source, turn, at, .. } = self;
         let mut source = source.lock();
         if source.turn != *turn {
-            // A clean end would let the server take a part of the request for all of it.
+            // A newer attempt has taken over the body. Fail rather than end normally, or the server would mistake a part of the request for
+            // the whole.
             return Poll::Ready(Some(Err(Status::cancelled("another attempt sends the request"))));
         }
         if let Some(piece) = source.sent(*at) {
@@ -209,7 +220,7 @@ impl Attempt {
             source.settled = true;
             source.error = Some(error.clone());
         })?;
-        // Trailers are not kept, so no other attempt could send them.
+        // Trailers are not buffered, so a request with trailers cannot be replayed.
         source.settled |= frame.as_ref().is_some_and(Frame::is_trailers);
         source.ended = frame.is_none() || source.body.is_end_stream();
         source.ended_late = (source.ended && source.has_paused).then(now);

@@ -17,13 +17,15 @@ use crate::{
 const WINDOW_BYTES_MAX: u32 = (1 << 31) - 1;
 /// The default of [`Http2Settings::stream_window_bytes`]. With less, bidirectional streams through HAProxy can deadlock.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
-/// Longest time of the keepalive. It stands for "never", and keeps sums of times from overflowing.
+/// Upper limit for the keepalive's durations. It stands for "never", and keeps sums of times from overflowing.
 const KEEPALIVE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The default of [`Http2Settings::keepalive_timeout`].
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(40);
-/// Longest silence before one of the quick probes of another gRPC server. So a call causes three: after 250, 750 and 1,750 ms. Tomcat
-/// closes a connection after about ten `SETTINGS` frames without data between them.
+/// Limits the quick probes to a third-party gRPC server. Their interval doubles only up to this value, so a call causes at most three
+/// probes, after 250, 750 and 1,750 ms.
+///
+/// Their number must be small, because Tomcat closes a connection after about ten `SETTINGS` frames without data between them.
 const QUICK_PROBE_SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// Returns `:scheme` and `:authority` of the requests to a server.
@@ -33,36 +35,44 @@ pub type Origin = Arc<dyn Fn(&Peer) -> (Scheme, Authority) + Send + Sync>;
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Http2Settings {
-    /// Bytes of a response that may arrive before they are read. The default is 2 MiB.
+    /// The flow-control window of a stream: how many bytes of a response may arrive before the caller reads them. The default is 2 MiB.
     pub stream_window_bytes: u32,
-    /// The same for a whole connection. The default, HTTP/2's largest window, is no limit, so an unread stream stops no other.
+    /// The flow-control window of a whole connection. The default is HTTP/2's maximum, so that an unread stream never blocks other streams.
     pub connection_window_bytes: u32,
-    /// Stream windows grow with the link up to 16 MiB, and shrink to 256 KiB while a connection has 64 MiB unread.
-    /// This is the default. The windows are fixed anyway if one of the two sizes above is changed.
+    /// Adapts the stream windows to the link. They grow up to 16 MiB, and shrink to 256 KiB while a connection has 64 MiB of unread data.
+    ///
+    /// This is on by default. It has no effect if `stream_window_bytes` or `connection_window_bytes` is changed.
     pub adapts_windows: bool,
-    /// Calls on one connection, unless the server allows fewer. A further call opens another connection. The default is 2,000.
+    /// Maximum number of concurrent calls on one connection, unless the server allows fewer. A further call opens another connection. The
+    /// default is 2,000.
     pub streams_max: usize,
-    /// Connections to one server. Further calls share them, and wait only at the server's own limit of streams. The default is 32.
+    /// Maximum number of connections to one server. Beyond it, calls share these connections regardless of `streams_max`, and wait only at
+    /// the server's own limit of streams. The default is 32.
     pub connections_max: usize,
     /// Size of the largest frame that the server may send. The default is 16 KiB.
     pub frame_bytes_max: u32,
-    /// Size of the largest headers or trailers of a response. The default is 1 MiB, because a status may repeat its request.
+    /// Maximum size of a response's headers or trailers. The default is 1 MiB, because an error status may quote the whole request.
     pub header_list_bytes_max: u32,
-    /// Longest silence of a server with calls in flight before it is probed. The default is 8 s. A probe is a SETTINGS frame, which a
-    /// server has to acknowledge, and which gRPC's limit on pings does not count.
+    /// A server with calls in flight is probed at the latest after it has sent nothing for this long. The default is 8 s.
+    ///
+    /// A probe is a SETTINGS frame. A server has to acknowledge it, and it does not count towards gRPC's limit on pings.
     pub keepalive_interval: Duration,
-    /// Silence after a probe at which the connection is closed. The default is 40 s, and it grows with the measured round trip.
+    /// The connection is closed if the server sends nothing for this long after a probe. The default is 40 s. A margin that follows the
+    /// measured round-trip time is added.
     pub keepalive_timeout: Duration,
-    /// A connection without calls is probed too, and stays open.
+    /// Probes a connection even while it has no calls, and keeps it open.
     pub keepalive_while_idle: bool,
-    /// The keepalive applies to every server, as it also does if one of its three settings is changed. By default it applies only to the
-    /// servers of `proconsul-rpc`. Any other server gets three probes after each call, and its silence closes no connection.
+    /// Applies the keepalive to every server. Changing any of the other three `keepalive_` settings has the same effect.
+    ///
+    /// By default, the keepalive applies only to `proconsul-rpc` servers. Any other server gets at most three probes after each call, and
+    /// its connection is never closed for silence.
     pub keepalive_for_all_servers: bool,
-    /// With several servers of `proconsul-rpc`, calls avoid those whose `grpc.health.v1` service reports `NOT_SERVING`. This is the default.
+    /// Makes calls avoid a `proconsul-rpc` server whose `grpc.health.v1` service reports `NOT_SERVING`, if there are several servers. This
+    /// is on by default.
     pub watches_health: bool,
-    /// With `watches_health`, every other gRPC server is watched too, and a server whose watch fails is avoided (gRFC A17).
+    /// Extends `watches_health` to all other gRPC servers. A server whose health watch fails is then avoided too, as in gRFC A17.
     pub watches_health_of_all_servers: bool,
-    /// Makes the calls of health watches.
+    /// A function that sends the requests of health watches, so that it can add headers such as a token.
     pub(crate) health_caller: Option<HealthCaller>,
     /// Dropping a response cancels the rest of its request. By default a stream of requests goes on until it ends.
     pub cancels_upload_with_response: bool,
@@ -72,13 +82,13 @@ pub struct Http2Settings {
     pub connect_timeout: Duration,
     /// Text in front of this library's own `user-agent`.
     pub user_agent: Option<HeaderValue>,
-    /// The default is `http` and the server's address.
+    /// Chooses the `:scheme` and `:authority` of the requests to a server. The default is `http` and the server's address.
     pub origin: Option<Origin>,
-    /// The value of `keepalive_timeout` that its user has not changed.
+    /// The default of `keepalive_timeout`. It is compared with that field to find out whether the user has changed the timeout.
     pub(crate) default_keepalive_timeout: Duration,
-    /// Silence after a new call before the first probe.
+    /// After a new call, the first probe is sent once the server has sent nothing for this long.
     pub(crate) first_probe: Duration,
-    /// The servers are Consul's, or stand in for them. They bear any number of probes and resets.
+    /// The servers are Consul's, or are compatible with them. Such servers tolerate any number of probes and stream resets.
     pub(crate) is_consul_port: bool,
 }
 
@@ -112,8 +122,10 @@ impl Default for Http2Settings {
 }
 
 impl Http2Settings {
-    /// Returns the settings for Consul's servers: one connection, on which each forwarded stream has its own back pressure. Their
-    /// `keepalive_timeout` includes the silence before the ping.
+    /// Returns the settings for Consul's servers.
+    ///
+    /// They use one connection, on which each forwarded stream has separate backpressure. With these settings, `keepalive_timeout` includes
+    /// the quiet time before the probe.
     pub(crate) fn for_consul() -> Self {
         Self {
             connections_max: 1,
@@ -126,7 +138,7 @@ impl Http2Settings {
         }
     }
 
-    /// Begins a connection.
+    /// Creates the HTTP/2 protocol state for a new connection.
     pub(crate) fn session(&self) -> Session {
         let config = self.config();
         let has_defaults = (config.stream_window, config.connection_window) == (STREAM_WINDOW_BYTES, WINDOW_BYTES_MAX);
@@ -142,7 +154,8 @@ impl Http2Settings {
         }
     }
 
-    /// Returns the times of the probes. `is_known`: the server is Consul's or has announced itself as `proconsul-rpc`'s.
+    /// Returns the timing of the keepalive probes. `is_known` says that the server is Consul's, or has identified itself as a
+    /// `proconsul-rpc` server.
     pub(crate) fn timing(&self, is_known: bool) -> Timing {
         let has_keepalive = is_known
             || self.keepalive_for_all_servers
@@ -165,7 +178,8 @@ impl Http2Settings {
 
 /// The settings that only `proconsul-rpc` chooses.
 pub trait Http2SettingsExt {
-    /// Returns the defaults with another keepalive timeout, which like the default one applies only to the servers of `proconsul-rpc`.
+    /// Returns the default settings with another keepalive timeout. Unlike a change of `keepalive_timeout`, this does not turn the
+    /// keepalive on for servers other than `proconsul-rpc`'s.
     fn with_default_keepalive_timeout(timeout: Duration) -> Self;
 
     /// Sets the function that makes the calls of health watches.

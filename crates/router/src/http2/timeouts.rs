@@ -1,4 +1,5 @@
-//! The timeouts of an attempt that has been sent. They follow Envoy's: a response is due from the end of its request.
+//! The timeouts of an attempt whose request is being sent or was sent. As in Envoy, the time for the response starts when the request is
+//! complete.
 use std::{
     future::poll_fn,
     pin::{Pin, pin},
@@ -17,13 +18,14 @@ use crate::{Cause, cause::Fact, routes::RouteAction};
 
 /// Ends an attempt at the caller's timeout, or at a timeout of its route.
 pub(crate) struct ResponseTimer {
-    /// Limits a stalled upload, and the wait for the response's headers.
+    /// The caller's timeout. It limits the time for which the server does not read the request's body, and the wait for the response
+    /// headers.
     callers_timeout: Option<Duration>,
     request_timeout: Option<Duration>,
     idle_timeout: Option<Duration>,
     activity: Arc<Mutex<Activity>>,
     has_head: bool,
-    /// The time at which the caller got a part of the response, until it asks for the next part.
+    /// When the caller was last given a part of the response. It is `None` again once the caller asks for the next part.
     delivered: Option<Instant>,
     next_check: Pin<Box<Sleep>>,
 }
@@ -42,11 +44,11 @@ enum Upload {
     Ended(Instant),
 }
 
-/// Reports an upload's progress to its timer. Dropping it ends the upload.
+/// Reports the progress of a request's body to its `ResponseTimer`. Dropping it tells the timer that the request is complete.
 pub(crate) struct UploadProgress(Arc<Mutex<Activity>>);
 
 impl UploadProgress {
-    /// Notes that the connection has asked for the next piece, and whether the caller had one.
+    /// Records that the connection has polled the request's body for its next chunk. `has_piece` says whether a chunk was ready.
     pub(crate) fn polled(&self, has_piece: bool) {
         let mut activity = self.0.lock();
         if has_piece || matches!(activity.upload, Upload::AwaitsServer) {
@@ -90,7 +92,8 @@ impl ResponseTimer {
         result.map_err(|status| Cause::Grpc(Fact::Lost, status))
     }
 
-    /// Takes the result of a poll for the next part of the response, and fails if that part is overdue.
+    /// Applies the timeouts to the result of polling for the next part of the response. A pending poll becomes an error once a timeout has
+    /// expired.
     #[inline]
     pub(crate) fn limit<T>(
         timer: &mut Option<Box<Self>>,
@@ -106,7 +109,8 @@ impl ResponseTimer {
         polled.map(Ok)
     }
 
-    /// The time between a caller's reads does not count, because a sidecar would buffer the response meanwhile.
+    /// Records a poll of the response. The time that the caller spends between reads does not count towards the timeouts, because a sidecar
+    /// proxy would buffer the response during that time.
     fn polled(&mut self, is_ready: bool) {
         let now = Instant::now();
         self.has_head |= is_ready;
@@ -119,7 +123,10 @@ impl ResponseTimer {
         }
     }
 
-    /// The upload wakes nobody. A timeout that is not running is checked again after its length, before which it cannot expire.
+    /// Resolves when one of the timeouts has expired.
+    ///
+    /// Progress of the upload does not wake this task. So a timeout that has not started yet is checked again after its full length, which
+    /// is the earliest time at which it could expire.
     fn poll_expiry(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
         loop {
             ready!(self.next_check.poll_unpin(cx));
@@ -130,7 +137,8 @@ impl ResponseTimer {
             for (limit, since, text) in [
                 (self.callers_timeout, stalled, "the request's body was not read for"),
                 (self.callers_timeout, ended.filter(|_| !self.has_head), "no response in"),
-                // A sidecar's buffers would take megabytes of the upload, and its timeout would then begin.
+                // Apply the request timeout to a stalled upload too. A sidecar proxy would buffer megabytes of the upload, see the request
+                // as complete, and start this timeout.
                 (self.request_timeout, stalled, "the request's body was not read within the RequestTimeout of"),
                 (self.request_timeout, ended, "no complete response within the RequestTimeout of"),
                 (self.idle_timeout, Some(latest), "no data within the route's IdleTimeout of"),

@@ -5,22 +5,24 @@ use proconsul_trace::{
     internal::{BAGGAGE_KEY, ContextExt as _, HOPS_KEY, STATE_KEY},
 };
 
-/// Extension of a request whose `baggage` comes from the current trace, and not from the program. The transport leaves
-/// that header out for Consul, and if it would exceed the server's limit.
+/// A request extension which marks the `baggage` header as inherited from the current trace, and not set by the program.
+///
+/// The transport omits inherited baggage in calls to Consul, and if it would exceed the server's limit on the size of headers.
 #[derive(Clone, Debug)]
 pub struct InheritedBaggage(HeaderValue);
 
 impl InheritedBaggage {
-    /// Returns true for the inherited header. A route may have replaced it by a header of its own.
+    /// Returns true if this header is the inherited baggage. The value is compared too, because a routing rule may have replaced the
+    /// header.
     pub(crate) fn is(&self, name: &HeaderName, value: &HeaderValue) -> bool {
         name == BAGGAGE_KEY && value == self.0
     }
 }
 
-/// Makes `span` the parent of a request. Without a recorded span, the request continues the current trace.
+/// Adds trace headers to a request, with `span` as its parent. If `span` is not being recorded, the request continues the current trace.
 ///
-/// A `traceparent` or `baggage` that the program has set stays. A request that `is_forwarded` has the `traceparent` of
-/// the previous hop, which is replaced.
+/// A `traceparent` or `baggage` that the program has set is left unchanged. The exception is a request that `is_forwarded`: its
+/// `traceparent` belongs to the previous hop, and is replaced.
 #[must_use = "the result belongs into the request's extensions"]
 pub fn propagate_trace(span: &Span, headers: &mut HeaderMap, is_forwarded: bool) -> Option<InheritedBaggage> {
     let _entered = span.enter();

@@ -1,4 +1,4 @@
-//! Makes one attempt of a gRPC call or of a request of plain HTTP, and reports what became of it.
+//! Makes one attempt of a gRPC call or of a plain HTTP request over HTTP/2, and reports how the attempt ended.
 use std::{
     sync::{
         Arc,
@@ -30,14 +30,16 @@ use crate::{
     pool::{Progress, Queued, QueuedRequest},
 };
 
-/// Header of attempts after the first: the number of attempts before.
+/// The header with which a retry or a hedged request tells the server the number of earlier attempts (gRFC A6).
 const PREVIOUS_KEY: HeaderName = HeaderName::from_static("grpc-previous-rpc-attempts");
-/// A server marks its refusals only for this agent, because other clients would pass the mark on.
+/// This library's `user-agent`. A `proconsul-rpc` server marks a rejected call as "not run" only for this agent, because other clients
+/// might forward the mark to their own callers.
 const USER_AGENT: &str = concat!("grpc-rust-proconsul/", env!("CARGO_PKG_VERSION"));
-/// Room in a request's header block for all but the values of its metadata.
+/// Initial capacity of a request's header block, in addition to the size of its metadata values.
 const USUAL_HEAD_BYTES: usize = 256;
 
-/// Extension of a request that may run twice. After a lost connection, the channel sends it again at once, on a new connection.
+/// A request extension that declares the call idempotent. After a lost connection, the channel retries such a call at once on a new
+/// connection.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Repeatable;
@@ -48,11 +50,11 @@ pub(crate) struct GrpcRequest {
     pub(crate) body: Replay,
     pub(crate) deadline: Option<Instant>,
     pub(crate) is_repeatable: bool,
-    /// The request gets none of gRPC's headers, and takes any response.
+    /// The request is plain HTTP: no gRPC headers are added to it, and any response is accepted.
     is_plain_http: bool,
-    /// The caller's timeout of such a request.
+    /// For a plain HTTP request, the caller's timeout for the response headers.
     pub(crate) response_timeout: Option<Duration>,
-    /// Attempts that a server may have received.
+    /// Number of attempts that a server may have received. It is sent as `grpc-previous-rpc-attempts`.
     sent: AtomicU32,
 }
 
@@ -77,7 +79,8 @@ impl GrpcRequest {
         Self { deadline: None, is_plain_http: true, response_timeout, ..Self::new(parts, body) }
     }
 
-    /// Returns the head with the changes of the attempt's split and route, if it has either.
+    /// Returns a copy of the request's head with the header changes and the path rewrite of the attempt's traffic split and route. Returns
+    /// `None` if the attempt has neither.
     pub(crate) fn changed_head(&self, progress: &dyn Progress) -> Result<Option<Box<Parts>>, Cause> {
         let (split, route) = (progress.split_headers(), progress.route());
         if split.is_none() && route.is_none() {
@@ -94,7 +97,8 @@ impl GrpcRequest {
         Ok(Some(head))
     }
 
-    /// Replaces the cause of a failure by the error of the request's body, if that has failed.
+    /// Returns the error of the request's own body if that body has failed, because it is then the real reason for the failure. Otherwise
+    /// returns `cause`.
     pub(crate) fn blame_body(&self, cause: Cause) -> Cause {
         self.body.error().map_or(cause, |status| Cause::Grpc(Fact::Lost, status))
     }
@@ -114,7 +118,7 @@ impl GrpcRequest {
         result
     }
 
-    /// Leaves an attempt out of the number that later attempts report, because no server has received it.
+    /// Removes an attempt from the count in `grpc-previous-rpc-attempts`, because no server has received it.
     pub(crate) fn count_unsent(&self) {
         self.sent.fetch_sub(1, Relaxed);
     }
@@ -141,7 +145,7 @@ impl GrpcRequest {
             in_flight.answered();
             Cause::Grpc(Fact::Refused, status)
         })?;
-        // An upload that outlasts its response keeps the connection open, and watched.
+        // An upload can outlast its response. These guards keep the connection open, and its keepalive running, until the upload ends.
         let hold = || {
             progress.uploading();
             (Arc::clone(&connection), shared.liveness.begin_answered())
@@ -149,7 +153,8 @@ impl GrpcRequest {
         let mut timer = ResponseTimer::start(self.response_timeout, progress.route());
         let (mut head, mut reader) = self.exchange(shared, block, &mut timer, progress.queued(), hold).await?;
         in_flight.answered();
-        // The mark becomes a fact of this attempt, and is no longer in the metadata that a handler may forward.
+        // Always remove the server's "not run" mark from the headers, so that a handler cannot forward it to its own caller. If the mark
+        // can be trusted, report the attempt as refused.
         if answer::take_not_run_mark(head.headers_mut())
             && connection.marks_refusals
             && !self.is_plain_http
@@ -201,14 +206,16 @@ impl GrpcRequest {
         Ok((head, reader))
     }
 
-    /// Returns true for a gRPC call. gRPC-Web, whose content type begins alike, has its status in the body.
+    /// Returns true if the request is a gRPC call, whose response must end with `grpc-status`. gRPC-Web is excluded: its content type has
+    /// the same prefix, but its status is in the body.
     fn has_status_in_trailers(&self) -> bool {
         let content_type = fields::find(&self.parts.headers, "content-type");
         let suffix = content_type.and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
         !self.is_plain_http && matches!(suffix, Some([] | [b'+' | b';', ..]))
     }
 
-    /// Fails for a response that is not gRPC's, so that its body does not reach the decoder. A request of plain HTTP takes any response.
+    /// Fails if a gRPC call has got a response that is not gRPC, such as a proxy's error page, so that this body never reaches the decoder.
+    /// A plain HTTP request accepts any response.
     pub(crate) fn reject_page(&self, head: &Response<()>) -> Result<(), Cause> {
         let is_grpc = |_: &Status| {
             let content_type = self.parts.headers.get(header::CONTENT_TYPE);
@@ -218,8 +225,9 @@ impl GrpcRequest {
         status.map_or(Ok(()), |status| Err(Cause::Grpc(Fact::Lost, status)))
     }
 
-    /// Returns the header block of an attempt, unless the server has announced that it would refuse it. A block far beyond that limit would
-    /// close the connection, with all its calls. The status has grpc-go's code.
+    /// Encodes the header block of an attempt. Fails with `INTERNAL`, as grpc-go does, if the block exceeds the server's announced limit.
+    ///
+    /// Sending a block far above that limit would make the server close the connection, with all its other calls.
     pub(crate) fn encode_head(
         &self,
         shared: &Shared,
@@ -235,11 +243,13 @@ impl GrpcRequest {
             self.put_head(&mut block, server, head, attempts_before, baggage);
             !hpack::exceeds(&block, limit)
         };
-        // Baggage that the program has not set is not for Consul, and must not fail a call.
+        // Baggage that was only inherited from the current trace is never sent to Consul. For other servers it is dropped if it does not
+        // fit, because it must not make a call fail.
         let fits = match head.extensions.get::<InheritedBaggage>() {
             None => fits_without(None, limit),
             baggage if server.settings.is_consul_port => fits_without(baggage, limit),
-            // h2, and so tonic, also rejects a block that has exactly the announced size.
+            // Stay one byte below the limit with the baggage, because h2, and therefore tonic, also rejects a block of exactly the
+            // announced size.
             baggage => fits_without(None, limit.saturating_sub(1)) || fits_without(baggage, limit),
         };
         if !fits {
@@ -272,7 +282,7 @@ impl GrpcRequest {
                 hpack::put_field(block, name, value);
             }
         }
-        // A forwarded request keeps its caller's agent.
+        // Add this library's `user-agent` only if the request has none, so that a forwarded request keeps its original agent.
         if !has_agent {
             let own =
                 server.settings.user_agent.as_ref().map(|own| [own.as_bytes(), b" ", USER_AGENT.as_bytes()].concat());
@@ -289,7 +299,8 @@ impl GrpcRequest {
     }
 }
 
-/// Returns true for a header that a REST handler has forwarded as metadata, and that would make the gRPC call fail.
+/// Returns true for `content-length` or `host` in a gRPC call. A REST handler may have copied these from its own request into the metadata,
+/// where they would make the call fail.
 fn is_of_rest_request(headers: &HeaderMap, name: &HeaderName) -> bool {
     let is_grpc =
         || headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
@@ -304,7 +315,8 @@ pub(crate) fn change_response(progress: &dyn Progress, headers: &mut HeaderMap) 
     }
 }
 
-/// Returns the status of a response that ends with its headers, unless it is a refusal by the token's own limit, which is never retried.
+/// Returns the status of a Trailers-Only response. Returns `None` if there is no status, or if it reports a per-token rate limit, which is
+/// never retried.
 pub(crate) fn retryable_status(response: &Response<AnswerBody>) -> Option<Status> {
     Status::from_header_map(response.headers()).filter(|status| !token_limit::is_error(status.message().as_bytes()))
 }

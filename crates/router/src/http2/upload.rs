@@ -1,4 +1,4 @@
-//! Copies a request's body to its stream, as fast as the server's windows allow.
+//! Copies a request's body to its HTTP/2 stream, as fast as flow control allows.
 use std::{
     future::poll_fn,
     pin::Pin,
@@ -14,11 +14,13 @@ use super::{
     replay::{Attempt, REPLAY_BYTES_MAX},
 };
 
-/// Pieces of a body after which its task yields to others.
+/// Number of body chunks after which the upload yields to other tasks.
 const PIECES_PER_POLL: usize = 64;
 
-/// Sends what is ready, which for a unary call is everything. The rest gets a task, because it may outlast the response. That task ends
-/// with the body, the stream or the `deadline`, and holds the result of `hold` until then.
+/// Starts to send a request's body. What is ready is sent at once, which for a unary call is everything.
+///
+/// Any remainder is sent by a spawned task, because the upload may outlast the response. That task ends when the body ends, the stream
+/// closes or the `deadline` passes. It keeps the guard that `hold` returns alive until then.
 pub(super) fn start<T: Send + 'static>(
     writer: RequestWriter,
     body: Attempt,
@@ -33,14 +35,16 @@ pub(super) fn start<T: Send + 'static>(
     tokio::spawn(async move {
         let sending = poll_fn(|cx| {
             let mut polled = if upload.writer.is_complete { Poll::Ready(()) } else { upload.poll(cx) };
-            // The connection may close with this task. So the task stays until its last piece is on its way.
+            // This task may hold the last reference to the connection, which would close when the task ends. So wait until the connection
+            // has taken the last chunk.
             if upload.writer.is_complete {
                 polled = upload.writer.poll_send(&mut Bytes::new(), cx).map(drop);
             }
             upload.writer.flush();
             polled
         });
-        // The caller may never poll the response, whose timer would cancel the stream, and a tonic server has no timer after its head.
+        // Enforce the deadline here too. The response's timer cancels the stream only if the caller polls the response, and a tonic server
+        // stops enforcing the deadline once it has sent its headers.
         let is_in_time = match deadline {
             Some(deadline) => timeout_at(deadline, sending).await.is_ok(),
             None => {
@@ -57,13 +61,14 @@ pub(super) fn start<T: Send + 'static>(
 struct Upload {
     writer: RequestWriter,
     body: Attempt,
-    /// A piece that waits for the previous one.
+    /// The next chunk of the body, which waits until the connection has taken the previous chunk.
     next: Bytes,
     sent_bytes: usize,
 }
 
 impl Upload {
-    /// The response reports a failure of the stream, so errors only end the upload.
+    /// Sends as much of the body as possible, and is ready when the upload is over. An error only ends the upload, because the caller
+    /// learns of it through the response.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         for _ in 0..PIECES_PER_POLL {
             if let length @ 1.. = self.next.len() {

@@ -34,13 +34,14 @@ use crate::{
     pool::NoGreeting,
 };
 
-/// Time that a connection without users has to write its last frames.
+/// Time allowed for writing the last frames of a connection that is closing.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Reads, each with a write, after which the task yields to others.
+/// Number of rounds of one read and one write after which the task yields to other tasks.
 const ROUNDS_MAX: usize = 16;
-/// Time that a server has to accept the streams that it has read.
+/// Time that a server is given to accept streams after it has read them, before their delayed `RST_STREAM` frames are sent.
 const ACCEPT_TIME: Duration = Duration::from_millis(100);
-/// Time without a turn after which the task's runtime may have been at rest.
+/// If the connection's task has not been polled for this long, its single-threaded runtime may have been suspended between two `block_on`
+/// calls.
 const REST_MIN: Duration = Duration::from_millis(1);
 /// Header of a PING frame that asks for an acknowledgement.
 pub(super) const PING_HEADER: [u8; 9] = [0, 0, 8, 6, 0, 0, 0, 0, 0];
@@ -48,25 +49,25 @@ pub(super) const PING_HEADER: [u8; 9] = [0, 0, 8, 6, 0, 0, 0, 0, 0];
 pub(super) struct Driver {
     io: Box<dyn Io>,
     shared: Arc<Shared>,
-    /// Bytes that were read, and that the session has left for the next turn.
+    /// Bytes that were read from the socket, but that the session has not consumed yet. They are processed at the next poll.
     unprocessed: Vec<u8>,
     unwritten: Output,
     reader: Reader,
     is_consul_port: bool,
     writer: Writer,
-    /// Changes places with the session's list, so that neither is allocated again.
+    /// An empty list that is swapped with the session's list of wakers, so that both allocations are reused.
     woken: Vec<Waker>,
     /// The last write has left bytes in `unwritten`.
     is_socket_full: bool,
-    /// Time of the last turn. `None`: the runtime has threads of its own, and so never rests.
+    /// When this task was last polled. It is `None` on a multi-threaded runtime, which polls its sockets all the time.
     last_turn: Option<Instant>,
-    /// The last turn has only yielded to the runtime.
+    /// The previous poll did nothing but yield to the runtime, so the next poll must not yield again.
     has_yielded: bool,
-    /// The last turn has put off its write.
+    /// The previous poll has postponed its write in order to batch requests, so the next poll must write.
     owes_write: bool,
-    /// The connection has closed, or has lost all its users.
+    /// The connection has closed, or its pool and all its calls have dropped it.
     is_closing: bool,
-    /// It has closed with the server's TLS alert.
+    /// The connection was closed by a TLS alert from the server.
     has_alert: bool,
 }
 
@@ -93,7 +94,7 @@ impl Driver {
 
     /// Writes the preface, and waits for the server's SETTINGS.
     pub(super) fn poll_handshake(&mut self, server: &str, cx: &mut Context<'_>) -> Poll<Result<(), Cause>> {
-        // A failed write is repeated in the turn, which reports it.
+        // An error can be ignored here, because `poll_turn` repeats the write and reports the error.
         let _preface = self.writer.poll_write(&mut self.io, &mut self.unwritten, cx);
         let _closed = self.poll_turn(cx);
         let session = &self.shared.state.lock().session;
@@ -109,8 +110,8 @@ impl Driver {
 
     /// Drives the connection to its end.
     ///
-    /// A server with gRPC's defaults closes a connection at the third PING within five minutes. So the probe is a SETTINGS frame that
-    /// changes nothing, which the server has to acknowledge at once (RFC 9113, 6.5.3).
+    /// The keepalive probe is not a PING, because a server with gRPC's default policy closes a connection at the third PING within five
+    /// minutes. It is a SETTINGS frame that changes nothing, which the server has to acknowledge at once (RFC 9113, 6.5.3).
     pub(super) async fn run(mut self: Box<Self>, timing: Timing, handshake: Duration, probes_while_idle: bool) {
         let shared = Arc::clone(&self.shared);
         let _idle = probes_while_idle.then(|| shared.liveness.begin());
@@ -132,7 +133,7 @@ impl Driver {
         let _closed_anyway = timeout(CLOSE_TIMEOUT, poll_fn(|cx| self.poll_close(cx))).await;
     }
 
-    /// Runs one turn. It is ready when the connection is to be closed.
+    /// Reads and writes until the socket would block or it is time to yield. Returns `Ready` when the connection is to be closed.
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         ready!(self.poll_after_rest(cx));
         let mut is_readable = true;
@@ -144,8 +145,9 @@ impl Driver {
                     Poll::Pending => is_readable = false,
                 }
             }
-            // The runtime runs a task right after the task that has woken it, so each of these callers would get a write of its own for
-            // its next request. A task that yields runs after all of them.
+            // This read has woken several callers, so yield before writing, in order to batch their next requests. tokio runs a task right
+            // after the task that woke it, so each request would otherwise get a separate write. A task that yields runs after all those
+            // callers.
             if !take(&mut self.owes_write) && callers > 1 {
                 self.owes_write = true;
                 break;
@@ -165,8 +167,10 @@ impl Driver {
         Poll::Pending
     }
 
-    /// Lets the runtime look at its sockets before a new call is written. A runtime that runs only inside `block_on` has not seen that the
-    /// server has closed the connection meanwhile. The call would be written and lost; this way it is unsent, and gets a new connection.
+    /// Yields once before a new call is written, if the runtime may have been suspended, so that the runtime polls its sockets first.
+    ///
+    /// A runtime that runs only inside `block_on` has not noticed if the server closed the connection in the meantime. The call would then
+    /// be written and lost. After the yield, the call still counts as unsent, and gets a new connection.
     fn poll_after_rest(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(last_turn) = &mut self.last_turn else { return Poll::Ready(()) };
         let has_rested = replace(last_turn, now()) + REST_MIN <= *last_turn;
@@ -174,12 +178,13 @@ impl Driver {
         if self.has_yielded { pin!(yield_now()).poll(cx) } else { Poll::Ready(()) }
     }
 
-    /// Passes the next bytes of the server to the session, and returns the number of callers that they have woken.
+    /// Reads the next bytes from the server, passes them to the session, and returns the number of callers that this has woken.
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
         with_read_buffer(|input| {
             let unprocessed = take(&mut self.unprocessed);
             let input = if unprocessed.is_empty() {
-                // Responses may share the buffers of reads. An agent's large responses are rare, and it would keep them.
+                // Responses may refer to the read buffer without a copy, except on connections to Consul. An agent rarely gets a large
+                // response, and would keep the large buffers for nothing.
                 ready!(self.reader.poll_read(&mut self.io, input, !self.is_consul_port, cx))
             } else {
                 Ok(Input::Borrowed(&unprocessed))
@@ -189,7 +194,8 @@ impl Driver {
                 return Poll::Ready(0);
             };
             let mut state = self.shared.state.lock();
-            // A Consul server also pings when it hears nothing, and that must not postpone the keepalive of this side.
+            // A Consul server sends pings when it hears nothing from this client. Such a ping does not show that the server receives
+            // anything, so it must not postpone this side's keepalive.
             let is_only_ping = bytes.strip_prefix(&PING_HEADER).is_some_and(|payload| payload.len() == 8);
             if !(self.is_consul_port && is_only_ping) {
                 state.last_input = now();
@@ -201,7 +207,8 @@ impl Driver {
         })
     }
 
-    /// Writes one batch of output. Returns true if there may be another; otherwise the socket or a caller wakes the task.
+    /// Writes one batch of output, and returns true if more output may be ready. After false, the socket or a caller wakes the task when
+    /// there is more to write.
     fn send(&mut self, cx: &mut Context<'_>) -> bool {
         let mut state = self.shared.state.lock();
         state.session.set_batch_bytes(self.writer.batch().bytes());
@@ -226,7 +233,8 @@ impl Driver {
                 has_more
             }
             Poll::Ready(Err(error)) => {
-                // The server's last responses, and its reason, may still be unread.
+                // The write has failed, but the server's last responses and its reason for closing may still be unread. Read them before
+                // disconnecting.
                 for _ in 0..ROUNDS_MAX {
                     if self.is_closing || self.poll_receive(cx).is_pending() {
                         break;
@@ -264,7 +272,7 @@ impl Driver {
     }
 }
 
-/// Calls on other runtimes must not wait for a task that is gone.
+/// Fails the remaining calls when the task is dropped, for example with its runtime. Calls on other runtimes would otherwise wait forever.
 impl Drop for Driver {
     fn drop(&mut self) {
         self.end(|session| session.abort(&Failure::Retired));
@@ -273,16 +281,20 @@ impl Drop for Driver {
     }
 }
 
-/// Waits until no probe is under way. Nothing wakes this future, so the task has to poll it after each turn.
+/// Waits until the server has acknowledged any probe in flight. This future registers no waker, so the connection's task must poll it after
+/// each read.
 fn acknowledged(shared: &Shared) -> impl Future<Output = ()> {
     poll_fn(|_| if shared.state.lock().session.is_probing() { Poll::Pending } else { Poll::Ready(()) })
 }
 
-/// Finds out when the server has accepted the streams whose resets the session holds. The task polls this after each turn.
+/// Releases the `RST_STREAM` frames that the session has delayed, once the server has had time to accept their streams.
+///
+/// This future registers no waker for a new reset, so the connection's task must poll it whenever it runs.
 async fn release_resets(shared: &Shared) -> Infallible {
     loop {
         poll_fn(|_| if shared.holds_resets.load(Relaxed) { Poll::Ready(()) } else { Poll::Pending }).await;
-        // Only the acknowledgement of a probe behind those streams shows that the server has read them.
+        // Wait for any earlier probe to finish, and then send a new probe. Only the acknowledgement of a probe that was sent after the
+        // streams shows that the server has read them.
         acknowledged(shared).await;
         let unaccepted = shared.update(|session| session.unaccepted().inspect(|_| session.probe()));
         if unaccepted.is_some() {
@@ -301,7 +313,7 @@ fn wake_callers(shared: &Shared, mut state: MutexGuard<'_, State>, woken: &mut V
     swap(woken, state.session.woken());
     let is_over = state.session.refusal().is_some();
     drop(state);
-    // This comes first, so that a call that is sent again finds another connection.
+    // Mark the connection as closed before waking the callers, so that a call which is retried does not pick it again.
     if is_over {
         shared.retire();
     }

@@ -26,7 +26,7 @@ impl Shared {
     }
 }
 
-/// A stream is unsent until the connection's task takes its headers for the next write.
+/// A stream counts as unsent, and can be withdrawn, until the connection's task takes its headers for the next write.
 impl StreamQueue for Shared {
     fn is_unsent(&self, id: u32) -> bool {
         self.state.lock().session.is_unsent(id)
@@ -37,16 +37,17 @@ impl StreamQueue for Shared {
     }
 }
 
-/// Sends a request. The connection's task is woken only by [`flush`](Self::flush) and by the drop, so a unary call is one write.
+/// The sending half of a stream. Only [`flush`](Self::flush) and dropping the writer wake the connection's task, so the headers and the
+/// body of a unary call go out in one write.
 pub(crate) struct RequestWriter {
     shared: Arc<Shared>,
     id: u32,
-    /// The drop ends the request if this is true, and cancels it otherwise.
+    /// If this is true, dropping the writer ends the request normally. Otherwise dropping it cancels the stream.
     pub(crate) is_complete: bool,
 }
 
 impl RequestWriter {
-    /// Takes `piece` once the previous piece is on its way. False: the stream has closed.
+    /// Hands `piece` to the connection once the connection has taken the previous chunk. Returns false if the stream has closed.
     pub(crate) fn poll_send(&mut self, piece: &mut Bytes, cx: &mut Context<'_>) -> Poll<bool> {
         self.shared.state.lock().session.poll_send(self.id, piece, cx)
     }
@@ -79,7 +80,7 @@ impl Drop for RequestWriter {
 pub(crate) struct ResponseReader {
     pub(in crate::http2) shared: Arc<Shared>,
     pub(in crate::http2) id: u32,
-    /// The drop cancels the stream, even if its request is still being written.
+    /// If this is true, dropping the reader cancels the stream, even if the request is still being sent.
     pub(crate) cancels_request: bool,
 }
 
