@@ -41,7 +41,7 @@ const RESPONSE_HEADER_BYTES_MAX: usize = HEADER_BYTES_MAX * 4;
 /// Size of the first read of a response, and the least by which the buffer grows for later reads.
 const READ_BYTES: usize = 16 * 1024;
 
-/// Appends received bytes to a buffer, and returns their number. 0 is the end of the stream.
+/// A function that reads from the stream, appends the bytes to a buffer, and returns their number. 0 means the end of the stream.
 type Read<IO> = fn(&mut IO, &mut Context<'_>, &mut BytesMut) -> Poll<io::Result<usize>>;
 
 /// Client side of one net/rpc stream: one call at a time. It holds no buffer while it waits for a response, nor between calls.
@@ -54,10 +54,11 @@ pub struct Client<IO> {
     read: Read<IO>,
     seq: u64,
     input: BytesMut,
-    /// A call was begun and not ended, so the position in the stream is unknown.
+    /// True from the start of a call until its response has been read. If it is still true when the next call starts, the position in the
+    /// stream is unknown.
     broken: bool,
     token: Option<Arc<Secret>>,
-    /// The token of the previous request, if the server has confirmed that it keeps it.
+    /// The token of the previous request, if the server has confirmed that it has cached that token for this stream.
     kept_token: Option<Arc<Secret>>,
     support: Support,
 }
@@ -81,15 +82,15 @@ pub enum CallError {
     /// The answer cannot be decoded.
     #[error("the response cannot be decoded: {0}")]
     Decode(#[from] DecodeError),
-    /// The answer is to another request.
+    /// The response has a different sequence number than the request.
     #[error("the response is to request {got}, not {expected}")]
     OutOfStep {
-        /// The number in the answer.
+        /// The sequence number in the response.
         got: u64,
-        /// The number of the request.
+        /// The sequence number of the request.
         expected: u64,
     },
-    /// The answer is larger than [`REPLY_BYTES_MAX`], or its header than [`HEADER_BYTES_MAX`].
+    /// The reply is larger than [`REPLY_BYTES_MAX`], or the response header is larger than four times [`HEADER_BYTES_MAX`].
     #[error("the response is larger than {0} bytes: ask for less, or let the server send it in parts")]
     TooLarge(usize),
     /// An earlier call on this stream was cancelled or failed half way.
@@ -143,7 +144,8 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Client<IO> {
         self.pass_on(method, body, timeout, None).await
     }
 
-    /// As [`call_raw`](Self::call_raw), for a call that another program made. `caller`: its address, which a proconsul server logs.
+    /// Like [`call_raw`](Self::call_raw), but forwards a call on behalf of another program. `caller` is that program's address, which a
+    /// proconsul server logs.
     ///
     /// # Errors
     /// As [`call`](Self::call).
@@ -209,7 +211,8 @@ impl<IO> Client<IO> {
     /// Reads one msgpack value.
     #[inline]
     fn value(&mut self, limit: usize) -> impl Future<Output = Result<Bytes, CallError>> {
-        // Most values arrive in one piece. The scanner is boxed, because each call in flight has this future.
+        // The scanner's state is boxed and allocated only for a value that arrives in several pieces, which is rare. That keeps this future
+        // small, and every call in flight has one.
         let mut unfinished = None;
         poll_fn(move |cx| {
             loop {
@@ -221,8 +224,10 @@ impl<IO> Client<IO> {
         })
     }
 
-    /// Takes the next value from the input, if all of it has arrived. `unfinished` has the scanner of a value that earlier calls have found
-    /// incomplete, and the number of bytes that it has seen.
+    /// Takes the next msgpack value from the input, if all of it has arrived.
+    ///
+    /// While a value is incomplete, `unfinished` stores the scanner and the number of bytes that it has scanned, so that the next
+    /// invocation resumes there.
     fn take_value(
         &mut self,
         unfinished: &mut Option<Box<(Scanner, usize)>>,
@@ -246,7 +251,7 @@ impl<IO> Client<IO> {
                 *scanned + used
             }
         };
-        // Splitting would allocate a reference count.
+        // If the value fills the buffer, take the whole buffer, because `split_to` would allocate a reference count.
         Ok(Some(match length == arrived {
             true => large_reply::freeze(std::mem::take(&mut self.input)),
             false => self.input.split_to(length).freeze(),
@@ -259,7 +264,7 @@ impl<IO> Client<IO> {
     }
 }
 
-/// Takes the header of a reply from `input`, if it is whole and needs no decoder.
+/// The fast path for response headers. Takes the header from `input` if it is complete, reports success and has the usual layout.
 #[inline]
 fn take_usual_header(input: &mut BytesMut) -> Option<(ResponseHeader, ResponseFlags)> {
     let plain = read_usual_response(input);
@@ -271,7 +276,7 @@ fn take_usual_header(input: &mut BytesMut) -> Option<(ResponseHeader, ResponseFl
     ))
 }
 
-/// Decodes the header of a response. Its hops go to the current trace, if that has asked for them.
+/// Decodes a response header. If it carries the server's trace spans, and the current trace has asked for them, adds them to that trace.
 fn decode_response_header(header: &[u8]) -> Result<(ResponseHeader, ResponseFlags), DecodeError> {
     let Ok(ExtendedResponse { usual, hops, not_run, token_kept }) = proconsul_msgpack::from_slice(header) else {
         return Ok((proconsul_msgpack::from_slice(header)?, ResponseFlags::default()));
@@ -283,7 +288,7 @@ fn decode_response_header(header: &[u8]) -> Result<(ResponseHeader, ResponseFlag
     Ok((usual, ResponseFlags { is_refusal, is_token_kept }))
 }
 
-/// The [`Read`] of any byte stream.
+/// The [`Read`] function for an arbitrary `AsyncRead`.
 fn poll_copy<IO: AsyncRead + Unpin>(
     io: &mut IO,
     cx: &mut Context<'_>,
@@ -295,7 +300,8 @@ fn poll_copy<IO: AsyncRead + Unpin>(
         }
         return pin!(io.read_buf(input)).poll(cx);
     }
-    // The first bytes go to the stack, and only what has come is allocated: a blocking query waits here for minutes.
+    // Read the first bytes into a stack buffer, and allocate only for what has arrived. A blocking query may wait here for minutes, and
+    // should hold no heap buffer meanwhile.
     let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
     let mut buffer = ReadBuf::uninit(&mut space);
     ready!(Pin::new(io).poll_read(cx, &mut buffer))?;

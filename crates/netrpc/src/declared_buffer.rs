@@ -1,8 +1,10 @@
 //! The buffer for a large message whose length its sender has declared.
 use proconsul_budget::spare::{self, Loan};
 
-/// Moves the first bytes of a message of `declared` bytes into a spare buffer, which has room for the whole message. Without one, their
-/// buffer [grows](grow_declared).
+/// Makes room in `buffer`, which holds the first bytes of a message whose sender has declared a length of `declared` bytes.
+///
+/// If the buffer cache has a buffer for the whole message, the bytes move into it. Otherwise `buffer` [grows](grow_declared) by
+/// reallocation.
 pub(crate) fn reserve_declared(buffer: &mut Vec<u8>, declared: usize, step: usize) -> Loan {
     if let Some((mut spare, loan)) = spare::borrow(declared) {
         spare.extend_from_slice(buffer);
@@ -13,12 +15,12 @@ pub(crate) fn reserve_declared(buffer: &mut Vec<u8>, declared: usize, step: usiz
     Loan::default()
 }
 
-/// Lets the buffer grow that has the first bytes of a message of `declared` bytes.
+/// Grows `buffer`, which holds the first bytes of a message whose sender has declared a length of `declared` bytes.
 ///
-/// It gets room for the whole message only if that fits into `step`, which the caller derives from the bytes that have arrived. So a
-/// declared length can make an allocation smaller, but a false one allocates no more.
+/// `step` is the next capacity, which the caller derives from the number of bytes that have really arrived. The buffer is sized for the
+/// whole message only if `declared` is at most `step`. So a peer cannot force a large allocation by declaring a false length.
 pub(crate) fn grow_declared(buffer: &mut Vec<u8>, declared: usize, step: usize) {
-    // The allocator can remap the pages of a large buffer, where a copy would stall the thread.
+    // Grow by reallocation: the allocator can remap the pages of a large buffer, whereas copying to a new buffer would stall the thread.
     let capacity = if declared <= step { spare::size_class(declared) } else { step };
     buffer.reserve_exact(capacity.saturating_sub(buffer.len()));
 }

@@ -1,4 +1,4 @@
-//! Keys of a request's header that only services other than Consul's use. Go's codec neither writes nor reads them.
+//! Parts of a request that only `proconsul-rpc` services use. Go's codec neither writes nor reads their header keys.
 use std::{borrow::Cow, fmt};
 
 use bytes::Bytes;
@@ -7,11 +7,11 @@ use proconsul_compact::Version;
 /// The encoded argument of one request: `start`, and then each part of `rest`.
 #[derive(Clone, Debug, Default)]
 pub struct Payload<'a> {
-    /// The beginning, or all of a small body.
+    /// The first part of the body. For a small body, this is the whole body.
     pub start: Cow<'a, [u8]>,
     /// The further parts of a large body, which a stream may write without a copy.
     pub rest: Vec<Bytes>,
-    /// `Arguments` and `Streams`.
+    /// The method's signature as the caller knows it, which is sent in the header keys `Arguments` and `Streams`.
     pub form: Form,
 }
 
@@ -36,12 +36,13 @@ impl<'a> From<&'a [u8]> for Payload<'a> {
     }
 }
 
-/// An argument that each attempt gets in the form that its server understands.
+/// The argument of a call, which can be encoded for each attempt in the format that the attempt's server supports.
 pub trait Payloads: Send + Sync {
-    /// Returns the argument for a server that has agreed on this version of the compact form of values, or on none.
+    /// Returns the encoded argument for a server that has negotiated this version of the compact encoding. `None` stands for a server that
+    /// supports only MessagePack.
     ///
     /// # Errors
-    /// The reason why such a server cannot be sent this value.
+    /// The value cannot be represented in the encoding that this server supports. The error says why.
     fn payload(&self, compact: Option<Version>) -> Result<Payload<'_>, String>;
 }
 
@@ -51,12 +52,13 @@ impl fmt::Debug for dyn Payloads + '_ {
     }
 }
 
-/// The method as the caller knows it, which may be another version than the server has.
+/// The shape of a method's signature as the caller knows it. The server may have been built from another version of the service definition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Form {
-    /// `Arguments`, a list of two numbers.
+    /// The number of arguments. It is sent in the header key `Arguments`, as a list of two numbers.
     pub arguments: Option<Arity>,
-    /// `Streams`: the sum of [`Self::REPLIES`] and [`Self::REQUESTS`], or 0.
+    /// Which directions are streaming, as the bit flags [`Self::REPLIES`] and [`Self::REQUESTS`], or 0 for a unary method. It is sent in
+    /// the header key `Streams`.
     pub streams: u8,
 }
 
@@ -70,8 +72,8 @@ impl Form {
 /// The number of a method's arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arity {
-    /// All arguments.
+    /// The total number of arguments, including optional ones.
     pub all: u8,
-    /// The arguments up to the last one that is not optional.
+    /// The number of arguments up to and including the last argument that is not optional.
     pub required: u8,
 }

@@ -1,33 +1,35 @@
 //! An error that is sent to the caller.
 use proconsul_msgpack::{DecodeError, EncodeError, GoStr};
 
-/// Beginning of the text with which the dispatch of a service other than Consul's refuses a call.
+/// The prefix of the error text with which a `proconsul-rpc` server rejects a call before its handler runs.
 pub const REFUSED_PREFIX: &str = "rpc: refused: ";
 
-/// Next step for the stream after an error.
+/// What the server does with a stream after a call on it has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Then {
-    /// The next call is read: the error is the method's answer.
+    /// The stream stays open for the next call, because the error is an ordinary result of the method.
     KeepOpen,
-    /// The stream ends, because later bytes cannot be trusted or are not wanted.
+    /// The server closes the stream, because the bytes that follow cannot be trusted or are not wanted.
     Close,
-    /// The body is longer than it seemed: its decoder is asked again when more bytes have come.
+    /// The decoder needs more bytes than the body appeared to have. The server sends no error, and decodes the body again when more bytes
+    /// have arrived.
     ReadOn,
 }
 
-/// An error answer: its text, which is part of the protocol, and the next step for the stream.
+/// An error response. It consists of the error's text, which is part of the protocol, and of what the server does with the stream
+/// afterwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// The text in the `Error` field of the answer. Never empty: an empty one would mean success.
+    /// The text for the `Error` field of the response header. It must not be empty, because an empty text means success.
     pub text: GoStr,
-    /// Next step for the stream.
+    /// What the server does with the stream after this error.
     pub then: Then,
-    /// The call has reached no handler, which the response's header says with `NotRun`.
+    /// True if the call was rejected before any handler ran. The response header then has the key `NotRun`.
     pub(crate) is_refusal: bool,
 }
 
 impl Fault {
-    /// Creates an error that a method answers with; the stream goes on.
+    /// Creates an ordinary error of a method. The stream stays open for further calls.
     pub fn answer(text: impl Into<GoStr>) -> Self {
         Self { text: text.into(), then: Then::KeepOpen, is_refusal: false }
     }
@@ -37,9 +39,12 @@ impl Fault {
         Self { then: Then::Close, ..Self::answer(text) }
     }
 
-    /// Creates the error for a body that cannot be decoded. It has the codec's text and ends the stream, because the start of the
-    /// next call is unknown. A body that is too short for its decoder is read on instead, as Go does: Go's decoder takes some
-    /// wrong bytes for the length of a string or map, and the following bytes for its content.
+    /// Creates the error for a body that cannot be decoded. It has the codec's error text, and closes the stream because the start of the
+    /// next request is unknown.
+    ///
+    /// If the decoder only ran out of bytes, the server instead waits for more, as Go does. This can happen with a complete body of the
+    /// wrong type: Go's decoder misreads some bytes as the length of a string or map, and then consumes the bytes after the body as its
+    /// content.
     pub fn undecodable(error: &DecodeError) -> Self {
         let text = GoStr::from(error.wire_text().as_ref());
         Self { then: if error.is_incomplete() { Then::ReadOn } else { Then::Close }, ..Self::answer(text) }
@@ -51,9 +56,9 @@ impl Fault {
     }
 }
 
-/// The refusals of a dispatch that knows whether a call has reached its handler.
+/// Creates and recognizes errors that tell the client that its call was rejected before any handler ran.
 pub trait FaultExt {
-    /// Creates the error of a call that has reached no handler.
+    /// Creates the error for a call that was rejected before any handler ran.
     fn refusal(why: impl std::fmt::Display) -> Self;
 
     /// Returns true for an error from [`refusal`](Self::refusal), whatever its text.

@@ -16,38 +16,38 @@ pub const HEADER_BYTES_MAX: usize = 16 * 1024;
 /// A request header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader<'b> {
-    /// `Service.Method`. Any bytes: a name is not text until it is found in the table.
+    /// The method name, as `Service.Method`. It may contain any bytes, because it is not validated as UTF-8.
     pub method: Cow<'b, [u8]>,
-    /// Chosen by the client, repeated in the answer.
+    /// The sequence number, which the client chooses and the response repeats.
     pub seq: RequestSeq,
     /// Time that the caller will wait, from now. An extension: Go peers neither send nor read it.
     pub timeout: Option<Duration>,
 }
 
-/// The fields of Go's `rpc.Request`. In a list, values after these two are ignored.
+/// The fields of Go's `rpc.Request`. If the header is encoded as a list, any values after these two are ignored.
 #[derive(Clone, Debug, Default, Wire)]
 struct RequestFields {
     service_method: GoStr,
     seq: u64,
 }
 
-/// The header as a map, with this project's keys.
+/// A request header that is encoded as a map. It has Go's fields and the keys that proconsul adds.
 #[derive(Clone, Debug, Default, Wire)]
 struct NamedFields {
     #[wire(embed)]
     usual: RequestFields,
-    /// Nanoseconds; zero or less: no limit.
+    /// The caller's timeout in nanoseconds. Zero or a negative value means no timeout.
     timeout: i64,
-    /// Address of the first caller, if servers passed the call on.
+    /// The address of the original caller, if a server has forwarded the call.
     caller: GoStr,
-    /// Credential of the caller, for services other than Consul's, which have theirs in the argument.
+    /// The caller's token, for `proconsul-rpc` services. Consul's methods carry their token in the argument instead.
     token: GoStr,
     /// See [`TokenUse`].
     keep_token: Value,
     same_token: Value,
     /// A W3C `traceparent`. A value of any other type is ignored.
     traceparent: Value,
-    /// The W3C `tracestate` that belongs to it.
+    /// The W3C `tracestate` that accompanies `traceparent`.
     tracestate: Value,
     /// True if the caller wants the spans of its call in the response's header.
     hops: Value,
@@ -57,7 +57,8 @@ struct NamedFields {
     streams: Value,
 }
 
-/// Returns the value of a key as a `T`. A value of any other type is ignored, as Go ignores the whole key.
+/// Converts the value of a header key to a `T`. A value of another type yields `None` and no error, because a Go server would ignore the
+/// key entirely.
 fn typed<T: serde::de::DeserializeOwned>(value: &Value) -> Option<T> {
     if matches!(value, Value::Nil) {
         return None;
@@ -72,24 +73,24 @@ const TRACEPARENT_BYTES: usize = 55;
 /// How a request's token relates to the other requests of its stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum TokenUse {
-    /// The token, if there is one, is for this request.
+    /// The token, if there is one, applies only to this request, and the server does not cache it.
     #[default]
     Once,
-    /// `KeepToken`: the server may keep the token for the stream's next request.
+    /// `KeepToken`: the server may cache the token for the stream's next request.
     Keep,
-    /// `SameToken`: the request has the token that the server has kept.
+    /// `SameToken`: the request omits its token, and uses the token that the server has cached for the stream.
     Same,
 }
 
-/// The keys of a header that Go peers neither send nor read, beside `Timeout`.
+/// The keys that proconsul adds to Go's request header, except for `Timeout`. Go peers neither send nor read them.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Additions {
-    /// The method's name, on a server whose table has no names.
+    /// The method name as the client sent it. It is set only on a server that accepts any name, whose method table cannot supply it.
     pub(crate) method: Option<GoStr>,
     pub(crate) caller: Option<SocketAddr>,
     pub(crate) token: Option<GoStr>,
     pub(crate) token_use: TokenUse,
-    /// The token that the request shares with its stream. The server sets it when the call begins.
+    /// The stream's cached token, if this request uses it. The server sets this field when the call starts.
     pub(crate) kept_token: Option<Arc<Secret>>,
     pub(crate) traceparent: Option<[u8; TRACEPARENT_BYTES]>,
     pub(crate) tracestate: Option<Box<str>>,
@@ -126,19 +127,19 @@ impl fmt::Debug for Additions {
 
 /// Reads one header from the front of `data`. Returns the header and its length, or `None` when more bytes are needed.
 ///
-/// Wire form: a map `{Seq: uint, ServiceMethod: str}`, or the same two as a list in the order of Go's declaration, method
-/// first. Source: golden group `netrpc`, cases `header-*` and `seq-*`.
+/// On the wire, the header is a map `{Seq: uint, ServiceMethod: str}`, or a list of the same two values with the method first, as Go
+/// declares them. The golden tests of the group `netrpc`, cases `header-*` and `seq-*`, record these forms.
 ///
 /// # Errors
-/// The bytes are no header. The start of the next call is then unknown.
+/// The bytes are not a valid header. The start of the next request is then unknown.
 pub fn read_request_header(data: &[u8]) -> Result<Option<(RequestHeader<'_>, usize)>, DecodeError> {
     Ok(read_header_and_additions(data)?.map(|(header, _, used)| (header, used)))
 }
 
-/// The header, its rare keys if it has any, and its length.
+/// A parsed request header, the keys that proconsul adds if it has any, and its length in bytes.
 type Read<'b> = (RequestHeader<'b>, Option<Box<Additions>>, usize);
 
-/// As [`read_request_header`], with the rare keys.
+/// Like [`read_request_header`], but also returns the keys that proconsul adds to Go's header.
 pub(crate) fn read_header_and_additions(data: &[u8]) -> Result<Option<Read<'_>>, DecodeError> {
     if let Some(read) = read_usual(data) {
         return Ok(Some(read));
@@ -203,23 +204,25 @@ const CALLER_KEY: &[u8] = b"\xa6Caller";
 const TRACEPARENT_KEY: &[u8] = b"\xabTraceparent";
 const TRACESTATE_KEY: &[u8] = b"\xaaTracestate";
 const TOKEN_KEY: &[u8] = b"\xa5Token";
-/// These three keys include their value, which is true.
+/// This constant and the next two contain both the encoded key and its value, `true`.
 const KEEP_TOKEN: &[u8] = b"\xa9KeepToken\xc3";
 const SAME_TOKEN: &[u8] = b"\xa9SameToken\xc3";
 #[cfg(feature = "tokio")]
 const TOKEN_KEPT: &[u8] = b"\xa9TokenKept\xc3";
-/// The key, and the head of its list.
+/// The encoded key, followed by the msgpack marker of a list of two elements.
 const ARGUMENTS_KEY: &[u8] = b"\xa9Arguments\x92";
 const STREAMS_KEY: &[u8] = b"\xa7Streams";
-/// The key, and the first byte of its map.
+/// The encoded key, followed by the msgpack marker of a map with a 32-bit length.
 const METADATA_KEY: &[u8] = b"\xa8Metadata\xdf";
 const HOPS_KEY: &[u8] = b"\xa4Hops";
 
-/// Entries of `Metadata` up to which it is read without a decoder.
+/// The fast path parses `Metadata` with up to this many entries. A larger map is left to the general decoder.
 const USUAL_METADATA_MAX: u32 = 32;
 
-/// Reads the form that every Go client writes without a decoder, also with `Timeout` and the usual additions. `None`
-/// means another form, or an incomplete header.
+/// The fast path for request headers. It matches the exact bytes that Go clients write, optionally followed by `Timeout` and proconsul's
+/// common keys.
+///
+/// Returns `None` if the header has any other layout or is incomplete. The caller then uses the general decoder.
 #[inline]
 fn read_usual(data: &[u8]) -> Option<Read<'_>> {
     let (&keys @ 0x82..=0x8a, rest) = data.split_first()? else { return None };
@@ -230,7 +233,7 @@ fn read_usual(data: &[u8]) -> Option<Read<'_>> {
     if let Some(value) = rest.strip_prefix(TIMEOUT_KEY).filter(|_| keys_left > 0) {
         let nanos;
         (nanos, rest) = read_uint(value)?;
-        // The decoder has the error for a number beyond Go's durations.
+        // If the number overflows Go's `time.Duration`, fall back to the general decoder, which reports the error.
         timeout = (i64::try_from(nanos).ok()? > 0).then(|| Duration::from_nanos(nanos));
         keys_left -= 1;
     }
@@ -239,8 +242,10 @@ fn read_usual(data: &[u8]) -> Option<Read<'_>> {
     Some((header, additions, data.len() - rest.len()))
 }
 
-/// Reads the last `keys` keys of a header, if they are `Caller`, `Token`, `Traceparent`, `KeepToken` or `SameToken`, `Arguments`,
-/// `Streams` and `Metadata` in this order.
+/// Parses the remaining `keys` entries of a request header on the fast path.
+///
+/// They must be a subset of `Caller`, `Token`, `Traceparent`, `KeepToken` or `SameToken`, `Arguments`, `Streams` and `Metadata`, in this
+/// order. Otherwise the result is `None`.
 fn read_usual_additions(rest: &mut &[u8], mut keys: u8) -> Option<Additions> {
     let mut text_of = |key: &[u8]| {
         let (text, after) = read_raw(rest.strip_prefix(key).filter(|_| keys > 0)?)?;
@@ -278,7 +283,7 @@ fn read_usual_additions(rest: &mut &[u8], mut keys: u8) -> Option<Additions> {
     (keys == 0).then(|| Additions { caller, token, token_use, form, traceparent, metadata, ..Additions::default() })
 }
 
-/// Reads a short map of distinct texts, from its length on.
+/// Parses a small map of strings with distinct keys. `data` starts at the map's 32-bit length. Returns the map and the bytes after it.
 fn read_usual_metadata(data: &[u8]) -> Option<(Metadata, &[u8])> {
     let (length, start) = data.split_first_chunk()?;
     let length = Some(u32::from_be_bytes(*length)).filter(|length| *length <= USUAL_METADATA_MAX)?;
@@ -296,8 +301,10 @@ fn read_usual_metadata(data: &[u8]) -> Option<(Metadata, &[u8])> {
     Some((Metadata::from_wire(entries, map.len())?, rest))
 }
 
-/// Reads the header that every server writes before a reply, without a decoder. Returns its number and its length; `None` means an
-/// error, another form, or an incomplete header.
+/// The fast path for the header of a successful response, which matches the exact bytes that servers write. Returns the sequence number and
+/// the header's length.
+///
+/// Returns `None` for an error response, for any other layout, and for an incomplete header.
 #[cfg(feature = "tokio")]
 #[inline]
 pub(crate) fn read_usual_response(data: &[u8]) -> Option<(RequestSeq, usize)> {
@@ -343,7 +350,7 @@ pub fn write_request_header(out: &mut Vec<u8>, method: &str, seq: RequestSeq, ti
     write_header_with_additions(out, method, seq, timeout, Written::default());
 }
 
-/// The [`Additions`] of a header that is written.
+/// The keys that proconsul adds to a request header, borrowed for writing. [`Additions`] is the counterpart for reading.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Written<'a> {
     pub(crate) caller: Option<SocketAddr>,
@@ -437,9 +444,9 @@ pub(crate) fn write_header_with_additions(
 /// A response header.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Wire)]
 pub struct ResponseHeader {
-    /// Name of the called method, repeated.
+    /// The method name from the request.
     pub service_method: GoStr,
-    /// The request's number, repeated.
+    /// The sequence number from the request.
     pub seq: u64,
     /// Error text. If it is empty, the body is the reply; otherwise the body is an empty map.
     pub error: GoStr,
@@ -461,9 +468,10 @@ pub fn write_response_header(out: &mut Vec<u8>, error: &[u8], seq: RequestSeq, m
 pub(crate) struct ExtendedResponse {
     #[wire(embed)]
     pub(crate) usual: ResponseHeader,
-    /// Only a caller that has asked for its spans gets them.
+    /// The server's trace spans for this call. They are present only if the request asked for them.
     pub(crate) hops: Value,
-    /// True if the server has refused the call before any handler. A handler writes only the text of an error, so it cannot claim this.
+    /// True if the server rejected the call before any handler ran. A handler controls only the text of an error, so it cannot forge this
+    /// flag.
     pub(crate) not_run: Value,
     /// True if the server has accepted the request's `KeepToken`.
     pub(crate) token_kept: Value,
@@ -504,7 +512,7 @@ pub(crate) fn write_extended_response(
     }
 }
 
-/// Appends a whole answer that is an error: the header, and the empty map that stands in for a body.
+/// Appends a complete error response: the header, and the empty map that takes the place of a body.
 pub fn write_error(out: &mut Vec<u8>, error: &[u8], seq: RequestSeq, method: &[u8]) {
     write_response_header(out, error, seq, method);
     out.push(0x80);

@@ -10,42 +10,44 @@ use crate::{
     methods::Mode,
 };
 
-/// Largest request body that is accepted. Consul has no such limit; the largest legal request, a key's value over RPC,
-/// is limited by Raft to a few MiB.
+/// Largest request body that is accepted. Consul has no such limit, but its largest legitimate request, the write of a KV value, is limited
+/// by Raft to a few MiB.
 pub const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Largest body whose end only its decoder can find. It is decoded anew whenever bytes come, so the bound is low; no regular
-/// client sends such a body.
+/// Limit on an irregular body, whose end cannot be found by scanning its msgpack structure, but only by running the method's decoder.
+///
+/// Such a body is decoded again each time more bytes arrive, so the limit is low. No well-behaved client sends such a body.
 pub const ODD_BODY_BYTES_MAX: usize = 64 * 1024;
 
-/// Next action for the driver.
+/// What the code that reads the stream has to do next, as returned by [`Intake::next`].
 #[derive(Debug, PartialEq)]
 pub enum Step<'d> {
     /// More bytes are needed, or the pending call has to be answered first.
     Wait,
     /// A whole request. Nothing more is read until [`Intake::answered`].
     Call {
-        /// Index of the method's row.
+        /// The method's index in the method table.
         method: u16,
-        /// Number of the request.
+        /// The request's sequence number.
         seq: RequestSeq,
         /// Time that the caller will wait, if the header has it.
         timeout: Option<Duration>,
         /// The argument, one msgpack value.
         body: &'d [u8],
     },
-    /// The method's decoder has to find the end of the body that begins here. Pass the length to [`Intake::ends_after`].
+    /// The end of this body cannot be found by scanning. Run the method's decoder on `bytes`, and pass the body's length to
+    /// [`Intake::ends_after`].
     Measure {
-        /// Index of the method's row.
+        /// The method's index in the method table.
         method: u16,
         /// Bytes of the body so far, and perhaps of later requests.
         bytes: &'d [u8],
     },
-    /// Answer with this error, then close.
+    /// Send this error response, and then close the stream.
     Refuse {
-        /// The request's number, repeated.
+        /// The request's sequence number, which the response has to repeat.
         seq: RequestSeq,
-        /// The method as the client named it, repeated.
+        /// The method name as the client sent it, which the response has to repeat.
         method: GoStr,
         /// The error's text.
         text: GoStr,
@@ -67,7 +69,7 @@ enum Phase {
     Closed,
 }
 
-/// Facts of a request's header, with the method looked up.
+/// The fields of a request header, with the method name resolved to its index in the method table.
 #[derive(Clone, Copy, Debug)]
 struct Asked {
     method: u16,
@@ -82,12 +84,13 @@ struct Partial {
     body: Body,
 }
 
-/// Method by which the end of a body is found.
+/// How the end of a body is found. net/rpc messages have no length prefix.
 #[derive(Debug)]
 enum Body {
     /// A scanner follows the msgpack structure; it has seen `scanned` bytes.
     Scanned { scanner: Scanner, scanned: usize },
-    /// The method's decoder finds the end. `length` is known, or the decoder is asked once more than `seen` bytes have come.
+    /// The scanner is not used. If `length` is known, the body ends there. Otherwise the method's decoder is run to find the end, as soon
+    /// as more than `seen` bytes have arrived.
     Odd { seen: usize, length: Option<usize> },
 }
 
@@ -122,7 +125,7 @@ impl Partial {
                     return Look::Wait;
                 }
                 Ok(Scan::Complete { used }) => return Look::Ends(*scanned + used),
-                // Without a table, no decoder is known that could find the end.
+                // This server accepts any method name, so it has no typed decoder that could find the end of the body.
                 Err(error) if methods.mode == Mode::AnyName => return Look::Refused(error.wire_text().as_ref().into()),
                 // The scanner cannot follow this body. The method's decoder produces the error text.
                 Err(_) => self.body = Body::Odd { seen: 0, length: None },
@@ -143,14 +146,14 @@ impl Partial {
 
 /// The receiving half of one net/rpc stream: finds whole requests in bytes that come in pieces of any size.
 ///
-/// The driver owns the bytes (`data`) and keeps the unused rest; the intake only remembers its position. So a request that
-/// arrives whole is never copied, and an idle stream holds no buffer.
+/// It does no I/O. The caller owns the received bytes and buffers those that are not consumed yet, while the `Intake` only tracks the
+/// parser's state. So a request that arrives in one piece is never copied, and an idle stream needs no buffer.
 #[derive(Debug, Default)]
 pub struct Intake {
     phase: Phase,
-    /// The rare keys in the header of the pending call.
+    /// The keys that proconsul adds to Go's request header, if the pending call has any.
     additions: Option<Box<Additions>>,
-    /// The token that the next request may name.
+    /// The token that is cached from the previous request. The next request can refer to it with `SameToken` instead of sending it again.
     #[cfg(feature = "tokio")]
     kept_token: Option<std::sync::Arc<proconsul_types::Secret>>,
 }
@@ -239,7 +242,10 @@ impl Intake {
         }
     }
 
-    /// Continues the pending call's body past its first `seen` bytes. They are parsed again with the bytes that follow.
+    /// Returns the pending call to the incomplete state, because its decoder needs more than the `seen` bytes that the body appeared to
+    /// have.
+    ///
+    /// The caller must pass those bytes to [`next`](Self::next) again, together with the bytes that follow.
     pub fn read_on(&mut self, method: u16, seq: RequestSeq, timeout: Option<Duration>, seen: usize) {
         if self.is_busy() {
             let (asked, body) = (Asked { method, seq, timeout }, Body::Odd { seen, length: None });
@@ -247,7 +253,8 @@ impl Intake {
         }
     }
 
-    /// Puts the pending call back. The next step returns it again, starting at the first of the `length` bytes of its body.
+    /// Puts the pending call back, so that [`next`](Self::next) returns it again. The caller must rewind its position to the start of the
+    /// body, which has `length` bytes.
     pub fn postpone(&mut self, method: u16, seq: RequestSeq, timeout: Option<Duration>, length: usize) {
         if self.is_busy() {
             let (asked, body) = (Asked { method, seq, timeout }, Body::Odd { seen: 0, length: Some(length) });
@@ -268,8 +275,8 @@ impl Intake {
         self.phase = Phase::Closed;
     }
 
-    /// Returns true if a request is incomplete, so that its read timeout runs. `held` is the number of bytes that the driver
-    /// kept.
+    /// Returns true if a request is incomplete, which means that its read timeout should run. `held` is the number of unconsumed bytes that
+    /// the caller has buffered.
     pub fn is_partial(&self, held: usize) -> bool {
         match self.phase {
             Phase::Header => held > 0,
@@ -278,7 +285,8 @@ impl Intake {
         }
     }
 
-    /// Address of the first caller of the pending call, as the server that forwarded it reports it. `None`: the peer itself calls.
+    /// Returns the address of the pending call's original caller, as reported by the server that forwarded the call. Returns `None` if the
+    /// call was not forwarded.
     pub fn caller(&self) -> Option<SocketAddr> {
         self.additions.as_ref()?.caller
     }
@@ -293,14 +301,16 @@ impl Intake {
         &mut self.additions
     }
 
-    /// [Applies](crate::kept_token::KeptTokens::apply) the header of the pending call to the stream's token.
+    /// Updates the stream's cached token from the pending call's header. See [`KeptTokens::apply`](crate::kept_token::KeptTokens::apply)
+    /// for the result.
     #[cfg(feature = "tokio")]
     #[inline]
     pub(crate) fn apply_token(&mut self, tokens: &mut crate::kept_token::KeptTokens) -> Option<bool> {
         tokens.apply(&mut self.kept_token, self.additions.as_deref_mut())
     }
 
-    /// Returns the bytes that an incomplete body lacks at least, by its own account, when so many of its bytes have `arrived`.
+    /// Returns the minimum number of bytes that are still missing from an incomplete body of which `arrived` bytes have been received. It
+    /// relies on the lengths that the sender has declared.
     #[cfg(feature = "tokio")]
     pub(crate) fn announced_bytes(&self, arrived: usize) -> usize {
         let Phase::Partial(partial) = &self.phase else { return 0 };
@@ -320,7 +330,7 @@ impl Intake {
         matches!(self.phase, Phase::Closed)
     }
 
-    /// Returns the method's row of the request with an incomplete body.
+    /// If a request has a complete header and an incomplete body, returns the index of its method in the method table.
     pub fn method_in_body(&self) -> Option<u16> {
         match &self.phase {
             Phase::Partial(partial) => Some(partial.asked.method),
@@ -328,7 +338,8 @@ impl Intake {
         }
     }
 
-    /// Refuses the request with an incomplete body, with this error; in any other phase the stream just closes.
+    /// Closes the stream. If a request's body is incomplete, returns the step that rejects that request with the error `text`. Otherwise
+    /// returns [`Step::Close`].
     pub fn give_up(&mut self, methods: &MethodTable, text: GoStr) -> Step<'static> {
         let Phase::Partial(partial) = &self.phase else { return self.close() };
         let Asked { method, seq, .. } = partial.asked;
@@ -355,6 +366,6 @@ fn too_large(own_max: Option<usize>) -> Look {
     }))
 }
 
-/// Error of this server only: Consul reads on until memory is exhausted.
+/// Consul has no such error, because it keeps reading a body until it runs out of memory.
 const TOO_LARGE: &str = "rpc: request body is larger than 16 MiB (netrpc::BODY_BYTES_MAX)";
 const ODD_TOO_LARGE: &str = "rpc: request body has no end after 64 KiB (netrpc::ODD_BODY_BYTES_MAX)";

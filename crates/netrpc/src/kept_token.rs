@@ -1,37 +1,41 @@
-//! Lets a stream name the token of its previous request instead of sending it again.
+//! Lets a server cache a request's token for its stream, so that the next request can refer to the token instead of sending it again. The
+//! code calls such a token *kept*.
 //!
 //! ```text
-//! request   Token: "abc", KeepToken: true     any other server ignores the offer, and gets the token in every request
+//! request   Token: "abc", KeepToken: true     a server without this feature ignores KeepToken, and gets the token every time
 //! response  TokenKept: true
 //! request   SameToken: true
 //! ```
 //!
-//! A stream carries one call after another, and is not used again after a cancelled call. So both sides always agree on which request
-//! was the previous one, whatever the other streams do. Every request without `SameToken` replaces or removes its stream's token.
+//! A stream carries one call after another, and is not reused after a cancelled call. So client and server always agree on which request
+//! was the previous one, regardless of other streams. Every request without `SameToken` replaces or clears its stream's cached token.
 use std::sync::{Arc, Weak};
 
 use proconsul_types::Secret;
 
 use crate::header::{Additions, TokenUse};
 
-/// Limit on the distinct tokens that the streams of one connection keep. The server declines further offers.
+/// Limit on the distinct tokens that the server caches for the streams of one connection. At the limit, it declines to cache further
+/// tokens.
 const KEPT_TOKENS_MAX: usize = 16;
 
-/// Limit on the bytes of those tokens together.
+/// Limit on the total size of the tokens that the server caches for one connection.
 const KEPT_TOKEN_BYTES_MAX: usize = 32 * 1024;
 
-/// What the client of a stream knows about its server's support.
+/// What a stream's client knows about whether its server supports token caching.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Support {
     #[default]
     Unknown,
     Confirmed,
-    /// The first offer was not confirmed. An unknown key slows such a server down, so the stream makes no further offer.
+    /// The server did not confirm the stream's first `KeepToken`. An unknown header key slows such a server down, so the stream does not
+    /// send `KeepToken` again.
     Absent,
 }
 
 impl Support {
-    /// Returns how a request sends `token`, and forgets the `kept` token unless the request names it.
+    /// Decides how the next request transmits `token`. `kept` is the token that the server has cached for the stream. It is cleared unless
+    /// it equals `token`.
     pub(crate) fn plan(self, kept: &mut Option<Arc<Secret>>, token: Option<&Arc<Secret>>) -> TokenUse {
         if let (Some(kept), Some(token)) = (&kept, token)
             && (Arc::ptr_eq(kept, token) || is_same(kept, token.reveal().as_bytes()))
@@ -42,19 +46,24 @@ impl Support {
         if token.is_some() && self != Self::Absent { TokenUse::Keep } else { TokenUse::Once }
     }
 
-    /// Notes the response to an offer.
+    /// Records whether the server confirmed a `KeepToken`. A server that has confirmed once still counts as supporting the feature if it
+    /// declines later.
     pub(crate) fn note(&mut self, is_confirmed: bool) {
         *self = if is_confirmed || *self == Self::Confirmed { Self::Confirmed } else { Self::Absent };
     }
 }
 
-/// The tokens that the streams of a server's connection keep. Streams with equal tokens share one, which is freed with its last user.
+/// The tokens that a server has cached for the streams of one connection. Streams with equal tokens share one allocation, which is freed
+/// when nothing uses it any more.
 #[derive(Default)]
 pub(crate) struct KeptTokens(Vec<Weak<Secret>>);
 
 impl KeptTokens {
-    /// Applies a request's header to its stream's token, which the call then shares. Returns whether the response confirms an offer, or
-    /// `None` if the header names a token that the stream does not have.
+    /// Updates a stream's cached token, `of_stream`, according to a request's header, and stores the resulting token in `header` for the
+    /// call to use.
+    ///
+    /// Returns `Some(true)` if the response has to confirm a `KeepToken`, and `Some(false)` if it must not. Returns `None` if the header
+    /// has `SameToken` but the stream has no cached token.
     #[inline]
     pub(crate) fn apply(
         &mut self,
@@ -93,8 +102,10 @@ impl KeptTokens {
     }
 }
 
-/// Compares without an early exit. A gateway sends the tokens of many users on one connection, and none of them may learn from the time
-/// of a call how another's token begins.
+/// Compares two tokens in constant time, for tokens of equal length.
+///
+/// A gateway sends the tokens of many users on one connection, and no user may learn a prefix of another user's token from the timing of a
+/// call.
 fn is_same(kept: &Secret, token: &[u8]) -> bool {
     let kept = kept.reveal().as_bytes();
     kept.len() == token.len() && kept.iter().zip(token).fold(0, |differs, (one, other)| differs | (one ^ other)) == 0

@@ -1,10 +1,11 @@
 //! The metadata of one request, in one allocation.
 //!
-//! Each key and each value follows its length. A length has six bits in each of its bytes, the lowest first, and [`MORE`]
-//! is set in all bytes but the last. So the lengths are ASCII, and the whole is UTF-8 exactly if each of its texts is.
+//! All keys and values are stored in one `String`, each prefixed by its length. A length is a varint with six bits per byte, least
+//! significant first, and [`MORE`] is set in every byte but the last. The length bytes are therefore ASCII, so the whole buffer is valid
+//! UTF-8 exactly if every key and value is.
 use std::fmt;
 
-/// Marks a byte of a length that another byte follows.
+/// The continuation bit of a length prefix. It is set if another byte of the length follows.
 const MORE: u8 = 0x40;
 
 /// The keys and values of a request's `Metadata`, in the order in which they were added.
@@ -15,8 +16,9 @@ impl Metadata {
     /// No metadata.
     pub const NONE: &Self = &Self(String::new());
 
-    /// Returns the metadata of a request that is being read, or `None` if a text is not UTF-8 or a key is repeated.
-    /// `bytes` is the size of the entries on the wire, which is never less than their size here.
+    /// Builds the metadata from the entries of a received header. Returns `None` if a key or value is not UTF-8, or if a key is repeated.
+    ///
+    /// `bytes` is the size of the entries on the wire. It is used as the capacity, because the stored form is never larger.
     #[inline]
     pub(crate) fn from_wire<'b>(
         entries: impl Iterator<Item = (&'b [u8], &'b [u8])> + Clone,
@@ -35,7 +37,7 @@ impl Metadata {
         String::from_utf8(joined).ok().map(Self)
     }
 
-    /// Adds an entry behind the others, even if one of them has this key.
+    /// Appends an entry, even if an entry with the same key exists.
     #[inline]
     pub fn push(&mut self, key: &str, value: &str) {
         self.0.reserve(key.len() + value.len() + 4);
@@ -52,7 +54,7 @@ impl Metadata {
         std::iter::from_fn(move || Some((take_text(&mut rest)?, take_text(&mut rest)?)))
     }
 
-    /// Returns the values of a key, whose case does not matter.
+    /// Returns all values of `key`. Keys are compared without regard to ASCII case.
     #[inline]
     pub fn values<'m>(&'m self, key: &str) -> impl Iterator<Item = &'m str> {
         // Keys are nearly always in lower case, and the exact comparison is much cheaper.
@@ -98,7 +100,7 @@ fn write_length(mut length: usize, mut push: impl FnMut(u8)) {
     push(length as u8);
 }
 
-/// Takes a text with its length from the front of `rest`.
+/// Removes one length-prefixed string from the front of `rest`, and returns that string.
 #[inline]
 fn take_text<'t>(rest: &mut &'t str) -> Option<&'t str> {
     let (mut length, mut shift, mut start) = (0, 0, 0);

@@ -14,14 +14,15 @@ pub struct MethodTable {
     pub(crate) mode: Mode,
 }
 
-/// Whose methods a server has, which decides how it reads requests and how closely it imitates Consul.
+/// The kind of methods that a server hosts. It determines how the server parses requests, and how closely it imitates Consul.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// Consul's own methods. Bodies are in Consul's dialect of MessagePack, and the server behaves as Go's does.
     Consul,
-    /// The services of `proconsul-rpc`. A body is in the compact form or in standard MessagePack, and has at most so many bytes.
+    /// The services of `proconsul-rpc`. A body is in the compact encoding or in standard MessagePack, and has at most `body_bytes_max`
+    /// bytes.
     OwnServices { body_bytes_max: usize },
-    /// Every name leads to the first row of the table, and the user's service tells the methods apart.
+    /// Every method name resolves to the first entry of the table, and the user's service routes calls by name itself.
     AnyName,
 }
 
@@ -43,7 +44,8 @@ impl Mode {
 }
 
 impl MethodTable {
-    /// Collects the rows that `listener` offers. A row's index is its place in `rows`, whatever the listener.
+    /// Builds the table of those methods in `rows` that belong to `listener`. A method's index is its position in `rows`, so it is the same
+    /// for every listener.
     pub fn new(rows: &'static [MethodRow], listener: Listener) -> Self {
         let offered = || rows.iter().enumerate().filter(|(_, row)| row.listener == listener);
         let by_name =
@@ -65,7 +67,8 @@ impl MethodTable {
     /// Finds a method by the name a client sent.
     ///
     /// # Errors
-    /// The reason as Go gives it: no dot, no such service (the part before the last dot), no such method.
+    /// The name is unknown. The error distinguishes the same cases as Go: the name has no dot, the service (the part before the last dot)
+    /// does not exist, or the service has no such method.
     pub fn find(&self, name: &[u8]) -> Result<u16, Unknown> {
         if let Some(index) = self.by_name.get(name) {
             return Ok(*index);
@@ -93,7 +96,8 @@ pub enum Unknown {
 }
 
 impl Unknown {
-    /// Returns the error for the caller, as Consul's bytes: the name is repeated as it came, valid UTF-8 or not.
+    /// Returns the error text for the caller, byte for byte as Consul sends it. The text includes `name` unchanged, even if it is not valid
+    /// UTF-8.
     pub fn text(self, name: &[u8]) -> GoStr {
         let what: &[u8] = match self {
             Self::IllFormed => b"rpc: service/method request ill-formed: ",

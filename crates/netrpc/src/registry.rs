@@ -15,19 +15,23 @@ use serde::de::DeserializeOwned;
 
 use crate::{Answer, Call, Fault, HandlerFuture, MethodTable, Reply, Unknown, methods::Mode};
 
-/// Memory that [`probe`] may decode. It runs on the connection's thread, where 64 KiB of empty structures would otherwise become
-/// 64 MiB and hold up other connections for tens of milliseconds.
+/// Limit on the memory that [`probe`] may allocate for decoded values.
+///
+/// The probe runs on the connection's thread. Without a limit, 64 KiB of empty structures could decode to 64 MiB, and delay other
+/// connections for tens of milliseconds.
 pub const PROBE_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Answers one method.
 pub trait Handler: Send + Sync {
-    /// Starts to answer. A call that can be answered now returns a ready future; one that has to wait returns a pending future or
-    /// parks.
+    /// Starts a call. If the response is available immediately, it returns a ready future. Otherwise it returns a pending future, or parks
+    /// the call with `Answer::Later`.
     fn handle(&self, call: Call<'_>) -> HandlerFuture;
 
-    /// Checks the beginning of a body for errors. Go's decoder reports errors as it reads, so a caller with a wrong, incomplete
-    /// body gets its error at once. An error for which [`DecodeError::is_incomplete`] holds means only that more bytes are
-    /// needed, and [`DecodeError::TooLarge`] that the check was too costly to finish.
+    /// Trial-decodes the beginning of a body to find errors early.
+    ///
+    /// Go's decoder reports errors as it reads, so a caller whose body is invalid expects the error even before the body is complete. An
+    /// error for which [`DecodeError::is_incomplete`] is true means only that more bytes are needed. [`DecodeError::TooLarge`] means that
+    /// the check was too costly to finish.
     ///
     /// # Errors
     /// The decoder's error for the bytes so far.
@@ -41,13 +45,13 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Creates a registry without handlers, for the rows that `listener` offers.
+    /// Creates a registry without handlers, for those methods in `rows` that belong to `listener`.
     pub fn new(rows: &'static [MethodRow], listener: Listener) -> Self {
         let handlers = rows.iter().map(|_| None).collect();
         Self { methods: MethodTable::new(rows, listener), handlers }
     }
 
-    /// Creates the registry of a service that looks its methods up by itself.
+    /// Creates a registry that accepts every method name, for a service that routes calls by name itself.
     #[cfg(feature = "tokio")]
     pub(crate) fn for_any_name() -> Self {
         static ANY: [MethodRow; 1] = [MethodRow::bare("*.*")];
@@ -56,8 +60,8 @@ impl Registry {
         registry
     }
 
-    /// Sets the handler of the row number `index`. A second one replaces the first. An index past the table is ignored, because
-    /// nothing could call it.
+    /// Sets the handler of the method at `index` in the method table, replacing any earlier handler. An index beyond the table is ignored,
+    /// because nothing could call it.
     pub fn insert(&mut self, index: u16, handler: impl Handler + 'static) -> &mut Self {
         if let Some(slot) = self.handlers.get_mut(usize::from(index)) {
             *slot = Some(Box::new(handler));
@@ -70,7 +74,7 @@ impl Registry {
         &self.methods
     }
 
-    /// Returns the rows that have a handler.
+    /// Returns the entries of the method table that have a handler.
     pub fn served(&self) -> impl Iterator<Item = &'static MethodRow> {
         self.methods.rows().iter().zip(&self.handlers).filter_map(|(row, handler)| handler.as_ref().map(|_| row))
     }
@@ -95,7 +99,8 @@ impl Registry {
 
 /// The methods of a [`Registry`] for `proconsul-rpc`.
 pub trait RegistryExt {
-    /// Prepares for services other than Consul's: a body is any standard MessagePack value of up to `body_bytes_max`.
+    /// Configures the registry for `proconsul-rpc` services instead of Consul's methods. A body is then in standard MessagePack or the
+    /// compact encoding, and has at most `body_bytes_max` bytes.
     #[must_use]
     fn for_own_services(self, body_bytes_max: usize) -> Self;
 }
@@ -125,7 +130,7 @@ impl Dispatch {
         Arc::clone(&self.registry)
     }
 
-    /// Returns true if the row number `index` has a handler.
+    /// Returns true if the method at `index` in the method table has a handler.
     pub fn serves(&self, index: u16) -> bool {
         self.registry.handler(index).is_some()
     }
@@ -152,13 +157,13 @@ impl<'b> tower_service::Service<Call<'b>> for Dispatch {
     }
 }
 
-/// A handler made of a function from a decoded request to an answer, without waiting.
+/// A handler that decodes the request and calls a synchronous function. [`answering`] creates it.
 pub struct Answering<Request, F> {
     answer: F,
     request: PhantomData<fn(Request)>,
 }
 
-/// Returns a handler that answers in the turn in which it is called: `answer` must not wait.
+/// Returns a handler that calls the synchronous function `answer` in the connection's task, so `answer` must not block.
 pub fn answering<Request, F>(answer: F) -> Answering<Request, F>
 where
     Request: DeserializeOwned,
@@ -187,8 +192,10 @@ pub struct Waiting<Request, F> {
     request: PhantomData<fn(Request)>,
 }
 
-/// Returns a handler that may wait: `async fn(call, Request) -> Result<Reply, Error>`. Its future is polled once in the turn in
-/// which it is called; if it is not ready then, the connection keeps it. It is dropped when its stream or session ends.
+/// Returns a handler that calls an async function of the form `async fn(CallInfo, Request) -> Result<Value, Fault>`.
+///
+/// The future is polled as soon as the request arrives. If it is pending, the connection stores it and polls it in the connection's task.
+/// It is dropped if its stream is reset or its session closes.
 pub fn waiting<Request, F, Fut, Value>(answer: F) -> Waiting<Request, F>
 where
     Request: DeserializeOwned,
@@ -224,7 +231,7 @@ where
 /// Decodes a whole body, for custom handlers.
 ///
 /// # Errors
-/// The fault that answers a body that cannot be decoded.
+/// The body cannot be decoded. The `Fault` is the error to send to the caller.
 pub fn decode<Request: DeserializeOwned>(body: &[u8]) -> Result<Request, Fault> {
     decoding_request(|| from_slice(body)).map_err(|error| Fault::undecodable(&error))
 }

@@ -1,7 +1,8 @@
-//! Serves net/rpc on connections: one task each, and no task, channel or buffer per stream or call.
+//! The net/rpc server. One task serves each connection, and a stream or a call needs no task, channel or buffer of its own.
 //!
-//! In one turn, a connection reads the available bytes, answers every call that can be answered now, and writes once. A call that
-//! has to wait is kept as a small record that names its stream. See `docs/rpc/netrpc.md`.
+//! Each poll of a connection's task is called a *turn*. In one turn, the task reads the available bytes, responds to every call whose
+//! response is ready, and writes those responses together. A call that has to wait is stored as a small record that identifies its stream.
+//! A server from [`Server::builder`] additionally runs each handler in a task. See `docs/rpc/netrpc.md`.
 mod asked_hops; // calls whose responses carry their spans
 mod buffers; // per-thread read and write buffers
 mod builder; // handlers by name, and their layers
@@ -11,15 +12,15 @@ pub(crate) mod connection; // shared handle of a connection: wake, answer, stop,
 pub(crate) mod describe; // description of a connection: its streams and pending calls
 pub(crate) mod duplex; // a call that keeps its stream after its response
 mod extensions; // values that are attached to a request
-mod go_away; // go-away of a session, and the wait until its peer knows
+mod go_away; // sends a session's `GoAway`, and waits until the peer has seen it
 pub(crate) mod hooks; // the bound on memory, and observers of refusals and resets
 mod large_answers; // limits large answers, so that small calls are not delayed
 mod late_encoding; // encodes a long reply on the pool
 pub(crate) mod lingering_close; // lingering close: the peer can read all that was written to it
-mod lookahead; // reads on before requests begin, to find their cancellations
+mod lookahead; // reads ahead before starting requests, to find their cancellations
 pub(crate) mod memory; // the bound on the request bytes of a whole server
-pub(crate) mod output; // bytes that the peer has not taken yet
-mod processor; // decodes, dispatches and answers calls, for either kind
+pub(crate) mod output; // output that the socket has not accepted yet
+mod processor; // decodes, dispatches and answers calls, with or without yamux
 mod request; // a call as handlers and layers see it
 pub(crate) mod reset; // reports of streams reset for the memory that they hold
 mod serving; // a connection of a built server, with its graceful stop
@@ -61,8 +62,10 @@ fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }
 
-/// Polls the connection's socket or timer whatever is left of tokio's budget for the task, which a handler in the turn may have used up.
-/// A turn has its own bounds.
+/// Runs `poll` exempt from tokio's cooperative budget.
+///
+/// A handler that ran in the connection's task may have exhausted that budget, which would make the socket or the timer return `Pending`.
+/// The connection limits its work per poll by other means.
 #[inline]
 fn unbudgeted<T>(cx: &mut Context<'_>, poll: impl FnMut(&mut Context<'_>) -> Poll<T>) -> Poll<T> {
     pin!(coop::unconstrained(poll_fn(poll))).poll(cx)
@@ -87,25 +90,33 @@ type RefusalObserver = Arc<dyn Fn(Option<u16>, &[u8]) + Send + Sync>;
 pub struct Limits {
     /// Longest time from a request's first byte to its last. Idle streams never time out. Consul has no such limit.
     pub request_read_timeout: Duration,
-    /// Longest time without write progress. After it the connection ends, or, if its session holds too much unread, the stream is
-    /// reset. Unless this is below its default, a yamux session with a keepalive ends no sooner than the keepalive's time.
+    /// Longest time for which the peer may read nothing while output is waiting.
+    ///
+    /// If the socket accepts nothing for this long, the connection is closed. If a single stream is not read for this long while its
+    /// session buffers too many unread responses, that stream is reset. A yamux session with a keepalive is not closed before the keepalive
+    /// would have timed out, unless this value is below its default.
     pub write_timeout: Duration,
-    /// yamux settings: streams, windows, keepalive. Unless `backlog_bytes_max` is below yamux's default, the server raises it to
-    /// what its responses need. A server from [`Server::builder`], or of `proconsul-rpc`, then keeps every finished reply.
+    /// The yamux settings: the number of streams, the windows and the keepalive.
+    ///
+    /// The server raises `backlog_bytes_max` to make room for its responses, unless you have set it below yamux's default. With the raised
+    /// limit, a server from [`Server::builder`] or from `proconsul-rpc` never discards a finished reply for lack of room.
     pub yamux: Arc<proconsul_yamux::Config>,
 }
 
 /// Default of [`Limits::request_read_timeout`].
 pub const REQUEST_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Bytes of responses beyond [`BACKLOG_BYTES_STOP_SERVING`] that may wait for their streams' windows on a connection of a low-level
-/// server. A stream with a further response is reset.
+/// On a server from [`Server::new`], the response bytes that a connection may buffer in addition to [`BACKLOG_BYTES_STOP_SERVING`] while
+/// they wait for flow-control credit.
+///
+/// If a response would exceed the sum of both limits, its stream is reset.
 pub const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Default of [`Limits::write_timeout`], which is yamux's own.
+/// Default of [`Limits::write_timeout`]. It equals yamux's default write timeout.
 pub const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a connection of Consul's port keeps of unsent responses. A flood of reads must not take a server's memory.
+/// Limit on the unsent responses that one connection to Consul's RPC port may buffer, so that a flood of reads cannot exhaust the server's
+/// memory.
 const CONSUL_BACKLOG_BYTES: usize = BACKLOG_BYTES_STOP_SERVING + ANSWER_BYTES_MAX;
 
 impl Default for Limits {
@@ -116,13 +127,16 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// yamux's default bound would reset streams where the server only makes their calls wait. A user's server discards no reply of a
-    /// handler that has run. Unsent replies delay the connection's new calls, so its running handlers limit that backlog.
+    /// Raises yamux's limit on buffered responses. At its default, yamux would reset streams in situations where the server only needs to
+    /// delay their calls.
+    ///
+    /// Except for Consul's methods, the limit is removed, so that the reply of a handler that has run is never discarded. Memory stays
+    /// limited because unsent replies delay the connection's new calls, so only handlers that are already running can add replies.
     fn with_room_for_responses(self, methods: &MethodTable) -> Self {
         self.with_backlog(if methods.mode == Mode::Consul { CONSUL_BACKLOG_BYTES } else { usize::MAX })
     }
 
-    /// Raises yamux's bound on backlogs to `bytes`, unless the user has lowered it.
+    /// Raises yamux's limit on buffered output to `bytes`, unless the user has set that limit below its default.
     fn with_backlog(mut self, bytes: usize) -> Self {
         if (proconsul_yamux::BACKLOG_BYTES_MAX..bytes).contains(&self.yamux.backlog_bytes_max) {
             Arc::make_mut(&mut self.yamux).backlog_bytes_max = bytes;
@@ -150,7 +164,7 @@ impl<S> Server<S> {
         }
     }
 
-    /// Returns a server with the same methods and limits whose calls go to `service`, for a service that belongs to one connection.
+    /// Returns a server with the same methods and limits whose calls go to `service`. Use it to give one connection a separate service.
     pub fn with_service<T>(&self, service: T) -> Server<T> {
         let Self { registry, limits, resets, refusals, memory, .. } = self;
         Server {
@@ -171,7 +185,7 @@ impl<S> Server<S> {
         Self { is_always_ready: true, ..self }
     }
 
-    /// Passes a call to the service, if that is ready.
+    /// Passes a call to the service, or rejects the call as overloaded if the service is not ready.
     #[inline]
     fn begin<F>(&mut self, call: Call<'_>, cx: &mut Context<'_>) -> Result<F, Fault>
     where
@@ -187,14 +201,15 @@ impl<S> Server<S> {
             Poll::Pending => Err(Fault::answer("rpc: server is overloaded")),
         };
         if !self.is_always_ready {
-            // A polled service may hold a permit, or a place in the queue for one. By tower's rules, its clone has neither.
+            // After `poll_ready`, the service may hold a permit or be queued for one. By tower's convention a clone has neither, so
+            // replacing the service with a clone keeps an idle connection from holding capacity.
             let unpolled = self.service.clone();
             self.service = unpolled;
         }
         begun
     }
 
-    /// Returns the server with other limits, for a connection that has its own.
+    /// Replaces the limits with the result of `change`, for example to give one connection different limits.
     #[must_use]
     pub fn with_limits(self, change: impl FnOnce(&Limits) -> Limits) -> Self {
         Self { limits: Arc::new(change(&self.limits).with_room_for_responses(self.methods())), ..self }
@@ -205,7 +220,7 @@ impl<S> Server<S> {
         self.registry.methods()
     }
 
-    /// Returns the rows that have a handler.
+    /// Returns the entries of the method table that have a handler.
     pub fn served(&self) -> impl Iterator<Item = &'static MethodRow> {
         self.registry.served()
     }
@@ -228,13 +243,13 @@ impl<T, F> RpcService<F> for T where
 {
 }
 
-/// Reason why a connection ended early: neither its peer closed it nor [`Stop::Drain`] completed.
+/// The reason why a connection ended abnormally. A normal end is that the peer closes the connection, or that a [`Stop::Drain`] completes.
 #[derive(Debug, thiserror::Error)]
 pub enum End {
-    /// The server was told to end it: [`Stop::Now`].
+    /// The server was told to close the connection immediately, with [`Stop::Now`].
     #[error("the server stops")]
     Stopped,
-    /// The peer sent bytes that are no request, so that nothing could be answered.
+    /// The peer sent bytes that are not a request, so the server could not even send an error response.
     #[error("the peer sent data that is not a request")]
     Malformed,
     /// A request was answered with an error after which its stream ends: its method does not exist, or its body cannot be

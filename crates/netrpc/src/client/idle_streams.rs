@@ -1,4 +1,4 @@
-//! The streams of a session that wait for their next call.
+//! A pool of idle yamux streams, which later calls reuse.
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -14,7 +14,7 @@ use super::{Client, large_reply};
 #[derive(Debug, Default)]
 pub struct IdleStreams(Mutex<Vec<Client<Stream>>>);
 
-/// The stream of one call. Dropping it cancels the call, which tells the server at once.
+/// One call's exclusive use of a stream. Dropping the lease without releasing it cancels the call, and notifies the server immediately.
 #[derive(Debug)]
 pub struct StreamLease<'s> {
     idle: &'s IdleStreams,
@@ -22,7 +22,7 @@ pub struct StreamLease<'s> {
 }
 
 impl IdleStreams {
-    /// Begins a call, on an idle stream if there is one.
+    /// Leases a stream for a new call. It reuses an idle stream if one is still usable; otherwise the lease creates a stream on first use.
     #[inline]
     pub fn lease(&self) -> StreamLease<'_> {
         let mut stream = self.0.lock().pop();
@@ -39,7 +39,8 @@ impl IdleStreams {
 }
 
 impl StreamLease<'_> {
-    /// Returns the call's client. If no stream was idle, it gets a new stream of `session`, which sends `token`.
+    /// Returns the client for the leased stream. If no idle stream was available, it creates a stream on `session`, whose requests carry
+    /// `token`.
     #[inline]
     pub fn client(&mut self, session: &Control, token: Option<&Arc<Secret>>) -> &mut Client<Stream> {
         self.stream.get_or_insert_with(|| {
@@ -48,7 +49,8 @@ impl StreamLease<'_> {
         })
     }
 
-    /// Ends a call that has its response. Its stream is kept if fewer than `idle_max` are, and is otherwise finished.
+    /// Ends the lease after the response has been read. The stream returns to the pool if that has fewer than `idle_max` streams, and is
+    /// closed normally otherwise.
     #[inline]
     pub fn release(&mut self, idle_max: usize) {
         let Some(stream) = self.stream.take() else { return };
@@ -58,7 +60,7 @@ impl StreamLease<'_> {
         }
     }
 
-    /// Ends a call that will get no response.
+    /// Ends the lease by cancelling the call on its stream. The stream is not reused.
     #[inline]
     pub fn cancel(&mut self) {
         if let Some(mut stream) = self.stream.take() {

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{Request, SESSION_BYTE};
 
-/// Idle streams that are kept open for the next calls, as many as a Consul client agent keeps.
+/// Limit on the idle streams that stay open for later calls. A Consul client agent has the same limit.
 const IDLE_STREAMS_MAX: usize = 32;
 
 /// A client for concurrent calls on one connection. Each call in flight has a yamux stream of its own.
@@ -42,7 +42,7 @@ pub struct MultiplexedClient(Arc<Shared>);
 struct Shared {
     session: Control,
     idle: IdleStreams,
-    /// The connection's task closes it when this is gone.
+    /// Dropping this sender, with the last clone of the client, tells the connection's task to close the connection.
     _held: oneshot::Sender<Infallible>,
 }
 
@@ -58,7 +58,8 @@ impl MultiplexedClient {
         Ok(Self::new(io))
     }
 
-    /// Starts a client on a connection that needs no type byte, or has had it. It spawns the connection's task.
+    /// Starts a client on a connection that needs no type byte, or whose type byte has been written already. It spawns the task that drives
+    /// the connection.
     ///
     /// # Panics
     /// There is no current tokio runtime.
@@ -112,13 +113,14 @@ impl MultiplexedClient {
 
     /// Forwards a request that a server has received, with the rest of its timeout, and returns the encoded reply.
     ///
-    /// The body is not checked against the method's type, and Go's decoder can take the end of a mistyped body for
-    /// another request. So a relay that restricts its callers must decode each argument, and use [`call`](Self::call).
+    /// The body is not checked against the method's argument type. If the type is wrong, Go's decoder can interpret the end of the body as
+    /// another request, which allows request smuggling. So a relay that restricts what its callers may do must decode each argument, and
+    /// use [`call`](Self::call).
     ///
     /// # Errors
     /// As [`call`](Self::call).
     pub async fn forward(&self, request: &Request) -> Result<Bytes, CallError> {
-        // The stream is not used again, so that such a body cannot affect another caller's call.
+        // Do not reuse the stream, so that a request that is smuggled in the body cannot affect another caller's call.
         self.exchange(request.method(), request.body(), request.timeout(), 0).await
     }
 
@@ -141,7 +143,7 @@ impl MultiplexedClient {
         let result = sent.response(client).await.and_then(Responded::into_reply);
         match &result {
             Ok(_) => lease.release(idle_max),
-            // A server may close the stream after an error.
+            // Do not reuse the stream, because a server may close it after an error response.
             Err(CallError::Answered(_)) => lease.release(0),
             Err(_) => {}
         }

@@ -1,4 +1,4 @@
-//! A request with every key of its header, and its response.
+//! The low-level way to send a request, with control over every header key, and to read its response.
 use std::{borrow::Cow, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -19,10 +19,10 @@ use crate::{
     metadata::Metadata,
 };
 
-/// Room for a request's header, which is shorter for every method of Consul.
+/// The capacity to reserve for a request header. It is enough for every Consul method.
 const HEADER_ROOM_BYTES: usize = 192;
 
-/// Size up to which a body is copied behind its header. A larger body is written from where it is.
+/// A body of up to this size is copied into the same buffer as its header. A larger body is written without that copy.
 const COPY_BYTES_MAX: usize = 4 * 1024;
 
 /// A whole response.
@@ -49,9 +49,9 @@ pub struct CallHeader<'a> {
     pub method: &'a str,
     /// Address of the program that made the call, if it is forwarded for another.
     pub caller: Option<SocketAddr>,
-    /// Takes the place of the stream's token.
+    /// The token for this request. It overrides the token that is configured on the stream's `Client`.
     pub token: Option<&'a Arc<Secret>>,
-    /// `Metadata`.
+    /// The entries for the header key `Metadata`.
     pub metadata: &'a Metadata,
 }
 
@@ -63,16 +63,16 @@ impl<'a> CallHeader<'a> {
     }
 }
 
-/// One attempt's request, apart from its number.
+/// The request for one attempt of a call. Its sequence number is assigned when it is sent.
 #[derive(Debug)]
 pub struct RequestParts<'a> {
-    /// The caller's keys.
+    /// The header keys that the caller has chosen.
     pub header: &'a CallHeader<'a>,
     /// The argument, in the form that this attempt's server understands.
     pub body: Payload<'a>,
-    /// Time that the caller still waits.
+    /// The time that remains until the caller's deadline.
     pub timeout: Option<Duration>,
-    /// The server is a user's service, so `Metadata` gets the baggage of the current trace.
+    /// True if the W3C baggage of the current trace is to be added to `Metadata`. That is done only for `proconsul-rpc` services.
     pub passes_baggage: bool,
 }
 
@@ -83,7 +83,7 @@ impl<'a> RequestParts<'a> {
         Self { header, body, timeout: None, passes_baggage: false }
     }
 
-    /// Writes the request to a byte stream, and waits for its response. An error of the server is a response here.
+    /// Writes the request to a byte stream, and waits for its response. An error response from the server is returned as `Ok`.
     ///
     /// # Errors
     /// As [`Client::call`], except for [`CallError::Answered`].
@@ -97,7 +97,7 @@ impl<'a> RequestParts<'a> {
         if is_small && self.body.rest.is_empty() {
             client.io.write_all(&head).await?;
         } else {
-            // Boxed, because this future is the memory of a forwarded blocking query.
+            // Box the upload to keep the enclosing future small. A forwarded blocking query holds that future for as long as it waits.
             sent.is_whole = Box::pin(client.upload(&head, &self.body)).await?;
         }
         drop((head, self));
@@ -127,7 +127,8 @@ impl<'a> RequestParts<'a> {
         Ok(sent)
     }
 
-    /// Numbers the request, and returns its header. The start of the body moves behind the header, unless it is too long to be copied.
+    /// Assigns the request's sequence number, and returns the encoded header. If the body's first part has at most `copy_bytes_max` bytes,
+    /// it is moved into the same buffer, after the header.
     #[inline]
     fn begin<IO>(
         &mut self,
@@ -150,7 +151,7 @@ impl<'a> RequestParts<'a> {
         Ok((head, SentRequest { offered_token, is_whole: true }))
     }
 
-    /// Appends the header, with the trace that the current task works for.
+    /// Appends the request header to `out`, including the current trace context.
     fn write_header(&self, out: &mut Vec<u8>, seq: RequestSeq, token: Option<&[u8]>, token_use: TokenUse) {
         let trace = proconsul_trace::Context::current();
         let additions = Written {
@@ -163,7 +164,8 @@ impl<'a> RequestParts<'a> {
             metadata: Some(self.header.metadata),
             form: self.body.form,
         };
-        // The caller's own baggage wins, and inherited baggage must not make the header too long for the server.
+        // Add the trace's baggage only if the caller has set no baggage in its metadata. If the header then exceeds the server's limit,
+        // write it again without the baggage.
         if let Some(baggage) =
             trace.as_ref().and_then(|trace| trace.baggage_to_forward()).filter(|_| self.passes_baggage)
             && self.header.metadata.values(proconsul_trace::internal::BAGGAGE_KEY).next().is_none()
@@ -185,14 +187,14 @@ impl<'a> RequestParts<'a> {
 #[derive(Clone, Copy, Debug)]
 #[must_use = "the stream stays unusable until the response is read"]
 pub struct SentRequest<'a> {
-    /// The token that the server may keep for the stream's next request.
+    /// The token that this request asked the server to cache for the stream, with `KeepToken`.
     offered_token: Option<&'a Arc<Secret>>,
     /// False if the server has responded and closed the stream before the request's end.
     is_whole: bool,
 }
 
 impl SentRequest<'_> {
-    /// Waits for the response. An error of the server is a response here.
+    /// Waits for the response. An error response from the server is returned as `Ok`.
     ///
     /// # Errors
     /// As [`Client::call`], except for [`CallError::Answered`].

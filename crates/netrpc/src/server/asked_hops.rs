@@ -1,16 +1,19 @@
-//! Calls whose responses carry their spans, for `rpc call --trace`.
+//! Tracks the calls whose callers have asked to get the server's trace spans, called *hops*, back in the response header.
+//! `rpc call --trace` uses this.
 use std::sync::Arc;
 
 use proconsul_trace::internal::Hops;
 use proconsul_types::RequestSeq;
 
-/// Such calls in flight on one connection. A further one displaces the oldest, which may have been cancelled, and gets no hops.
+/// Limit on the calls per connection whose trace spans are being collected for their responses.
+///
+/// At the limit, a new call evicts the oldest, which may have been cancelled. An evicted call's response has no spans.
 const ASKED_HOPS_MAX: usize = 32;
 
-/// A call by the ID of its stream and its number.
+/// Identifies a call by its yamux stream ID, if it has one, and its sequence number.
 pub(super) type CallKey = (Option<u32>, RequestSeq);
 
-/// The collectors of a connection's calls. It is one pointer while there are none.
+/// The span collectors of those calls on a connection that return their trace spans to the caller. The list is allocated on first use.
 #[derive(Default)]
 pub(super) struct AskedHops(Option<Box<Collectors>>);
 
@@ -26,7 +29,8 @@ impl AskedHops {
         asked.push((call, hops));
     }
 
-    /// Returns the text for the response of a call, if its caller has asked for it.
+    /// Removes a call's span collector, and returns its spans encoded for the response header. Returns `None` if the caller did not ask for
+    /// spans.
     #[inline]
     pub(super) fn take(&mut self, call: impl FnOnce() -> CallKey) -> Option<String> {
         let asked = self.0.as_mut()?;

@@ -1,7 +1,8 @@
-//! The read and write buffers of a turn. A connection borrows them from its thread, so an idle connection holds none.
+//! Per-thread read and write buffers. A connection borrows them for one poll of its task, so an idle connection needs no buffers.
 //!
-//! A thread keeps only small buffers. While its connections write more, each turn takes a large output buffer from the process's
-//! [spare buffers](spare), and returns it there. So all large buffers are under that pool's limit, and are freed by its timer.
+//! A thread retains only small buffers. While its connections produce more output than fits, each poll takes a large output buffer from the
+//! process-wide [buffer cache](spare), and returns it afterwards. So all large buffers count towards that cache's limit, and the cache
+//! frees them when they are unused.
 use std::{
     cell::Cell,
     mem::take,
@@ -13,22 +14,23 @@ use proconsul_yamux::internal::ReadBuffer;
 
 use super::now;
 
-/// Capacity up to which a thread keeps its output buffer between turns.
+/// A thread retains its output buffer between polls only if the buffer's capacity is at most this.
 const SMALL_BYTES_MAX: usize = 256 * 1024;
 
-/// Capacity of a large output buffer. A turn seldom writes more, because it then stops serving calls.
+/// Capacity of a large output buffer. One poll seldom produces more, because a connection with that much output stops starting calls.
 const LARGE_BYTES: usize = 2 * 1024 * 1024;
 
-/// Time for which a thread uses large buffers after a turn has outgrown its small one. It is limited because each such turn takes
-/// the pool's lock twice, which small calls should not pay for.
+/// How long a thread uses large output buffers after a poll has outgrown the small buffer.
+///
+/// The period is limited because each poll then locks the buffer cache twice, and small calls should not pay for that.
 const LARGE_PERIOD: Duration = Duration::from_secs(1);
 
-/// The two buffers of a turn.
+/// The read buffer and the write buffer that a connection uses during one poll.
 #[derive(Default)]
 pub(super) struct Buffers {
     /// Bytes read. A request that arrives within one read is decoded in place, without a copy.
     pub(super) input: ReadBuffer,
-    /// Bytes to write; empty between turns.
+    /// The bytes to write. It is empty between polls.
     pub(super) output: Vec<u8>,
     /// The end of the thread's [`LARGE_PERIOD`].
     large_until: Option<Instant>,

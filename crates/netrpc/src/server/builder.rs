@@ -27,7 +27,7 @@ type RawHandler = dyn Fn(Request) -> BoxFuture<'static, Result<Bytes, BoxError>>
 ///
 /// It is cloned for each call, as axum's handlers are. So an `async move` closure can use what it has captured, and
 /// state that is large or shared belongs in an `Arc`.
-// With both function traits, the compiler infers the parameters of `async |…|` and of `|…| async`.
+// Both function traits are required so that the compiler infers the closure's parameter types for `async |…|` as well as for `|…| async`.
 pub trait MethodHandler<A, R>:
     AsyncFnOnce(Request, A) -> Result<R, BoxError>
     + FnOnce(Request, A) -> <Self as MethodHandler<A, R>>::Future
@@ -60,9 +60,10 @@ pub struct ServerBuilder<L = Identity> {
 }
 
 impl Server {
-    /// Begins a server without methods.
+    /// Returns a builder for a server that has no methods yet.
     ///
-    /// Each call runs in a task of its own, which is cancelled when its caller goes. A panic fails only its call.
+    /// Each call runs in a separate task, which is aborted if the caller cancels the call or its session closes. A panic fails only the
+    /// call in which it occurs.
     ///
     /// ```
     /// let server = proconsul_netrpc::Server::builder()
@@ -96,7 +97,8 @@ impl<L> ServerBuilder<L> {
         self
     }
 
-    /// Sets the handler of a marker type's method. The compiler checks the types of its argument and its reply.
+    /// Sets the handler of the method that the marker type `M` describes. The compiler checks the types of the handler's argument and
+    /// reply.
     ///
     /// ```
     /// use proconsul_netrpc::{RpcMethod, Server};
@@ -150,8 +152,8 @@ impl<L> ServerBuilder<L> {
 
     /// Limits the bytes of the requests that wait for the layers, as behind a concurrency limit. The default is 128 MiB.
     ///
-    /// Beyond the limit, a call fails with `rpc: server is overloaded`, unless its connection stays within 64 KiB with it. The
-    /// response is marked as a refusal, so `proconsul-router` knows that the call has not run, and tries another server.
+    /// Above the limit, a new call fails with `rpc: server is overloaded`, unless the waiting calls of its connection, including the new
+    /// call, total at most 64 KiB. The response says that the call has not run, so `proconsul-router` retries it on another server.
     ///
     /// ```
     /// let builder = proconsul_netrpc::Server::builder().waiting_bytes_max(16 << 20);
@@ -214,7 +216,8 @@ impl fmt::Debug for Routes {
     }
 }
 
-/// The handler is called only when the future is polled, because `Service::call` runs for one call at a time.
+/// Boxes a handler so that it is called only when the returned future is polled. `Service::call` runs under a lock that all calls share, so
+/// the handler's code must not run there.
 fn raw_handler<F>(handler: impl FnOnce(Request) -> F + Clone + Send + Sync + 'static) -> Box<RawHandler>
 where
     F: Future<Output = Result<Bytes, BoxError>> + Send,

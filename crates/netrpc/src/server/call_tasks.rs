@@ -1,4 +1,5 @@
-//! Runs each call of a built server in a task of its own. Its connection keeps it as a parked call.
+//! Runs each call of a server from `Server::builder` in a separate task. The connection tracks the call as parked until that task delivers
+//! the response.
 use std::{
     fmt,
     future::poll_fn,
@@ -31,11 +32,12 @@ const NO_TEXT: &str = "rpc: the handler failed without an error text";
 pub struct CallTasks {
     run: Arc<RunCall>,
     pub(super) waiting: WaitingBytes,
-    /// The values that each request of the connection gets.
+    /// The extensions that are attached to every request of this connection.
     pub(super) extensions: Extensions,
 }
 
-/// Passes a request to the layers once they are ready. The charge lasts until then.
+/// Waits until the tower layers are ready, and then passes the request to them. The `Charge` counts the request towards the limit on
+/// waiting bytes until that moment.
 type RunCall = dyn Fn(Request, Charge) -> BoxFuture<'static, Result<Bytes, BoxError>> + Send + Sync;
 
 impl CallTasks {
@@ -43,7 +45,7 @@ impl CallTasks {
     where
         S: Service<Request, Response = Bytes, Error: Into<BoxError>, Future: Send> + Send + 'static,
     {
-        // The fair lock is the queue of the calls that wait for the service.
+        // tokio's mutex is fair, so it also serves as the FIFO queue of the calls that wait for the service to become ready.
         let service = Arc::new(Mutex::new(service));
         let run: Arc<RunCall> = Arc::new(move |request, charge| {
             let service = Arc::clone(&service);
@@ -74,7 +76,8 @@ impl Service<Call<'_>> for CallTasks {
         let span = tracing::debug_span!("handler", method = request.method(), peer = %request.peer());
         let parked: Box<dyn Park> = match self.waiting.charge(name.len() + request.body().len()) {
             Ok(charge) => Box::new(NewCall { name, span, reply: (self.run)(request, charge) }),
-            // Only a parked call's response repeats a name that has no row.
+            // Park even a rejected call. The method's name is not in the method table, and only a parked call can supply the name that its
+            // response header has to repeat.
             Err(fault) => Box::new(RefusedCall { name, fault }),
         };
         HandlerFuture::ready(Ok(Answer::Later(parked)))
@@ -112,7 +115,10 @@ impl Park for NewCall {
     }
 }
 
-/// A call that has not reached the layers. No text marks it, because a handler may forward the refusal of another server.
+/// A call that was rejected before it reached the layers.
+///
+/// Its response is marked with the header flag `NotRun`. The error text could not serve as that mark, because a handler that has run may
+/// forward the same text from another server.
 struct RefusedCall {
     name: GoStr,
     fault: Fault,
@@ -125,7 +131,7 @@ impl Park for RefusedCall {
     }
 }
 
-/// Cancels the task when the caller has gone.
+/// Aborts the call's task when it is dropped, which happens when the caller cancels the call or disconnects.
 struct RunningCall(JoinHandle<()>);
 
 impl Parked for RunningCall {
@@ -138,7 +144,8 @@ impl Drop for RunningCall {
     }
 }
 
-/// Another server's error is forwarded byte for byte, because clients match on its text.
+/// Converts a handler's error to an error response. An error from another server is forwarded byte for byte, because clients recognize
+/// errors by their text.
 fn fault_of(error: BoxError) -> Fault {
     let fault = match (error.downcast_ref::<Fault>(), error.downcast_ref()) {
         (Some(fault), _) => fault.clone(),

@@ -22,24 +22,24 @@ use super::{
 };
 use crate::{Answer, Fault, Park, Parked, answer::reply_to};
 
-/// Destination of an answer: a stream of the connection (`K`), and the request's number and method, which the answer's header
-/// repeats.
+/// The destination of a response: a stream of the connection, and the sequence number and method that the response header has to repeat.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct To<K> {
     pub(super) stream: K,
     pub(super) seq: RequestSeq,
     pub(super) method: &'static MethodRow,
-    /// The response confirms that the stream keeps the request's token.
+    /// True if the response has to confirm, with `TokenKept`, that the server has cached the request's token for this stream.
     pub(super) is_token_kept: bool,
 }
 
-/// The pending calls, as futures or parked. An idle connection allocates nothing for them, see [`Calls::default`].
+/// The pending calls of one connection. Each is either a future that the connection polls, or a *parked* call, whose response is delivered
+/// from elsewhere.
 pub(super) struct Calls<K, F> {
     slots: Slab<Slot<K>>,
     futures: FuturesUnordered<Abortable<Numbered<F>>>,
-    /// The calls that have taken over their streams. It is one pointer while there are none.
+    /// The buffers of the streaming calls. The map is allocated only while there is such a call.
     pipes: Option<Box<Pipes>>,
-    /// Part of each call's number. It tells a call from an earlier one in the same slot.
+    /// A counter that forms the upper 32 bits of each call's number. It distinguishes a call from earlier calls that used the same slot.
     generation: u32,
 }
 
@@ -54,7 +54,10 @@ struct Slot<K> {
 }
 
 impl<K: Copy> Slot<K> {
-    /// A slot has no room for [`To::is_token_kept`]. A future carries that flag, and the client of a parked call sends its token again.
+    /// Returns the destination of the call's response.
+    ///
+    /// To stay small, a slot does not store [`To::is_token_kept`], so that flag is false here. A call that is a future carries the flag
+    /// with the future. For a parked call the flag is lost, which only makes the client send its token again.
     fn to(&self) -> To<K> {
         To { stream: self.stream, seq: self.seq, method: self.method, is_token_kept: false }
     }
@@ -102,7 +105,8 @@ impl<K: Copy, F> Calls<K, F>
 where
     F: Future<Output = Result<Answer, Fault>> + Unpin,
 {
-    /// Polls a future until it is ready or [`cancel`](Self::cancel)led. Returns the call's number.
+    /// Stores a handler's pending future, which [`poll_ready`](Self::poll_ready) then polls until it completes or is cancelled. Returns the
+    /// call's number.
     pub(super) fn keep(&mut self, to: To<K>, received_ms: u32, future: F) -> u64 {
         let (abort, registration) = AbortHandle::new_pair();
         let number = self.insert(to, received_ms, Held::Future(abort));
@@ -138,7 +142,7 @@ where
         self.slots.get(index(number)).filter(|slot| u64::from(slot.generation) == number >> 32).map(Slot::to)
     }
 
-    /// Lets a pending call take over its stream.
+    /// Turns a pending call into a streaming call, which exchanges bytes with its stream through `pipe`.
     pub(super) fn attach(&mut self, number: u64, pipe: Arc<Mutex<Pipe>>) {
         self.pipes.get_or_insert_default().insert(number, pipe);
     }
@@ -168,7 +172,7 @@ where
         Some(to)
     }
 
-    /// Cancels a call whose client has gone, and frees everything that it waited on.
+    /// Cancels a pending call whose client no longer waits, by aborting its future or dropping its parked state.
     pub(super) fn cancel(&mut self, number: u64) {
         if let Some(Slot { held: Held::Future(abort), .. }) = self.remove(number) {
             abort.abort();
@@ -226,7 +230,8 @@ impl<F: Future + Unpin> Future for Numbered<F> {
 mod tests {
     use super::*;
 
-    /// Ten thousand calls may be parked on a server. The arrival time fits into what was padding.
+    /// A server may have ten thousand parked calls, such as blocking queries. The arrival time fits into bytes that would otherwise be
+    /// padding.
     #[test]
     fn a_pending_call_is_small() {
         let bytes = size_of::<Slot<proconsul_yamux::StreamKey>>();

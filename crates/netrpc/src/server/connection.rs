@@ -1,4 +1,4 @@
-//! The shared handle of a connection: answers one of its calls, asks it to stop, or describes it.
+//! The handle through which other tasks deliver responses to a connection, ask it to stop, or request a diagnostic snapshot of it.
 use std::{
     fmt,
     net::SocketAddr,
@@ -22,22 +22,25 @@ use super::{
 };
 use crate::{Fault, answer::SendAnswer};
 
-/// Bit that asks for a description. It shares a byte with [`Stop`], so that a turn loads one number.
+/// The flag that requests a diagnostic snapshot. It shares one atomic byte with [`Stop`], so that each poll of the connection needs only
+/// one load.
 const DESCRIBE: u8 = 4;
-/// Bit of [`ConnectionExt::close_if_unused`].
+/// The flag that [`ConnectionExt::close_if_unused`] sets.
 const CLOSE_IF_UNUSED: u8 = 8;
-/// Bit that the task sets at a session's first stream.
+/// The flag that the connection's task sets when the peer opens its first yamux stream.
 const USED: u8 = 16;
 
-/// The part of a connection that is shared between its task and others: address, answers, and requests to stop or describe.
+/// The state that a connection's task shares with other tasks: the peer's address, the responses of parked calls, and requests to stop or
+/// to take a diagnostic snapshot.
 pub struct Connection {
     id: u64,
     peer: SocketAddr,
     since: Instant,
-    /// The bits of [`Stop`], and the bits above.
+    /// The requested [`Stop`] mode, combined with the flags `DESCRIBE`, `CLOSE_IF_UNUSED` and `USED`.
     asked: AtomicU8,
     waker: AtomicWaker,
-    /// Answers that the task has not written yet. At most two for each parked call, which the number of streams bounds.
+    /// Responses and notifications from parked calls that the connection's task has not handled yet. Each parked call has at most two
+    /// entries, so the limit on streams also limits this queue.
     answers: Mutex<Vec<(u64, Delivery)>>,
     asking: DescriptionWaiters,
 }
@@ -48,7 +51,7 @@ impl Connection {
         Self::with_id(0, peer)
     }
 
-    /// Creates the handle of a connection from `peer`, with a number that the embedder chose.
+    /// Creates the handle of a connection from `peer`, with an ID that the caller chooses.
     pub fn with_id(id: u64, peer: SocketAddr) -> Arc<Self> {
         Arc::new(Self {
             id,
@@ -61,7 +64,7 @@ impl Connection {
         })
     }
 
-    /// Returns the embedder's number for the connection; 0 without one.
+    /// Returns the ID that was passed to [`with_id`](Self::with_id), or 0 if there was none.
     pub fn id(&self) -> u64 {
         self.id
     }
@@ -94,7 +97,7 @@ impl Connection {
         self.asked().stop
     }
 
-    /// Returns the requests from outside.
+    /// Returns what other tasks have asked the connection's task to do.
     pub(super) fn asked(&self) -> Asked {
         let bits = self.asked.load(Ordering::Acquire);
         let stop = match bits & !(DESCRIBE | CLOSE_IF_UNUSED | USED) {
@@ -105,24 +108,26 @@ impl Connection {
         Asked { stop, describe: bits & DESCRIBE != 0, gives_way: bits & (CLOSE_IF_UNUSED | USED) == CLOSE_IF_UNUSED }
     }
 
-    /// Sends `description` to all who wait for it.
+    /// Sends the diagnostic snapshot to all callers that are waiting for one.
     pub(super) fn tell(&self, description: Description) {
-        // Cleared first: a later request is answered by this turn or asks for another.
+        // Clear the flag before sending. A caller that arrives in between then either gets this snapshot or sets the flag again, so no
+        // request is lost.
         self.asked.fetch_and(!DESCRIBE, Ordering::AcqRel);
         self.asking.tell(description);
     }
 
-    /// Marks the connection as over: no description will follow.
+    /// Marks the connection as closed, so that current and future requests for a diagnostic snapshot return `None`.
     pub(super) fn over(&self) {
         self.asking.over();
     }
 
-    /// Registers the connection's task to be woken by answers and requests.
+    /// Registers the connection's task to be woken when a parked call delivers a response, or when another task asks for a stop or a
+    /// snapshot.
     pub(super) fn listen(&self, cx: &Context<'_>) {
         self.waker.register(cx.waker());
     }
 
-    /// Takes the answers of parked calls since the last turn.
+    /// Takes the responses and notifications that parked calls have delivered since the connection's last poll.
     pub(super) fn take_answers(&self) -> Vec<(u64, Delivery)> {
         let mut answers = self.answers.lock();
         if answers.is_empty() { Vec::new() } else { std::mem::take(&mut *answers) }
@@ -134,12 +139,15 @@ pub trait ConnectionExt {
     /// Returns true once the peer has opened a stream of the connection's session.
     fn is_used(&self) -> bool;
 
-    /// Asks a session to send its last `GoAway` and to close, unless it [is used](Self::is_used) by then.
+    /// Asks a yamux session to send its final `GoAway` and close, unless the peer [has opened a stream](Self::is_used) by the time the
+    /// session handles this request.
     fn close_if_unused(&self);
 
-    /// Describes the connection: its task answers in its next turn. Returns `None` when the connection is over, or when
-    /// [`ASKING_MAX`] others already wait for a description. A handler that blocks the task delays the answer: the caller sets a
-    /// timeout, after which the connection counts as busy. Dropping the future cancels the request.
+    /// Requests a diagnostic snapshot of the connection, which the connection's task takes in its next poll.
+    ///
+    /// Returns `None` if the connection has closed, or if [`ASKING_MAX`] other callers are already waiting for a snapshot. A handler that
+    /// blocks the connection's task delays the result, so apply a timeout, and treat the connection as busy if it expires. Dropping the
+    /// future cancels the request.
     ///
     /// [`ASKING_MAX`]: super::describe::ASKING_MAX
     fn describe(&self) -> impl Future<Output = Option<Description>> + Send;
@@ -166,15 +174,16 @@ impl ConnectionExt for Connection {
 /// What a parked call sends to its connection.
 pub(super) enum Delivery {
     Answer(Result<Bytes, Fault>),
-    /// The result of a method that has no row, with the name that its response repeats.
+    /// The result of a method that is not in the method table, with the method name that the response header has to repeat.
     Named(Box<(GoStr, Result<Bytes, Fault>)>),
-    /// The same for a call that the server has refused before any layer or handler, which the response's header says.
+    /// The method name and the error of a call that was rejected before any layer or handler ran. The response header gets the flag
+    /// `NotRun`.
     Refusal(Box<(GoStr, Fault)>),
-    /// An error with a body.
+    /// An error whose response has an encoded body instead of the usual empty map.
     Failure(Box<(Fault, Bytes)>),
-    /// A reply after which the call keeps its stream.
+    /// The initial reply of a streaming call, and the buffers through which the call then uses its stream.
     Duplex(Bytes, Arc<Mutex<Pipe>>),
-    /// The call has read from its pipe, or written to it.
+    /// A streaming call has read input, written output or finished, so the connection has to service its buffers.
     Progress,
 }
 
@@ -182,9 +191,9 @@ pub(super) enum Delivery {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asked {
     pub(super) stop: Stop,
-    /// A description is wanted.
+    /// A diagnostic snapshot has been requested.
     pub(super) describe: bool,
-    /// The session is unused, and has to close.
+    /// The session was asked to close if unused, and the peer has not opened any stream.
     pub(super) gives_way: bool,
 }
 

@@ -1,6 +1,6 @@
-//! Description of a connection: its streams and pending calls.
+//! Diagnostic snapshots of a connection's streams and pending calls.
 //!
-//! The task that owns the calls describes them in its next turn, so calls carry no cost for it.
+//! The connection's task takes a snapshot on request, in its next poll. So calls need no shared bookkeeping for this feature.
 use std::{mem, time::Duration};
 
 use parking_lot::Mutex;
@@ -22,7 +22,7 @@ pub struct Description {
     pub errors: u64,
     /// Bytes of requests that are incomplete, or wait behind a pending call.
     pub held_bytes: usize,
-    /// Bytes of answers that the peer has not taken yet.
+    /// Bytes of responses that are buffered and not yet written to the socket.
     pub unsent_bytes: usize,
     /// Number of open streams.
     pub streams_total: usize,
@@ -43,7 +43,7 @@ pub struct StreamDescription {
     pub current: Option<CallDescription>,
     /// A request has begun and is incomplete.
     pub receiving: bool,
-    /// The stream is not served until the peer reads what was written to it.
+    /// The server has postponed the stream's next request, usually until the peer has read earlier responses.
     pub put_off: bool,
 }
 
@@ -52,11 +52,11 @@ pub struct StreamDescription {
 pub struct CallDescription {
     /// The method's name, as in the method table.
     pub method: &'static str,
-    /// The request's number.
+    /// The request's sequence number.
     pub seq: RequestSeq,
-    /// Time since its first byte.
+    /// The time since the first byte of the request arrived.
     pub age: Duration,
-    /// State: its future runs, or it is parked.
+    /// Whether the connection polls the call's future, or the call is parked.
     pub state: CallState,
 }
 
@@ -65,7 +65,7 @@ pub struct CallDescription {
 pub enum CallState {
     /// A handler's future runs.
     Running,
-    /// The call is parked: it waits for a change without a task or future.
+    /// The connection has no future for the call, and waits for the response to be delivered from elsewhere, as with a blocking query.
     Parked,
 }
 
@@ -108,7 +108,7 @@ impl DescriptionWaiters {
         }
     }
 
-    /// Marks the connection as over: callers that wait now or ask later get nothing.
+    /// Marks the connection as closed. Callers that are waiting, and those that come later, get no snapshot.
     pub(super) fn over(&self) {
         *self.0.lock() = None;
     }

@@ -1,9 +1,12 @@
-//! A call that keeps its stream after its response, to exchange bytes in both directions.
+//! Streaming calls. After its initial response, such a call uses its stream as a byte pipe in both directions.
 //!
-//! The call stays parked, so a graceful stop waits for it, and the loss of its client cancels it. Its task and the connection's task
-//! share two small buffers. The connection takes output only as far as the stream's window allows, and opens the peer's window only for
-//! input that the call has read. So a stream that is not read holds none of the session's backlog.
-//! An item that is larger than the window is [asked for](Duplex::whole), and the connection gathers it whether or not the call is polled.
+//! The connection still tracks the call as pending (parked), so a graceful shutdown waits for the call, and the call is cancelled if its
+//! client disconnects. The call's task and the connection's task share one small buffer for each direction. The connection takes output
+//! only as far as the stream's flow-control window allows, and grants the peer credit only for input that the call has read. So a stream
+//! whose peer does not read adds nothing to the session's buffered responses.
+//!
+//! An incoming item may be larger than the window. The call then [waits for the whole item](Duplex::whole), and the connection receives it
+//! even while the call is not polled.
 use std::{
     collections::HashMap,
     fmt,
@@ -24,10 +27,11 @@ use super::{
 };
 use crate::ReplyTo;
 
-/// Bytes that a call may write ahead of its stream's window.
+/// Limit on the output that a streaming call may buffer while it waits for flow-control credit.
 const OUTPUT_BYTES_MAX: usize = 48 * 1024;
 
-/// The call's end of its stream. Reads and writes never fail: when the peer goes, the connection drops the [parked](crate::Parked) call.
+/// A streaming call's handle for reading from and writing to its stream. Reads and writes never fail: if the peer disconnects, the
+/// connection drops the [parked](crate::Parked) call.
 #[derive(Clone)]
 pub struct Duplex {
     pipe: Arc<Mutex<Pipe>>,
@@ -37,20 +41,21 @@ pub struct Duplex {
 #[derive(Default)]
 pub(super) struct Pipe {
     input: BytesMut,
-    /// Length of the input with which the item that the call has asked for is whole.
+    /// While the call waits in [`Duplex::whole`], the length that `input` must reach for the item to be complete.
     asked: Option<usize>,
-    /// Number of items that the call has asked for.
+    /// The number of items that the call has had to wait for. It identifies the current item to the memory account.
     asked_count: u32,
-    /// The connection's account knows of an unfinished item.
+    /// The connection's memory account is tracking a partially received item of this call.
     is_paced: bool,
-    /// Input that belongs to a whole item that the call has asked for. It is the call's, and is not charged.
+    /// The number of bytes in `input` that belong to a complete item that the call was waiting for. They count as handed over to the call,
+    /// and so are not charged to the connection's memory account.
     delivered: usize,
-    /// The peer has stalled within an item, so all input is dropped.
+    /// The peer stalled in the middle of an item while memory was short, so all further input is discarded.
     has_stalled: bool,
     output: BytesMut,
-    /// The call will write no more. True if it has succeeded.
+    /// `Some` once the call has finished writing: `Some(true)` if it succeeded, and `Some(false)` if it failed.
     outcome: Option<bool>,
-    /// The connection has been told to look, so that its queue has at most one entry for this call.
+    /// A `Delivery::Progress` notification for this call is already queued for the connection, so no second one is sent.
     is_announced: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -64,9 +69,9 @@ impl ReplyTo {
     }
 }
 
-/// The responses that only services other than Consul's send.
+/// The kinds of response that only `proconsul-rpc` services send.
 pub trait ReplyToExt {
-    /// Responds with `reply`, one encoded value, and takes over the stream.
+    /// Sends `reply`, which is one encoded value, as the call's initial response, and turns the call's stream into a byte pipe.
     fn into_duplex(self, reply: bytes::Bytes) -> Duplex;
 
     /// Responds with an error whose body is one encoded value, in place of the empty map. A Go client discards that body.
@@ -86,8 +91,10 @@ impl ReplyToExt for ReplyTo {
 }
 
 impl Duplex {
-    /// Waits until the next `bytes` can be read without waiting, which may be more than the stream's window. Returns false if the peer
-    /// has stalled within them while the server was short of memory; nothing can be read then.
+    /// Waits until `bytes` bytes of input are buffered, even if that is more than the stream's flow-control window.
+    ///
+    /// Returns false if the peer stalled before sending them all while the server was short of memory. Nothing more can be read in that
+    /// case.
     pub async fn whole(&self, bytes: usize) -> bool {
         poll_fn(|cx| {
             let mut pipe = self.pipe.lock();
@@ -104,14 +111,14 @@ impl Duplex {
         .await
     }
 
-    /// Ends the call, and closes the stream once the peer has taken the output.
+    /// Ends the call as a success or a failure. The stream is closed once the buffered output has been sent.
     pub fn finish(&self, ok: bool) {
         let mut pipe = self.pipe.lock();
         pipe.outcome.get_or_insert(ok);
         self.announce(&mut pipe);
     }
 
-    /// Ends the call at once as a failure, and drops the output that the peer has not taken.
+    /// Ends the call immediately as a failure, and discards the output that has not been sent yet.
     pub fn cut(&self) {
         let mut pipe = self.pipe.lock();
         pipe.output = BytesMut::new();
@@ -130,7 +137,8 @@ impl Duplex {
         let room = OUTPUT_BYTES_MAX - pipe.output.len();
         let length = bytes.len().min(room);
         if pipe.output.len() + length >= OUTPUT_BYTES_MAX / 8 {
-            // More usually follows a large write or a burst, and each step of growth would copy the output.
+            // After a large write or a burst, more output usually follows. Reserve the full capacity now, because each step of gradual
+            // growth would copy the buffer.
             pipe.output.reserve(room);
         }
         pipe.output.extend_from_slice(&bytes[..length]);
@@ -159,7 +167,7 @@ impl AsyncRead for Duplex {
         pipe.input.advance(length);
         pipe.delivered = pipe.delivered.saturating_sub(length);
         if length >= HALF_WINDOW_BYTES && pipe.input.len() < length {
-            // The rest would keep the allocation of a large item.
+            // Copy the remaining input to a new buffer, or it would keep the large item's allocation alive.
             pipe.input = BytesMut::from(&pipe.input[..]);
         }
         self.announce(&mut pipe);
@@ -193,12 +201,12 @@ impl fmt::Debug for Duplex {
     }
 }
 
-/// What the connection has taken from a call.
+/// The output that the connection has taken from a streaming call in one step.
 pub(super) struct Pumped {
     pub(super) output: BytesMut,
-    /// More output waits for room.
+    /// The call has more output, which did not fit into this step.
     pub(super) has_more: bool,
-    /// This was the last output. True if the call has succeeded.
+    /// `Some` if this was the call's last output. The value is true if the call succeeded.
     pub(super) outcome: Option<bool>,
 }
 
@@ -219,7 +227,8 @@ impl Pipe {
         Pumped { output, has_more, outcome: self.outcome.filter(|_| !has_more) }
     }
 
-    /// Decides how the item goes on that the call has asked for, and drops it if its sender has stalled. `None`: there is no such item.
+    /// Asks the memory account whether to receive more of the item that the call is waiting for, and discards the item if its sender has
+    /// stalled. Returns `None` if the call is not waiting for an item.
     pub(super) fn pace(
         &mut self,
         account: Option<&mut (dyn MemoryAccount + 'static)>,
@@ -259,5 +268,5 @@ impl Pipe {
     }
 }
 
-/// The pipes of a connection, by the numbers of their calls.
+/// The shared buffers of a connection's streaming calls, keyed by call number.
 pub(super) type Pipes = HashMap<u64, Arc<Mutex<Pipe>>, foldhash::fast::RandomState>;

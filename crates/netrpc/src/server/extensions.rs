@@ -1,7 +1,7 @@
 //! Values that a connection or a layer attaches to a request, by their types.
 use std::{any::Any, sync::Arc};
 
-/// A list that clones share. Adding a value changes no clone.
+/// A persistent linked list of values. Clones share their nodes, and inserting a value into one list does not affect its clones.
 #[derive(Clone, Default)]
 pub(super) struct Extensions(Option<Arc<Node>>);
 

@@ -13,9 +13,9 @@ pub(crate) const GO_AWAY_ANSWER_MAX: Duration = Duration::from_millis(500);
 /// arrives, all calls are served, including calls on new streams. Otherwise a call that crossed the `GoAway` on the
 /// wire would fail.
 ///
-/// A frozen peer must not hold up the stop, so the wait for the pong is short, and on a long link a request can arrive
-/// after it. The session's last frame therefore says that every request without a response was not begun. A proconsul
-/// client then sends even a write to another server.
+/// A frozen peer must not delay the shutdown, so the wait for the pong is short, and on a high-latency link a request can arrive after that
+/// wait. The session's last frame therefore declares that the server has not started any request to which it has not responded. A proconsul
+/// client can then safely retry those requests on another server, even writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum GoAway {
     #[default]
@@ -25,7 +25,7 @@ pub(super) enum GoAway {
         until: Instant,
     },
     Acknowledged,
-    /// The last frame is in the output, and no request begins any more.
+    /// The final `GoAway` has been queued for sending, and the server starts no further request.
     Drained,
 }
 
@@ -53,7 +53,8 @@ impl GoAway {
         *self = Self::Acknowledged;
     }
 
-    /// Sends the last frame, once every request has its response.
+    /// Sends the final `GoAway`, which tells the peer that no unanswered request was started. Call it only when every started request has
+    /// its response.
     pub(super) fn finish<T>(&mut self, session: &mut Session<T>) {
         session.announce_drained();
         *self = Self::Drained;

@@ -1,4 +1,4 @@
-//! Lets the embedder of a server bound its memory, and observe what it refuses or resets.
+//! Hooks with which the code that embeds a server limits the server's memory, and observes rejected requests and reset streams.
 use std::sync::Arc;
 
 use super::{
@@ -9,17 +9,17 @@ use super::{
 
 /// The methods of a [`Server`] for proconsul's own servers.
 pub trait ServerExt {
-    /// Bounds the request bytes that all connections together hold.
+    /// Limits the request bytes that all connections together may buffer. `open_account` is called once for each connection.
     #[must_use]
     fn with_memory(self, open_account: OpenAccount) -> Self;
 
-    /// Calls `observe` with every stream that a session resets to free memory for its others. `observe` runs within the
-    /// connection's turn and must not wait.
+    /// Calls `observe` for every stream that a session resets to free memory for its other streams. `observe` runs in the connection's
+    /// task, and must not block.
     #[must_use]
     fn on_stream_reset(self, observe: impl Fn(&Connection, &StreamReset) + Send + Sync + 'static) -> Self;
 
-    /// Calls `observe` for every request that is refused before the service, with the index of its method and the error's text. An
-    /// unknown method has no index.
+    /// Calls `observe` for every request that is rejected before it reaches the service. The arguments are the method's index, or `None`
+    /// for an unknown method, and the error text.
     #[must_use]
     fn on_refusal(self, observe: impl Fn(Option<u16>, &[u8]) + Send + Sync + 'static) -> Self;
 }

@@ -4,25 +4,25 @@
 //! large response, and expects their next responses to be large too.
 use std::collections::HashSet;
 
-/// Size above which an answer is large: the initial window of a stream.
+/// A response counts as large if it exceeds this size, which is the initial flow-control window of a stream.
 pub(super) const LARGE_ANSWER_BYTES: usize = proconsul_yamux::INITIAL_WINDOW_BYTES as usize;
 
-/// Bytes of large answers in one turn after which further ones wait for the next turn. Other calls of the connection, and other
-/// connections of the thread, go on in between.
+/// Once one poll of a connection has produced this many bytes of large responses, further calls that may have large responses wait for the
+/// next poll. Other calls and other connections run in between.
 pub(crate) const LARGE_BYTES_PER_TURN: usize = 1024 * 1024;
 
-/// Large answers of one connection: the methods that give them, and the bytes in this turn.
+/// Tracks which methods have had large responses on one connection, and how many bytes of large responses the current poll has produced.
 #[derive(Debug, Default)]
 pub(super) struct LargeAnswers {
-    /// Rows of the methods that have given a large answer on this connection: at most as many as there are methods.
+    /// The indexes of the methods that have had a large response on this connection. The size of the method table limits this set.
     #[expect(clippy::box_collection, reason = "most connections have none, and an idle one is to be small")]
     methods: Option<Box<HashSet<u16, foldhash::fast::RandomState>>>,
-    /// Bytes of large answers in this turn.
+    /// The bytes of large responses that the current poll of the connection has produced.
     in_turn: usize,
 }
 
 impl LargeAnswers {
-    /// Resets the count of bytes at the start of a turn.
+    /// Resets the byte count at the start of each poll of the connection.
     pub(super) fn begin_turn(&mut self) {
         self.in_turn = 0;
     }
@@ -33,7 +33,7 @@ impl LargeAnswers {
         self.methods.as_ref().is_some_and(|methods| methods.contains(&method))
     }
 
-    /// Returns the bytes of large answers in this turn.
+    /// Returns the bytes of large responses that the current poll of the connection has produced.
     pub(super) fn in_turn(&self) -> usize {
         self.in_turn
     }

@@ -1,4 +1,4 @@
-//! Encodes a reply on the pool, if it is too long to encode in its connection's turn.
+//! Encodes a reply on the thread pool, if encoding it on the connection's thread takes too long.
 use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt;
@@ -8,7 +8,7 @@ use tokio::task::AbortHandle;
 
 use crate::{Encode, Park, Parked, ReplyTo, encoded};
 
-/// A reply that waits for the pool. Its call is parked meanwhile.
+/// A reply that still has to be encoded on the thread pool. The connection tracks its call as parked until the encoded reply is delivered.
 pub(super) struct LateEncoding {
     pub(super) work: Work,
     pub(super) value: Box<dyn Encode + Send>,
@@ -26,7 +26,7 @@ impl Park for LateEncoding {
     }
 }
 
-/// Frees the reply when its client goes.
+/// Aborts the encoding task, and so frees the reply, if the call is cancelled.
 struct AbortOnDrop(AbortHandle);
 
 impl Parked for AbortOnDrop {

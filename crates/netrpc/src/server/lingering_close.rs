@@ -12,11 +12,13 @@ use super::{End, timer::Timer};
 /// Time that a peer has to close its side after the server has closed the server's side.
 pub const LINGERING_CLOSE_MAX: Duration = Duration::from_secs(1);
 
-/// Number of reads in one turn, after which the task yields to other connections.
+/// Number of socket reads in one poll, after which the task yields to other connections.
 const READS_PER_TURN: usize = 16;
 
-/// Shuts down writing, then reads and drops bytes until the peer closes its side. TCP resets a connection that is closed with
-/// unread bytes, or that receives more after it, and the peer loses what it has not read yet.
+/// Shuts down the writing side, and then reads and discards input until the peer closes its side.
+///
+/// If a socket is closed while it has unread input, or receives input after it was closed, TCP resets the connection. The peer would then
+/// lose the responses that it has not read yet.
 #[derive(Debug, Default)]
 pub(super) struct LingeringClose {
     until: Option<Instant>,
@@ -28,7 +30,7 @@ impl LingeringClose {
         self.until.is_some()
     }
 
-    /// Closes the connection step by step; ready when it may be dropped.
+    /// Advances the lingering close. Returns `Ready` when the connection can be dropped.
     pub(super) fn poll<IO: AsyncRead + AsyncWrite + Unpin>(
         &mut self,
         io: &mut IO,

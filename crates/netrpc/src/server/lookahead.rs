@@ -1,21 +1,23 @@
-//! Keeps a request from beginning while its cancellation may have arrived behind it.
+//! Delays the start of a request while its cancellation may already be waiting in the socket.
 //!
-//! A server that has paused finds in its socket a write and, further on, the reset with which the client gave that write up, or the end of
-//! the connection. The client may have made a newer write at another server since. So the session first reads what has arrived, and keeps
-//! the requests in their streams meanwhile. That costs a copy, so it happens only if there is a reason:
+//! When a server resumes after a pause, its socket may contain a write request, followed by the stream reset or the disconnect with which
+//! the client cancelled that request. The client may have sent a newer write to another server since, which the stale write would
+//! overwrite. So the session first reads everything that has arrived, and buffers the requests meanwhile. Buffering costs a copy, so the
+//! session reads ahead only in these cases:
 //!
-//! | a read | holds back |
+//! | a read that | delays |
 //! |---|---|
-//! | has a reset, or fills the buffer | every request |
-//! | follows a silence, which may have been a pause | all but queries and pings, whose responses should not wait for a second read |
+//! | contains a stream reset, or fills the read buffer | every request |
+//! | follows a period without input, which may have been a pause | all but queries and pings, which should not wait for more reads |
 use std::time::Duration;
 
 use proconsul_types::{Category, MethodRow};
 
-/// Time without input after which the server may have paused for as long as a client waits.
+/// After this long without input, the server assumes that it may have been paused for long enough that a client has timed out.
 const SILENCE_MIN: Duration = Duration::from_millis(100);
 
-/// Bytes that reads may ask for, after which the requests begin although the input goes on. That exceeds what a socket buffers.
+/// Limit on reading ahead, as the sum of the buffer sizes offered to the reads. At this limit, the delayed requests start even if more
+/// input keeps arriving. It is larger than a socket's receive buffer.
 const WANTED_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +35,11 @@ pub(super) struct Lookahead {
 }
 
 impl Lookahead {
-    /// Notes a read of up to `wanted_bytes`, before its bytes are served. `may_cancel`: it has a reset, or more bytes may wait behind it.
+    /// Records a socket read into a buffer of `wanted_bytes`, and decides which requests to delay. Call it before serving the bytes that
+    /// were read.
+    ///
+    /// `may_cancel` is true if those bytes contain a stream reset, or if the socket may have more bytes. `silence` is the time since the
+    /// previous input.
     #[inline]
     pub(super) fn on_read(&mut self, wanted_bytes: usize, may_cancel: bool, silence: Duration) {
         let wanted = match may_cancel {
@@ -47,7 +53,7 @@ impl Lookahead {
         }
     }
 
-    /// Ends the lookahead if it has had all its reads. Call it after a read's bytes are served.
+    /// Stops reading ahead if the limit [`WANTED_BYTES_MAX`] has been reached. Call it after serving the bytes of a read.
     #[inline]
     pub(super) fn end_if_spent(&mut self) {
         if self.wanted_bytes >= WANTED_BYTES_MAX {
@@ -55,7 +61,7 @@ impl Lookahead {
         }
     }
 
-    /// Ends the lookahead, because the socket has no more bytes. Returns true if it was on.
+    /// Stops reading ahead, usually because the socket has no more bytes. Returns true if requests were being delayed.
     #[inline]
     pub(super) fn end(&mut self) -> bool {
         std::mem::take(self).is_on()
@@ -66,7 +72,7 @@ impl Lookahead {
         self.held != Held::Nothing
     }
 
-    /// Returns true if a call of this method has to wait.
+    /// Returns true if a call of this method must not start until the session has finished reading ahead.
     #[inline]
     pub(super) fn holds(&self, method: &MethodRow) -> bool {
         match self.held {

@@ -1,8 +1,9 @@
-//! A connection's part in a limit on the request bytes of the whole server. Consul's ports have no such limit.
+//! The interface through which a connection obeys a server-wide limit on the memory of requests. Consul's ports have no such limit.
 //!
-//! The rule is gRPC's too, and `proconsul-layers` implements it. This crate does not depend on that one, so it reaches the rule through a
-//! [`MemoryAccount`]. A connection charges what it holds, and asks its account how each unfinished message goes on. Such a message is a
-//! request, which is read before its call begins, or an item that a call has [asked for](super::duplex::Duplex::whole).
+//! `proconsul-layers` implements the limit, for gRPC as well. This crate does not depend on `proconsul-layers`, so it uses the limit
+//! through the trait [`MemoryAccount`]. A connection reports the bytes that it buffers to its account, and asks the account whether it may
+//! receive more of each partially received message. Such a message is either a request, which is read completely before its call starts, or
+//! an item that a streaming call is [waiting for](super::duplex::Duplex::whole).
 use std::{
     any::Any,
     sync::Arc,
@@ -13,87 +14,91 @@ use std::{
 use proconsul_msgpack::GoStr;
 use proconsul_yamux::StreamKey;
 
-/// Bytes that are not credited to a stream's window, from which on its sender may have used the window up. A window is opened by halves.
+/// Once this many received bytes have not been credited back to a stream's flow-control window, the sender may be blocked.
+///
+/// The other half of the window may be used up too, because yamux sends a window update only for at least half a window.
 pub(super) const HALF_WINDOW_BYTES: usize = proconsul_yamux::INITIAL_WINDOW_BYTES as usize / 2;
 
 /// Time between two checks of a session with unread responses.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Opens the account of a connection.
+/// A function that creates the memory account for a new connection.
 pub type OpenAccount = Arc<dyn Fn() -> Box<dyn MemoryAccount> + Send + Sync>;
 
-/// A stream of a session, or with `None` the only stream of a connection.
+/// Identifies a stream in a memory account: a yamux stream, or `None` for the only stream of a connection without yamux.
 pub type AccountStream = Option<StreamKey>;
 
-/// Memory that is reserved for a request until this is dropped.
+/// A guard for the memory that is reserved for a request. Dropping it releases the reservation.
 pub type Admission = Box<dyn Any + Send + Sync>;
 
-/// The state of an unfinished message.
+/// The progress of a message that has been received only in part.
 #[derive(Clone, Copy, Debug)]
 pub struct Unfinished {
     /// Whether it is a request or an item.
     pub kind: MessageKind,
     /// Bytes that have arrived.
     pub arrived: usize,
-    /// The sender has window to spare.
+    /// True if the sender still has flow-control credit, and so is not waiting for the server.
     pub has_window: bool,
 }
 
-/// What an unfinished message is.
+/// The kind of a partially received message.
 #[derive(Clone, Copy, Debug)]
 #[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum MessageKind {
-    /// A request for the method with this place in the table, once its header has arrived. It lacks at least so many
-    /// bytes, by its own account.
+    /// A request. `method` is the index in the method table, which is known once the header has arrived. At least `missing` bytes are still
+    /// to come, according to the lengths that the sender has declared.
     Request { method: Option<u16>, missing: usize },
-    /// An item that lacks so many bytes. The number tells the items of a stream apart.
+    /// An item of a streaming call, of which `missing` bytes are still to come. `number` distinguishes the items of one stream.
     Item { number: u32, missing: usize },
 }
 
 /// What a connection does with an unfinished message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flow {
-    /// It opens the window for what has arrived.
+    /// The connection grants flow-control credit for the bytes that have arrived, so the sender can continue.
     Continue,
-    /// It opens no window.
+    /// The connection grants no flow-control credit, so the sender has to pause.
     Hold,
-    /// It gives the message up, because its sender has stalled.
+    /// The connection discards the message, because its sender has stalled.
     GiveUp,
 }
 
-/// The memory of one connection.
+/// Tracks one connection's share of the server-wide memory limit.
 pub trait MemoryAccount: Send + Sync {
-    /// Sets the bytes that the connection holds.
+    /// Reports the number of bytes that the connection currently buffers.
     fn set(&mut self, bytes: usize);
-    /// Returns true if the server is at its limit, and `bytes` are more than a connection may hold then.
+    /// Returns true if the server has reached its memory limit, and `bytes` exceeds the share that one connection may use in that state.
     fn is_excess(&self, bytes: usize) -> bool;
-    /// Returns true if the server has so much memory to spare that it can promise `bytes` to a sender.
+    /// Returns true if the server has enough free memory to grant a sender `bytes` of extra flow-control window in advance.
     fn can_promise(&self, bytes: usize) -> bool;
     /// Sets the bytes by which the connection's receive windows have grown.
     fn set_growth(&mut self, _bytes: usize) {}
-    /// Returns the bytes by which the connection's receive windows may grow in all.
+    /// Returns the limit on the total growth of the connection's receive windows, in bytes.
     fn growth_allowance(&self) -> usize {
         0
     }
-    /// Returns the error for a new call, if the server is at its limit and this connection holds much. That counts as
-    /// a refusal.
+    /// Returns the error with which to reject a new call, if the server has reached its memory limit and this connection uses more than its
+    /// share. Each returned error is counted as a rejected call.
     fn refusal(&self) -> Option<GoStr>;
-    /// Returns the error for a request that is given up.
+    /// Returns the error text for a request that is discarded because its sender has stalled.
     fn stalled_text(&self) -> GoStr;
-    /// Notes the progress of a stream's message, and decides how it goes on.
+    /// Records the progress of a stream's partially received message, and decides whether to receive more of it, pause it or discard it.
     fn pace(&mut self, stream: AccountStream, message: Unfinished) -> Flow;
-    /// Forgets a stream's message, which is whole with `bytes` or given up. Returns the memory that was reserved for it.
+    /// Stops tracking a stream's message, because it is complete with a size of `bytes` or has been discarded. Returns the message's memory
+    /// reservation, if it has one.
     fn end(&mut self, stream: AccountStream, bytes: usize) -> Option<Admission>;
-    /// Returns the streams whose messages have to be paced again. Once it has returned none, the task is woken when there are more.
+    /// Returns the streams for which [`pace`](Self::pace) has to be called again. If there are none, the task is woken when that changes.
     fn poll_due(&mut self, cx: &mut Context<'_>) -> Vec<AccountStream>;
 }
 
-/// The time at which a session next looks at its unread responses. Nothing tells a session when the server's memory changes.
+/// The time at which a session next checks its unread responses against the server's memory limit. The session has to poll, because it is
+/// not notified when the server's memory use changes.
 #[derive(Debug, Default)]
 pub(super) struct BacklogCheck(pub(super) Option<Instant>);
 
 impl BacklogCheck {
-    /// Returns true at intervals, for as long as the session `is_concerned`.
+    /// Returns true if a scheduled check is due. While `is_concerned` is true, it keeps scheduling a check every [`CHECK_INTERVAL`].
     pub(super) fn is_due(&mut self, is_concerned: bool, now: Instant) -> bool {
         let is_due = self.0.is_some_and(|due| due <= now);
         if is_due || self.0.is_none() {

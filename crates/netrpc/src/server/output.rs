@@ -1,4 +1,4 @@
-//! Bytes that the peer has not taken yet.
+//! Buffers the output that the socket has not accepted yet.
 use std::{
     io::{self, IoSlice},
     pin::Pin,
@@ -13,17 +13,21 @@ use tokio::io::AsyncWrite;
 
 use super::{End, unbudgeted};
 
-/// Unwritten bytes at which no further call is answered. Requests stay unacknowledged, so that the peer's window closes.
+/// Once this many bytes wait for the socket, the connection starts no further call. Buffered requests get no flow-control credit, so the
+/// peer eventually has to stop sending.
 pub(crate) const OUTPUT_BYTES_STOP_SERVING: usize = 1024 * 1024;
 
-/// Unwritten bytes at which nothing further is read. It is above `OUTPUT_BYTES_STOP_SERVING`, so that a peer that reads slowly
-/// can still send window updates and pings, and get acknowledgements.
+/// Once this many bytes wait for the socket, the connection stops reading.
+///
+/// This is above the limit at which it stops starting calls, so that the window updates and pings of a slow reader are still processed and
+/// acknowledged.
 pub const OUTPUT_BYTES_STOP_READING: usize = 2 * OUTPUT_BYTES_STOP_SERVING;
 
-/// Unwritten bytes up to which they are copied into a small buffer. More stay in the turn's buffer, if that is not much larger.
+/// Up to this many unwritten bytes are copied into a small buffer. With more, the connection takes over the whole write buffer instead,
+/// provided that they fill at least half of it.
 const COPY_BYTES_MAX: usize = 4 * 1024;
 
-/// Output that could not be written in the turn that made it.
+/// Output that the socket did not accept during the poll that produced it.
 #[derive(Debug, Default)]
 pub(super) struct Unsent {
     /// Output that comes before `bytes`.
@@ -31,15 +35,15 @@ pub(super) struct Unsent {
     bytes: Vec<u8>,
     start: usize,
     stall: Stall,
-    /// The connection has taken bytes that it may still hold, as a TLS session does until a flush completes.
+    /// The transport has accepted bytes since its last completed flush. It may still be buffering them, as TLS does.
     needs_flush: bool,
 }
 
-/// A frame whose payload is still in the buffer of its response.
+/// A frame whose payload is written directly from the buffer of its response, without a copy.
 #[derive(Debug)]
 struct SharedFrame {
     stream: StreamKey,
-    /// The output up to the frame's header, and the payload.
+    /// First all earlier output up to and including the frame's header, and then the frame's payload.
     parts: Chain<Bytes, Bytes>,
 }
 
@@ -56,7 +60,7 @@ impl Unsent {
         self.shared.is_some()
     }
 
-    /// Appends `output`, and behind it a stream's `payload`, which is written from where it is. Only one payload may wait.
+    /// Queues `output`, followed by a stream's `payload`, which is not copied. At most one such payload may be queued at a time.
     pub(super) fn push_shared(&mut self, output: &mut Vec<u8>, stream: StreamKey, payload: Bytes) {
         if !payload.is_empty() {
             let before = [&self.bytes[self.start..], output].concat();
@@ -67,15 +71,17 @@ impl Unsent {
         }
     }
 
-    /// Copies the waiting payload of a stream that is reset. It would keep a whole response alive that no longer counts towards any limit.
+    /// If the queued payload belongs to `stream`, which is being reset, replaces the payload with a copy.
+    ///
+    /// The payload is a slice of a larger response, and would keep all of that response in memory although no limit counts it any more.
     pub(super) fn copy_shared(&mut self, stream: StreamKey) {
         if let Some(shared) = self.shared.as_mut().filter(|shared| shared.stream == stream) {
             *shared.parts.last_mut() = Bytes::copy_from_slice(shared.parts.last_ref());
         }
     }
 
-    /// Writes the rest of earlier turns, then `output`, and flushes the connection. Bytes that the peer does not take are kept. `output`
-    /// is empty afterwards.
+    /// Writes the output that is left from earlier polls, then `output`, and flushes the connection. Bytes that the socket does not accept
+    /// are buffered. `output` is empty afterwards.
     pub(super) fn write<IO: AsyncWrite + Unpin>(
         &mut self,
         io: &mut IO,
@@ -103,7 +109,7 @@ impl Unsent {
             self.start = 0;
             let left = output.len() - taken;
             if left > COPY_BYTES_MAX && output.capacity() / 2 <= left {
-                // Moved, not copied: the turn goes on with another buffer.
+                // Take over the buffer instead of copying from it. The caller continues with a new buffer.
                 (self.bytes, self.start) = (std::mem::take(output), taken);
             } else if left > 0 {
                 spare::reserve(&mut self.bytes, left);
@@ -138,7 +144,7 @@ impl Unsent {
         Ok(())
     }
 
-    /// Returns the time at which the peer has read nothing for `limit`; `None` when nothing is unwritten.
+    /// Returns the time at which the socket will have accepted nothing for `limit`, or `None` if no output is waiting.
     pub(super) fn deadline(&self, limit: Duration) -> Option<Instant> {
         self.stall.deadline(limit)
     }
@@ -153,7 +159,7 @@ impl Unsent {
     }
 }
 
-/// Writes some bytes and returns their number. 0 means that the peer takes none now and the task will be woken.
+/// Writes some bytes and returns their number. 0 means that the socket is full, and that the task will be woken when it has room.
 fn write_some<IO: AsyncWrite + Unpin>(io: &mut IO, bytes: &[u8], cx: &mut Context<'_>) -> io::Result<usize> {
     written(unbudgeted(cx, |cx| Pin::new(&mut *io).poll_write(cx, bytes)))
 }

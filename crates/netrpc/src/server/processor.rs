@@ -1,4 +1,4 @@
-//! Decodes, dispatches and answers calls, for either kind of connection.
+//! Decodes requests, passes them to the service, and writes their responses. Connections with and without yamux share this code.
 use std::{
     borrow::Cow,
     future::Future,
@@ -37,26 +37,28 @@ use crate::{
     kept_token::KeptTokens,
 };
 
-/// Longest incomplete body that is checked for errors.
+/// An incomplete body is trial-decoded, to report errors early, only while it has at most this many bytes.
 const PROBED_BYTES_MAX: usize = 2 * LARGE_REQUEST_BYTES;
 
-/// Longest error text that is sent whole. A handler's error may repeat megabytes of its request, and writing those would stall the thread.
-/// With the rest of the header, the text also has to fit the 64 KiB that a forwarding server reads.
+/// Longest error text that is sent unshortened.
+///
+/// A handler's error may quote megabytes of its request, and writing them would stall the thread. The text and the rest of the response
+/// header must also fit the 64 KiB limit of a server that forwards the response.
 const ERROR_TEXT_BYTES_MAX: usize = 60 * 1024;
 
-/// The refusal of a request with a `SameToken` that no response has allowed.
+/// The error for a request that asks to reuse its stream's cached token (`SameToken`) when the server has cached none.
 const NO_KEPT_TOKEN: &str = "rpc: the request has SameToken, but its stream has no kept token";
 
 /// The empty map, which stands in for the body of an error.
 const NO_BODY: &[u8] = &[0x80];
 
-/// Cuts the middle out of an overlong error text. Both ends stay, because clients match on them.
+/// Cuts the middle out of an overlong error text. The start and the end remain, because clients recognize errors by them.
 fn shortened(text: &[u8]) -> Cow<'_, [u8]> {
     const HALF: usize = ERROR_TEXT_BYTES_MAX / 2;
     if text.len() <= ERROR_TEXT_BYTES_MAX {
         return Cow::Borrowed(text);
     }
-    // A character of UTF-8 has up to three bytes after its first, and is not split.
+    // Move each cut back by up to three continuation bytes, so that it does not split a UTF-8 character.
     let boundary = |near: usize| (near - 3..=near).rfind(|at| text[*at] & 0xc0 != 0x80).unwrap_or(near);
     Cow::Owned([&text[..boundary(HALF)], b" [...] ", &text[boundary(text.len() - HALF)..]].concat())
 }
@@ -69,33 +71,33 @@ pub(super) trait AnswerSink {
     /// Returns the stream's ID on the wire, if streams have one.
     fn id(&self, stream: Self::Stream) -> Option<u32>;
 
-    /// Returns the stream's name in the connection's [`MemoryAccount`].
+    /// Returns the key that identifies the stream in the connection's [`MemoryAccount`].
     fn in_account(stream: Self::Stream) -> AccountStream;
 
-    /// Returns true if another call of the stream may be answered: the peer reads its earlier answers.
+    /// Returns true if the peer has read enough of the earlier responses that the stream's next call may start.
     fn takes_more(&self, stream: Self::Stream) -> bool;
 
-    /// Returns the bytes of answers that the peer has not taken yet.
+    /// Returns the number of response bytes that are buffered and not yet written to the socket.
     fn waiting(&self) -> usize;
 
-    /// Returns true if a call with a large answer may be served, after `in_turn` bytes of large answers in this turn.
+    /// Returns true if a call that may have a large response can start, given that this poll has produced `in_turn` bytes of those.
     fn takes_large(&self, in_turn: usize) -> bool;
 
     /// Sends the bytes that `write` appends to the buffer on the stream.
     fn send(&mut self, stream: Self::Stream, write: impl FnOnce(&mut Vec<u8>));
 
-    /// As [`send`](Self::send), then `shared`, which may be kept without being copied.
+    /// Sends the bytes that `write` appends, followed by `shared`, which the sink may queue without copying it.
     fn send_shared(&mut self, stream: Self::Stream, write: impl FnOnce(&mut Vec<u8>), shared: Bytes);
 }
 
-/// Next step for a stream after it was served.
+/// The reason why serving a stream's requests has stopped, which tells the connection what to do with the stream next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum After {
     /// More bytes are needed.
     Wait,
-    /// More calls are there. They wait until the peer reads what was written to it, for the next turn, or for a [`Lookahead`].
+    /// Requests are buffered, but must wait: for the peer to read earlier responses, for the next poll, or for a [`Lookahead`] to end.
     BlockedOnPeer,
-    /// The next call may have a large answer, and there is no room for one, or this turn's share is used up.
+    /// The next call may have a large response, and must wait because too much is unsent or this poll has produced enough of those.
     LargePending,
     /// The call with this number is pending.
     Pending(u64),
@@ -103,7 +105,7 @@ pub(super) enum After {
     Close,
 }
 
-/// Serving state of a connection, with or without yamux.
+/// Dispatches one connection's requests and tracks its pending calls. `S` is the service, `F` its future, and `K` the key of a stream.
 pub(super) struct CallProcessor<S, F, K> {
     pub(super) server: Server<S>,
     pub(super) connection: Arc<Connection>,
@@ -114,17 +116,17 @@ pub(super) struct CallProcessor<S, F, K> {
     pub(super) memory: Option<Box<dyn MemoryAccount>>,
     asked_hops: AskedHops,
     tokens: KeptTokens,
-    /// Number of whole requests so far, and of calls answered with an error.
+    /// The number of complete requests so far. `errors` is the number of error responses.
     pub(super) served: u64,
     pub(super) errors: u64,
     /// A request was answered with an error that ended its stream.
     pub(super) refused: bool,
-    /// The connection's only stream goes on while calls are pending, up to [`CONCURRENT_CALLS_MAX`].
+    /// The connection's only stream starts further calls while earlier calls are pending, up to [`CONCURRENT_CALLS_MAX`] at once.
     pub(super) is_concurrent: bool,
 }
 
 impl<S, F, K> CallProcessor<S, F, K> {
-    /// Returns true for the server of services other than Consul's, whose responses need not equal a Consul server's.
+    /// Returns true for a `proconsul-rpc` server, whose responses need not be identical to a Consul server's.
     pub(super) fn has_own_services(&self) -> bool {
         self.server.registry.methods().mode.has_own_services()
     }
@@ -160,8 +162,9 @@ where
         }
     }
 
-    /// Serves the requests of one stream in `data`, from `*at` on, until one has to wait or more bytes are needed. A call may
-    /// keep `buffer`, which has the same bytes.
+    /// Serves one stream's requests in `data`, starting at `*at`, until a request has to wait or more bytes are needed.
+    ///
+    /// `buffer`, if given, is `data` as reference-counted bytes, which lets a handler retain its body without a copy.
     #[expect(clippy::too_many_arguments, reason = "one call per read; a struct of these would only rename them")]
     pub(super) fn serve<L: AnswerSink<Stream = K>>(
         &mut self,
@@ -175,7 +178,7 @@ where
         cx: &mut Context<'_>,
     ) -> After {
         loop {
-            // A short request may have a long answer, so the output is checked before each call of a read.
+            // One read may contain many short requests with long responses, so check for backpressure before each request.
             if *at < data.len() && (!sink.takes_more(stream) || connection_turn_is_over()) {
                 return After::BlockedOnPeer;
             }
@@ -191,7 +194,7 @@ where
                     Ok(()) => intake.ends_after(bytes.len()),
                     Err(DecodeError::Trailing(more)) => intake.ends_after(bytes.len().saturating_sub(more)),
                     Err(error) if error.is_incomplete() => return After::Wait,
-                    // The handler's decoder reports the same error or finishes a costly check, behind the layers that count calls.
+                    // Dispatch the call anyway, so that the layers count it. The handler's decoder repeats the error or finishes the check.
                     Err(_) => intake.ends_after(bytes.len()),
                 },
                 Step::Call { method, seq, timeout, body } => {
@@ -243,7 +246,7 @@ where
         }
     }
 
-    /// Makes a call with its [`CallContext`]. Most of Consul's calls have none.
+    /// Dispatches a call, and attaches a [`CallContext`] if it has extra header keys or reserved memory. Most Consul calls have neither.
     #[inline]
     fn call_in_context<L: AnswerSink<Stream = K>>(
         &mut self,
@@ -267,7 +270,7 @@ where
         };
         let answered = self.call(sink, to, Call { context: Some(&context), ..call }, cx);
         let metadata = context.metadata.into_inner().unwrap_or_default();
-        // Only a call that is passed again needs its header once more.
+        // Retain the extra header keys only if the call will be dispatched again when more of its body has arrived.
         match additions {
             Some(additions) if answered == Answered::ReadOn => additions.metadata = metadata,
             _ => *additions = None,
@@ -275,7 +278,7 @@ where
         answered
     }
 
-    /// Makes the caller's trace the current one, if its header names a valid one.
+    /// Enters the caller's trace context, if the request header has a valid `traceparent`.
     fn enter_trace(&mut self, additions: &Additions, stream: Option<u32>, seq: RequestSeq) -> Option<Entered> {
         let parent = TraceParent::parse(additions.traceparent.as_ref()?)?;
         let context =
@@ -313,7 +316,7 @@ where
         }
     }
 
-    /// Writes the result of a call of an earlier turn, or parks it.
+    /// Handles the result of a handler future that was pending: writes the response, or parks the call if the response comes later.
     pub(super) fn settle<L: AnswerSink<Stream = K>>(
         &mut self,
         sink: &mut L,
@@ -334,12 +337,13 @@ where
         Answered::Later(self.calls.park(to, received_ms, call, &self.connection))
     }
 
-    /// Returns the arrival of a call's first byte as its slot stores it. Computed only for pending calls.
+    /// Converts a request's arrival time to milliseconds since the connection began, the form in which a pending call stores it.
     fn received_ms(&self, received: Instant) -> u32 {
         millis_since(self.connection.since(), received)
     }
 
-    /// Writes what the parked call `number` has sent, and returns its stream. `None` if the call was cancelled meanwhile.
+    /// Handles a response or notification from the parked call `number`. Returns the call's stream and state, or `None` if it was
+    /// cancelled.
     pub(super) fn deliver<L: AnswerSink<Stream = K>>(
         &mut self,
         sink: &mut L,
@@ -385,13 +389,13 @@ where
         Some((to.stream, answered))
     }
 
-    /// Ends a call that has taken over its stream, after its last output.
+    /// Completes a streaming call after its last output has been sent. `ok` is false if the call failed.
     pub(super) fn end_duplex(&mut self, number: u64, ok: bool) {
         self.calls.answered(number, ok);
         self.errors += u64::from(!ok);
     }
 
-    /// Writes the reply to a call of an earlier turn, and notes if its method gives large answers.
+    /// Writes the reply of a call that was pending. If the reply is large, records that its method has large responses.
     fn late_reply<L: AnswerSink<Stream = K>>(
         &mut self,
         sink: &mut L,
@@ -414,7 +418,7 @@ where
         self.server.registry.methods().find(method.name.as_bytes()).unwrap_or(u16::MAX)
     }
 
-    /// Writes a reply. If encoding it takes more than a turn, the call is parked until the pool has encoded it.
+    /// Writes a reply. If encoding exceeds the time slice `TURN`, it restarts on the thread pool, and the call is parked until it is done.
     fn reply<L: AnswerSink<Stream = K>>(
         &mut self,
         sink: &mut L,
@@ -485,7 +489,7 @@ where
         // The text is not logged: it may repeat what the caller sent.
         tracing::trace!(then = ?fault.then, "answered with an error");
         let text = shortened(fault.text.as_bytes());
-        // Together they must fit the header that a forwarding server reads.
+        // Omit the trace spans if they and the error text together would exceed the header size that a forwarding server accepts.
         let hops = self.asked_hops.take(|| (sink.id(to.stream), to.seq));
         let hops = hops.filter(|hops| hops.len() + text.len() <= ERROR_TEXT_BYTES_MAX);
         let flags = ResponseFlags { is_refusal: is_refusal || fault.is_refusal, is_token_kept: to.is_token_kept };
@@ -502,7 +506,7 @@ where
         }
     }
 
-    /// Checks the beginning of an incomplete body, and refuses a wrong one at once, as Go does.
+    /// Trial-decodes an incomplete body, and rejects the request immediately if the bytes so far are invalid, as Go does.
     pub(super) fn probe<L: AnswerSink<Stream = K>>(
         &mut self,
         sink: &mut L,
@@ -510,7 +514,7 @@ where
         intake: &mut Intake,
         partial: &[u8],
     ) -> After {
-        // A long beginning is too costly to decode in a turn. Its errors are reported once the body is complete.
+        // A long partial body is too costly to decode on the connection's thread. Its errors are reported once it is complete.
         let Some(method) = intake.method_in_body().filter(|_| partial.len() <= PROBED_BYTES_MAX) else {
             return After::Wait;
         };
@@ -581,12 +585,12 @@ where
     }
 }
 
-/// Outcome of serving a call.
+/// The state of a call and its stream after the server has tried to respond to the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answered {
-    /// The call is answered, and the stream goes on.
+    /// The response has been written, and the stream stays open.
     Open,
-    /// The call is answered, and the stream ends.
+    /// The response has been written, and the stream has to be closed.
     Close,
     /// The decoder needs more bytes than the body's apparent length.
     ReadOn,

@@ -52,7 +52,8 @@ impl Request {
         Self {
             method: String::from_utf8_lossy(name).into(),
             body: call.body_to_keep(),
-            // `info.peer` can be what the header claims.
+            // For a forwarded call, `info.peer` is an unverified address from the request header. Use the connection's real address
+            // instead.
             peer: call.forwarder().unwrap_or(call.info.peer),
             deadline: call.info.deadline,
             extensions,

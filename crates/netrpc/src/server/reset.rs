@@ -1,23 +1,23 @@
-//! Reports of streams that a session resets for the memory that they hold.
+//! Reports the streams that a session resets because they use too much memory.
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::Connection;
 
-/// A stream that was reset so that the others of its session go on.
+/// A report of a stream that was reset to free memory for the other streams of its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StreamReset {
     /// Stream ID on the wire.
     pub stream: u32,
-    /// The bound that the session had reached.
+    /// The limit that the session had reached.
     pub cause: ResetCause,
-    /// Bytes that the stream held, of an answer or of a request.
+    /// The number of response or request bytes that were buffered for the stream.
     pub bytes: usize,
-    /// Time since the peer last took or sent any of these bytes.
+    /// The time since the peer last read any of the buffered response, or sent any of the buffered request.
     pub idle: Duration,
 }
 
-/// The bound that a session had reached when it reset a stream.
+/// The limit that a session had reached when it reset a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ResetCause {
@@ -28,7 +28,7 @@ pub enum ResetCause {
 }
 
 impl ResetCause {
-    /// Every cause, for tables.
+    /// All causes, for example to create one counter for each.
     pub const ALL: [Self; 2] = [Self::Unread, Self::Unfinished];
 
     /// Short name, for metrics.

@@ -1,4 +1,4 @@
-//! A connection of a built server, with its graceful stop.
+//! Serves the connections of a server from `Server::builder`, and shuts them down gracefully.
 use std::{
     any::Any,
     fmt,
@@ -44,8 +44,9 @@ impl Server {
     }
 
     /// Serves a connection from `peer` that begins with one of Consul's type bytes: [`SINGLE_BYTE`] or [`SESSION_BYTE`].
-    /// After the first of them, calls run one at a time, as on a Consul server.
-    /// The byte has to arrive within [`Limits::request_read_timeout`](super::Limits::request_read_timeout).
+    ///
+    /// With [`SINGLE_BYTE`], calls run one at a time, as on a Consul server. The type byte has to arrive within
+    /// [`Limits::request_read_timeout`](super::Limits::request_read_timeout).
     pub fn serve(&self, mut io: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, peer: SocketAddr) -> Serving {
         let server = self.for_new_connection();
         Serving::new(peer, |connection| async move {
@@ -125,7 +126,7 @@ impl fmt::Debug for Serving {
     }
 }
 
-/// Reads the first byte. `None`: the peer has closed, or the server stops.
+/// Reads the connection's first byte. Returns `None` if the peer closes the connection or the server shuts down before it arrives.
 async fn type_byte(io: &mut (impl AsyncRead + Unpin), connection: &Connection) -> io::Result<Option<u8>> {
     poll_fn(|cx| {
         connection.listen(cx);

@@ -3,11 +3,11 @@
 //! One task serves the whole connection. In each poll, called a turn, it writes the responses that have become ready,
 //! reads and serves new requests, serves the queued streams, and arms one timer for the earliest deadline. The module
 //! `pressure` explains when a stream is queued, rejected or reset.
-pub(crate) mod abort; // tells the peer of an abrupt end
+pub(crate) mod abort; // aborts a session, and notifies the peer
 mod closing; // the end of a drain, and the close that follows
-mod deferred; // large responses and streams of items, which take turns at the socket
+mod deferred; // interleaves the frames of large responses and of streaming calls
 mod describe; // description of a session
-mod duplex; // streams that calls have taken over
+mod duplex; // moves the bytes of streaming calls
 mod gather; // one write for the replies of several tasks
 mod input; // reads from the socket, and buffers incomplete frames
 mod input_bytes; // counts the input that streams keep in memory
@@ -51,19 +51,20 @@ use super::{
 };
 use crate::{Answer, Fault, HEADER_BYTES_MAX};
 
-/// Limit on the bytes that a session buffers of requests that are incomplete or queued behind a pending call. Above it,
-/// the requests that have stalled for the longest time are rejected. It leaves room for the full windows of a thousand
-/// streams. A server of `proconsul-rpc` has `request_memory_max` instead.
+/// Limit on the request bytes that a session buffers, for requests that are incomplete or queued behind a pending call.
+///
+/// Above it, the requests that have stalled for the longest time are rejected. It leaves room for the full windows of a thousand streams. A
+/// `proconsul-rpc` server uses its `request_memory_max` instead.
 pub const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Limit on the response bytes that wait for their streams' windows. At this limit, calls with large responses wait,
 /// and streams that the client has abandoned are reset. All other calls continue.
 pub const BACKLOG_BYTES_STOP_SERVING: usize = 64 * 1024 * 1024;
 
-/// Length up to which the queues may keep entries of closed streams.
+/// The queues of streams are not purged of closed streams until they are at least this long.
 const FORGET_FROM: usize = 64;
 
-/// Number of socket reads in one turn, after which the task yields to other connections.
+/// Number of socket reads in one poll, after which the task yields to other connections.
 const READS_PER_TURN: usize = 16;
 
 /// Type byte of gossip on a stream of a session; Consul's community edition refuses it.
@@ -77,24 +78,27 @@ pub struct SessionServer<IO, S, F> {
     unsent: Unsent,
     timer: Timer,
     input_bytes: InputBytes,
-    /// The server's memory has been told of receive windows that have grown.
+    /// The server's memory account currently has a non-zero charge for this session's enlarged receive windows.
     has_growth: bool,
     backlog_check: BacklogCheck,
-    /// Streams with buffered requests that wait until the socket accepts the output, for the next turn, or for the
-    /// lookahead. First in, first out.
+    /// A FIFO queue of streams whose buffered requests cannot start yet.
+    ///
+    /// They wait for the peer to read earlier output, for the task's next poll, or for the end of the read-ahead that looks for
+    /// cancellations.
     blocked_on_peer: VecDeque<StreamKey>,
-    /// Costly reads are kept from starting, because too many responses are unread.
+    /// True while costly read-only calls are paused, because the peer has left too many responses unread.
     holds_reads: bool,
-    /// Streams whose next response may be large, in order of arrival. They wait for the backlogs to shrink, or for the
-    /// next turn, and are served from both ends of the queue.
+    /// Streams whose next call may have a large response, in order of arrival. They wait until fewer response bytes are buffered, or for
+    /// the task's next poll. The queue is served alternately from both ends.
     large_pending: VecDeque<StreamKey>,
     /// The newest entry of `large_pending` was served last, so the oldest is next.
     served_newest: bool,
     /// Earliest time at which a stream of `large_pending` is served.
     large_paused_until: Instant,
-    /// Earliest time at which a backlog can have stood still for `write_timeout`.
+    /// The earliest time at which any stream's buffered response can have gone unread for `write_timeout`. Searching for stalled streams
+    /// before then is pointless.
     next_stall: Instant,
-    /// A stream that the peer has half-closed may have a backlog.
+    /// True if there may be a stream that the peer has half-closed and that still has unsent response bytes.
     has_ended_backlog: bool,
     /// Streams with an incomplete request, ordered by the time when it began. At most one entry a stream.
     slow: VecDeque<(Instant, StreamKey)>,
@@ -112,7 +116,7 @@ struct StreamEntry {
     /// Received bytes that are still buffered, and so have not been credited to the peer's window.
     uncredited: u32,
     charge: Charge,
-    /// The first byte has come: the stream is net/rpc.
+    /// The stream's first byte has arrived. That byte tells net/rpc from gossip.
     begun: bool,
     /// The peer will send no more.
     ended: bool,
@@ -120,18 +124,19 @@ struct StreamEntry {
     in_slow: bool,
     /// The stream has an entry in [`SessionServer::blocked_on_peer`].
     blocked_on_peer: bool,
-    /// A call has taken the stream over, and its output waits for a [turn](deferred).
+    /// The stream belongs to a streaming call whose output waits in the [round-robin queue](deferred) for the socket.
     awaits_turn: bool,
     /// The stream has an entry in [`SessionServer::large_pending`].
     large_pending: bool,
-    /// The buffered bytes have not been parsed, so their request gets no window, and cannot stall.
+    /// The server has postponed the stream's buffered request. The sender gets no flow-control credit meanwhile, so the request must not
+    /// count as stalled.
     is_put_off: bool,
-    /// Last arrival of bytes that were not used at once, in milliseconds since the connection began.
+    /// The last time that bytes arrived and had to be buffered, in milliseconds since the connection began.
     last_data_ms: u32,
 }
 
 impl StreamEntry {
-    /// Charges the bytes that the stream buffers now.
+    /// Updates the session's total of buffered request bytes with the amount that this stream buffers now.
     #[inline]
     fn charge_held(&mut self, totals: &InputBytes) {
         self.charge.set(totals, Input::Held, self.stream.held());
@@ -232,7 +237,8 @@ where
         self.processor.large_answers.begin_turn();
         let pending = self.processor.calls.len();
         self.take_answers(now, cx);
-        // The header of a large response leaves together with the first frame of its body.
+        // If responses were just produced, add deferred frames to the first write, so that the header of a large response is sent together
+        // with the first frame of its body.
         self.send_deferred(usize::from(self.session.output_len() > 0), now, cx)?;
         let left = self.processor.calls.len();
         for read in 0.. {
@@ -245,7 +251,8 @@ where
                 self.processor.lookahead.end();
                 break;
             }
-            // Every turn reads once, so that pings and window updates arrive while many calls wait.
+            // Read at least once in every poll, even if the work budget is used up, so that pings and window updates are processed while
+            // many calls wait.
             if read == READS_PER_TURN || (read > 0 && connection_turn_is_over()) {
                 cx.waker().wake_by_ref();
                 break;
@@ -253,6 +260,7 @@ where
             let held = self.input_bytes.get(Input::Held);
             let silence = now.saturating_duration_since(self.session.last_input());
             let Read { bytes, wanted, in_input } = match self.poll_read(input, now, cx) {
+                // The socket is drained, so every cancellation has been seen. Loop again to start the postponed requests.
                 Poll::Pending if self.processor.lookahead.end() && !self.blocked_on_peer.is_empty() => continue,
                 Poll::Pending => break,
                 Poll::Ready(result) => result?,
@@ -302,14 +310,14 @@ where
         Ok(())
     }
 
-    /// Returns the longest time for which the socket may take nothing.
+    /// Returns how long the socket may accept no output before the connection is closed.
     #[inline]
     fn stall_limit(&self) -> Duration {
         let limit = self.processor.server.limits.write_timeout;
         if self.unsent.len() == 0 { limit } else { self.session.stall_limit(limit).unwrap_or(limit) }
     }
 
-    /// Writes the responses that have become ready since the last turn.
+    /// Writes the responses that have become ready since the task's last poll.
     fn take_answers(&mut self, now: Instant, cx: &mut Context<'_>) {
         for (number, delivery) in self.processor.connection.take_answers() {
             let errors = self.processor.errors;
@@ -367,7 +375,8 @@ where
                 return;
             }
         }
-        // The beginning of a large request tells its size, so that its buffer is allocated once. Only Consul's ports must wait as Go does.
+        // A frame is normally parsed only when it is complete, as in Go. A `proconsul-rpc` server need not imitate that. It parses a large
+        // request as soon as the header must have arrived, to learn the body's size and allocate its buffer only once.
         let held = entry.stream.held();
         let is_parsed_early =
             (held..held + bytes.len()).contains(&HEADER_BYTES_MAX) && self.processor.has_own_services();
@@ -388,7 +397,8 @@ where
         let (is_begun, is_idle) = (entry.begun, entry.stream.pending().is_none());
         self.note_ended_backlog(key);
         if !is_begun {
-            // Without a first byte, Consul cannot tell the stream's protocol, and ends the session.
+            // Consul closes the whole session if a stream ends before its first byte, because it cannot determine the stream's protocol.
+            // Only a server that imitates Consul does the same.
             self.close(key);
             self.closing |= !self.processor.has_own_services();
         } else if is_idle {
@@ -398,7 +408,7 @@ where
         }
     }
 
-    /// Serves the requests that waited for the stream's window, which the peer has opened.
+    /// Resumes a stream that can send again: serves its buffered requests, or sends more output of its streaming call.
     fn writable(&mut self, key: StreamKey, now: Instant, cx: &mut Context<'_>) {
         let Some(entry) = self.session.get_mut(key) else { return };
         if entry.stream.pending().is_none() && (entry.stream.held() > 0 || entry.ended) {
@@ -422,15 +432,15 @@ where
     fn serve(&mut self, key: StreamKey, bytes: &[u8], now: Instant, cx: &mut Context<'_>) {
         let Some(slot) = self.session.get_mut(key) else { return };
         if slot.stream.is_closed() {
-            // Dropped, but returned to the window: a peer that blocks on writing would never read the error that closed the
-            // stream.
+            // Discard the bytes, but grant flow-control credit for them. A peer that is blocked on writing would otherwise never read the
+            // error that closed the stream.
             self.session.consumed(key, bytes.len());
             return;
         }
         // The entry is moved out while it is served, because serving borrows the whole session to write the response.
         let mut entry = std::mem::take(slot);
-        // A new call is admitted by what the connection holds now, after the cancellations that came before it. Neither its own bytes
-        // nor the window that was promised for them count, or a large request would be refused on a connection that has nothing else.
+        // Update the connection's memory charge, so that admission of a new call reflects the cancellations that arrived before it. Exclude
+        // this stream's buffered bytes and extra window, or a large request would be rejected on an otherwise idle connection.
         self.charge_memory_except(entry.charge.get(Input::Held) + entry.charge.get(Input::Promised));
         entry.uncredited = entry.uncredited.saturating_add(bytes.len() as u32);
         let unread = self.is_behind() || self.session.backlog_bytes(key) > 0;
@@ -464,7 +474,7 @@ where
             self.forget_closed_streams();
             self.slow.push_back((since, key));
         }
-        // A refusal repeats the request's number, so it has to wait for the end of the header.
+        // An error response has to repeat the request's sequence number, so a request can be rejected only once its header is complete.
         let can_refuse = entry.stream.has_body_in_first_window();
         if let Some(slot) = self.session.get_mut(key) {
             *slot = entry;
@@ -509,7 +519,7 @@ where
         }
     }
 
-    /// Returns true while so much output waits for the peer that no further call is served.
+    /// Returns true while so much output is waiting for the peer to read it that no further call may start.
     fn is_behind(&self) -> bool {
         self.unsent.len() + self.session.output_len() >= OUTPUT_BYTES_STOP_SERVING || self.has_excess_backlog()
     }
@@ -519,7 +529,7 @@ where
         self.is_behind() || connection_turn_is_over() || self.processor.lookahead.is_on()
     }
 
-    /// Serves the streams of `blocked_on_peer` until the socket is full again or the turn is over.
+    /// Serves the streams of `blocked_on_peer` until the socket is full again or the work budget of this poll is used up.
     fn serve_blocked(&mut self, now: Instant, cx: &mut Context<'_>) {
         while !self.holds_requests()
             && let Some(key) = self.blocked_on_peer.pop_front()

@@ -1,4 +1,4 @@
-//! One stream that has a whole connection: type byte 0.
+//! Serves a connection without yamux (type byte 0), which carries a single net/rpc stream.
 use std::{
     future::Future,
     pin::Pin,
@@ -24,16 +24,16 @@ use super::{
 };
 use crate::{Answer, Fault};
 
-/// Bytes of requests held behind a pending call at which nothing further is read.
+/// The server stops reading from the socket once it has buffered this many bytes of input behind a pending call.
 const PIPELINED_BYTES_MAX: usize = 64 * 1024;
 
 /// Most calls that run at once on a connection of [`Server::serve_single`]. Further requests wait in the socket.
 pub const CONCURRENT_CALLS_MAX: usize = 1024;
 
-/// Number of reads in one turn before other connections get their turns.
+/// Number of socket reads in one poll, after which the task yields to other connections.
 const READS_PER_TURN: usize = 16;
 
-/// A connection that carries one net/rpc stream: a future that ends when it does.
+/// A connection that carries one net/rpc stream. The future completes when the connection closes.
 pub struct SingleServer<IO, S, F> {
     io: IO,
     processor: CallProcessor<S, F, ()>,
@@ -44,9 +44,9 @@ pub struct SingleServer<IO, S, F> {
     timer: Timer,
     /// The peer will send no more.
     ended: bool,
-    /// A call has taken over the stream, so the connection ends with that call.
+    /// A streaming call uses the connection as its byte pipe, so the connection closes when that call ends.
     is_taken_over: bool,
-    /// How the unfinished request or item goes on, under the server's limit on memory.
+    /// The latest decision of the server's memory limit about the partially received request or item: continue, pause or discard it.
     flow: Option<Flow>,
     lingering_close: LingeringClose,
 }
@@ -75,17 +75,18 @@ impl<S> Server<S> {
 }
 
 impl<IO, S, F> SingleServer<IO, S, F> {
-    /// Begins further calls while earlier ones are pending. No call of the service may take over its stream.
+    /// Makes the connection start further calls while earlier calls are pending. The service must have no streaming calls, because those
+    /// need the connection to themselves.
     pub(super) fn concurrently(mut self) -> Self {
         self.processor.is_concurrent = true;
         self
     }
 }
 
-/// Output of a connection with one stream: answers are appended to the turn's buffer.
+/// The output of a connection without yamux. Responses are appended to the write buffer of the current poll.
 struct Output<'o> {
     bytes: &'o mut Vec<u8>,
-    /// Bytes left unwritten by earlier turns.
+    /// The number of bytes from earlier polls that the socket has not accepted yet.
     unsent: usize,
     /// See [`SingleServer::long_reply`]. It follows `bytes`.
     long_reply: &'o mut Bytes,
@@ -116,7 +117,8 @@ impl AnswerSink for Output<'_> {
     }
 
     fn send(&mut self, (): (), write: impl FnOnce(&mut Vec<u8>)) {
-        // No call starts while a long reply is left, but nothing may ever overtake it.
+        // No new call starts while part of a long reply is unsent. If there is other output all the same, it must not overtake that reply,
+        // so append the rest of the reply first.
         if !self.long_reply.is_empty() {
             self.bytes.extend_from_slice(&std::mem::take(self.long_reply));
         }
@@ -149,7 +151,8 @@ where
         let polled = this.take_turn(&mut buffers, cx);
         this.processor.account = serving.end();
         buffers.give_back();
-        // This connection has one call at a time, so there are no replies to gather.
+        // This connection normally has one call at a time, so there are no replies to batch. Let the call's task poll the connection and
+        // write its reply itself.
         proconsul_budget::standby::offer_turn();
         polled
     }
@@ -190,7 +193,7 @@ where
                 let piece = self.long_reply.split_to(self.long_reply.len().min(OUTPUT_BYTES_STOP_SERVING));
                 buffers.output.extend_from_slice(&piece);
                 if self.long_reply.is_empty() {
-                    // An empty rest would still hold the whole allocation.
+                    // Even an empty `Bytes` would keep the reply's whole allocation alive.
                     self.long_reply = Bytes::new();
                 }
                 continue;
@@ -252,7 +255,8 @@ where
         self.wait(now, cx)
     }
 
-    /// Closes a connection that the peer has not closed: the server stops, or the peer sent no request.
+    /// Closes the connection from the server's side, with a lingering close. This happens at shutdown, after a streaming call, and after a
+    /// rejected or malformed request.
     fn close_lingering(&mut self, input: &mut [u8], now: Instant, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
         ready!(self.lingering_close.poll(&mut self.io, input, &mut self.timer, now, cx))?;
         let stops = self.processor.connection.stopping() != Stop::No;
@@ -263,7 +267,7 @@ where
         })
     }
 
-    /// Moves bytes between the connection and the call that has taken it over. Returns `None` without such a call.
+    /// Moves bytes in both directions between the connection and its streaming call. Returns `None` if there is no streaming call.
     fn pump(&mut self, output: &mut Vec<u8>) -> Option<()> {
         let number = self.stream.pending()?;
         let room = if self.unsent.len() == 0 { usize::MAX } else { 0 };
@@ -279,8 +283,10 @@ where
         Some(())
     }
 
-    /// Charges the held bytes to the server's memory, and gives up a message that has stalled. Returns true if the rest of a large message
-    /// has to wait in the socket, which is this connection's only window.
+    /// Reports the buffered bytes to the server's memory account, and discards a partially received message whose sender has stalled.
+    ///
+    /// Returns true if the connection must stop reading until memory is available for the rest of a large message. Without yamux, leaving
+    /// bytes in the socket is the only form of flow control.
     fn waits_for_memory(&mut self, output: &mut Vec<u8>, now: Instant) -> bool {
         let was_read = self.flow == Some(Flow::Continue);
         let pipe = self.stream.pending().and_then(|number| self.processor.calls.pipe(number));
@@ -305,7 +311,8 @@ where
         }
         let waits = self.flow == Some(Flow::Hold) && !has_window;
         if waits && was_read {
-            // The sender has only now lost its window, and so joins the queue for a reservation.
+            // Reading pauses only now, so the account was told above that the sender is not blocked. Ask again with the sender blocked,
+            // which queues the message for a memory reservation.
             return self.waits_for_memory(output, now);
         }
         if waits {
@@ -314,7 +321,8 @@ where
         waits
     }
 
-    /// A call that has taken over the stream has no limit: without yamux, a full socket is its back pressure.
+    /// Returns the write timeout, or `None` during a streaming call. Without yamux, a full socket is the normal way in which a slow reader
+    /// applies backpressure to such a call.
     fn write_timeout(&self) -> Option<std::time::Duration> {
         (!self.processor.calls.has_pipes()).then_some(self.processor.server.limits.write_timeout)
     }
@@ -342,7 +350,7 @@ where
         }
     }
 
-    /// Writes the answers that came since the last turn.
+    /// Writes the responses that have become ready since the task's last poll, and then serves any pipelined requests.
     fn take_answers(&mut self, output: &mut Vec<u8>, now: Instant, cx: &mut Context<'_>) {
         let mut sink = Output { bytes: output, unsent: self.unsent.len(), long_reply: &mut self.long_reply };
         let mut any = false;
@@ -381,7 +389,7 @@ where
     }
 }
 
-/// Records the outcome of the pending call. Returns true if the stream may go on.
+/// Records the outcome of the pending call. Returns true if the stream is ready for its next request.
 fn note(stream: &mut Stream, answered: Answered) -> bool {
     match answered {
         Answered::Open => {

@@ -1,7 +1,7 @@
 //! Tracing spans of a call: `stream{id}` > `call{method, seq}`, within the span `conn` of the code that serves the connection.
 //!
-//! A span lasts for a part of a turn, not for a call's whole life. A pending call holds none, and its answer has new spans with
-//! the same fields. While trace is off, the cost is one comparison a call.
+//! A span covers only one step of processing within a poll, and not a call's whole lifetime. A pending call holds no span, and its response
+//! is written in new spans with the same fields. While the `TRACE` level is disabled, the cost is one comparison per call.
 use proconsul_types::RequestSeq;
 use tracing::{Level, Span, span::EnteredSpan};
 
@@ -13,7 +13,7 @@ pub(super) struct Entered {
     _stream: EnteredSpan,
 }
 
-/// Enters the spans of the call whose answer goes `to`; `None` while trace is off.
+/// Enters the `stream` and `call` spans for the call that `to` identifies. Returns `None` if the `TRACE` level is disabled.
 #[inline]
 pub(super) fn enter<L: AnswerSink>(sink: &L, to: &To<L::Stream>) -> Option<Entered> {
     tracing::enabled!(Level::TRACE).then(|| enter_now(sink, to))

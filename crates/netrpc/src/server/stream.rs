@@ -1,4 +1,4 @@
-//! State of one stream: unused bytes and the pending call.
+//! The server's state for one stream: its buffered input and its pending call.
 use std::{future::Future, task::Context, time::Instant};
 
 use bytes::Bytes;
@@ -26,29 +26,31 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Stream {
     intake: Intake,
-    /// Bytes that have arrived and are not used yet: the beginning of a request, or requests behind the pending one.
+    /// Buffered input: the beginning of an incomplete request, or pipelined requests that wait behind the pending call.
     held: Vec<u8>,
-    /// Counts `held` while it is a spare buffer that the request has not filled.
+    /// If `held` was borrowed from the buffer cache, this counts it towards the cache's limit until the request is complete.
     loan: Loan,
-    /// Memory of the header that `intake` keeps until its body is complete.
+    /// The memory, in bytes, of the parsed header that `intake` stores until the request's body is complete.
     header_bytes: u32,
     /// Length of the incomplete body when it was last checked for errors.
     probed: u32,
     /// Number of calls so far, and of those answered with an error.
     calls: u32,
     errors: u32,
-    /// Start of the incomplete request.
+    /// The time from which the read timeout of the incomplete request runs.
     since: Option<Instant>,
     /// Number of the pending call.
     pending: Option<u64>,
-    /// Complete requests are held, and wait until the peer reads what was written to it.
+    /// True if buffered requests have been postponed, usually until the peer has read earlier responses.
     deferred: bool,
     /// The peer will send no more.
     ended: bool,
 }
 
-/// Capacity up to which the buffer of an incomplete request grows in steps. Each step copies all earlier bytes, which would stall the
-/// thread for a larger buffer. So that one gets room for the largest request at once: unused capacity costs no memory.
+/// Capacity up to which the buffer of an incomplete request grows in steps.
+///
+/// Each step copies all earlier bytes, which would stall the thread if the buffer were larger. So beyond this size, the buffer grows to the
+/// maximum request size in one step. Capacity that is never written uses no physical memory.
 const STEPWISE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Room for the fields that follow a large string in a body.
@@ -57,7 +59,7 @@ const TAIL_BYTES: usize = 4096;
 /// Buffered bytes that count as one unit of work. They are copied to new pages and scanned, which costs more than a plain copy.
 const BUFFERED_BYTES_PER_UNIT: usize = 16;
 
-/// Returns the capacity to which the buffer of a large request grows when so many bytes have arrived.
+/// Returns the capacity to which the buffer of a large request grows once `arrived` bytes have been received.
 fn growth_step(arrived: usize) -> usize {
     match arrived {
         ..=STEPWISE_BYTES_MAX => (4 * arrived).min(STEPWISE_BYTES_MAX) + TAIL_BYTES,
@@ -65,48 +67,54 @@ fn growth_step(arrived: usize) -> usize {
     }
 }
 
-/// Charges the connection's turn for the bytes that one read has added to its buffers.
+/// Charges the bytes that one socket read has added to the connection's buffers to the connection's work budget for this poll.
 ///
-/// This is done between reads. If the turn ended within a read, the incomplete request would be put off, and its timeout would restart.
+/// Call it only between reads. If the budget ran out while a read's bytes were being processed, the incomplete request would be postponed,
+/// which would restart its read timeout.
 ///
-/// A user's services pay only for a copy, because a compact message is not scanned, and its buffer is usually a spare one.
+/// A `proconsul-rpc` server (`has_own_services`) is charged only for a plain copy. A message in the compact encoding is not scanned, and
+/// its buffer usually comes from the buffer cache.
 pub(super) fn spend_on_buffering(held_before: usize, held: usize, has_own_services: bool) {
     let bytes_per_unit = if has_own_services { BYTES_PER_UNIT } else { BUFFERED_BYTES_PER_UNIT };
     spend(held.saturating_sub(held_before) / bytes_per_unit);
 }
 
 impl Stream {
-    /// Returns the number of held bytes, with what the header of an incomplete request takes in memory.
+    /// Returns the number of buffered input bytes, plus the memory of an incomplete request's parsed header.
     pub(super) fn held(&self) -> usize {
         self.held.len() + self.header_bytes as usize
     }
 
-    /// Returns the bytes that the incomplete request lacks at least, by its own account.
+    /// Returns the minimum number of bytes that are still missing from the incomplete request, according to the lengths that its sender has
+    /// declared.
     pub(super) fn missing(&self) -> usize {
         self.intake.announced_bytes(self.held.len())
     }
 
-    /// Returns the incomplete request.
+    /// Describes the stream's incomplete request, if there is one, for the server's memory account. `has_window` says whether the sender
+    /// has flow-control credit left.
     pub(super) fn unfinished(&self, has_window: bool) -> Option<Unfinished> {
         let method = self.intake.method_in_body();
-        // A header needs no window update. So a request asks for memory only when its method is known, which is after its first frame.
+        // A header always fits into the stream's window. So the sender is not reported as blocked, which would request a memory
+        // reservation, until the first frame has been parsed and the method is known.
         let (kind, has_window) =
             (MessageKind::Request { method, missing: self.missing() }, has_window || method.is_none());
         self.since.map(|_| Unfinished { kind, arrived: self.held(), has_window })
     }
 
-    /// Returns true if a request's header is whole, and so little of its body has arrived that it may not have needed a window update yet.
+    /// Returns true if an incomplete request has a complete header, and the buffered part of its body still fits into the stream's initial
+    /// flow-control window.
     pub(super) fn has_body_in_first_window(&self) -> bool {
         let is_in_body = self.since.is_some() && self.intake.method_in_body().is_some();
         is_in_body && self.held.len() <= proconsul_yamux::INITIAL_WINDOW_BYTES as usize
     }
 
-    /// Lets the read timeout of the incomplete request begin again.
+    /// Restarts the read timeout of the incomplete request, if there is one.
     pub(super) fn restart_timeout(&mut self, now: Instant) {
         self.since = self.since.map(|_| now);
     }
 
-    /// Returns the start of the incomplete request.
+    /// Returns the time from which the read timeout of the incomplete request runs, or `None` if there is no such request.
     pub(super) fn since(&self) -> Option<Instant> {
         self.since
     }
@@ -116,7 +124,7 @@ impl Stream {
         self.pending
     }
 
-    /// Returns true if held requests wait until the peer reads what was written to it.
+    /// Returns true if buffered requests have been postponed, usually until the peer has read earlier responses.
     pub(super) fn is_deferred(&self) -> bool {
         self.deferred
     }
@@ -126,7 +134,7 @@ impl Stream {
         self.intake.is_closed()
     }
 
-    /// Ends reading and answering, and frees the held bytes.
+    /// Closes the stream, so that it reads no more requests, and frees its buffered input.
     pub(super) fn close(&mut self) {
         self.intake.closed();
         *self.intake.additions() = None;
@@ -134,14 +142,15 @@ impl Stream {
         (self.held, self.since, self.pending, self.deferred) = (Vec::new(), None, None, false);
     }
 
-    /// Keeps bytes without parsing them.
+    /// Appends `chunk` to the stream's buffered input without parsing it.
     pub(super) fn hold(&mut self, chunk: &[u8]) {
         let arrived = self.held.len() + chunk.len();
         if arrived >= LARGE_REQUEST_BYTES && arrived > self.held.capacity() {
             let step = growth_step(arrived);
             match declared_length(if self.held.is_empty() { chunk } else { &self.held }) {
-                // A request that found no spare buffer finishes its own, which then joins the pool. If it took one later, the pool would
-                // stay one short, and every such request would first fill a buffer that it discards.
+                // A request looks in the buffer cache only at its first growth. After a miss it keeps growing its buffer, which joins the
+                // cache afterwards. If it switched to a cached buffer later, the cache would stay one buffer short, and every such request
+                // would first fill a buffer that it then discards.
                 Some(declared) if arrived <= declared.min(BODY_BYTES_MAX) => {
                     if self.held.capacity() < growth_step(LARGE_REQUEST_BYTES) {
                         self.loan = reserve_declared(&mut self.held, declared, step);
@@ -155,12 +164,13 @@ impl Stream {
         self.held.extend_from_slice(chunk);
     }
 
-    /// Takes the bytes behind the pending call, which has taken over the stream.
+    /// Takes the buffered input. This is used to hand the bytes that follow a streaming call's request to that call.
     pub(super) fn take_held(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.held)
     }
 
-    /// Takes the buffer of a large request for one read, if its header has arrived and the buffer has room for so many more bytes.
+    /// Takes the buffer of a large request, so that the socket can read directly into it. Returns `None` unless the header has arrived and
+    /// the buffer has room for `bytes` more.
     pub(super) fn take_buffer(&mut self, bytes: usize) -> Option<Vec<u8>> {
         let has_room = self.held.len() > HEADER_BYTES_MAX && bytes <= self.held.capacity() - self.held.len();
         has_room.then(|| self.take_held())
@@ -170,7 +180,8 @@ impl Stream {
         self.held = held;
     }
 
-    /// Starts the read timeout of a request whose beginning is [held](Self::hold).
+    /// Starts the read timeout for a request whose first bytes were [buffered](Self::hold) without being parsed, unless it waits behind a
+    /// pending call.
     pub(super) fn begin(&mut self, now: Instant) {
         if !self.intake.is_busy() {
             self.since.get_or_insert(now);
@@ -231,7 +242,9 @@ impl Stream {
         self.close();
     }
 
-    /// Serves the held bytes and `chunk` as far as possible. `After::Close`: close the stream once its output is written.
+    /// Serves the requests in the buffered input and in `chunk`, until one has to wait or is incomplete, and buffers the rest.
+    ///
+    /// If the result is `After::Close`, the caller must close the stream once its output is written.
     pub(super) fn serve<S, F, L: AnswerSink>(
         &mut self,
         processor: &mut CallProcessor<S, F, L::Stream>,
@@ -264,6 +277,7 @@ impl Stream {
         if processor.served != calls {
             (self.since, self.probed, self.loan) = (None, 0, Loan::default());
         }
+        // Trial-decode an incomplete body only each time its length has doubled, so that the total cost stays linear.
         if after == After::Wait && !rest.is_empty() && rest.len() >= 2 * self.probed as usize {
             self.probed = u32::try_from(rest.len()).unwrap_or(u32::MAX);
             after = processor.probe(sink, id, &mut self.intake, rest);
@@ -279,11 +293,13 @@ impl Stream {
             After::Wait | After::BlockedOnPeer | After::LargePending => {}
         }
         if after == After::Wait && at > 0 && rest.len() >= LARGE_REQUEST_BYTES && is_compact(rest) {
-            // The header is read, so the body moves to a buffer for its declared length.
+            // The header has been consumed, so `rest` starts with the body's declared length. `hold` copies it into a buffer that is sized
+            // by that length.
             self.hold(rest);
         } else if after != After::Close {
             if let Some(large) = large {
-                // The allocation is reused, unless a call has kept it. Then only the requests behind that call are copied.
+                // Reuse the allocation, unless a call still references it. In that case, only the bytes after that call's request are
+                // copied.
                 self.held = large.into_rest(at);
             } else if held.is_empty() {
                 self.hold(rest);
@@ -298,7 +314,7 @@ impl Stream {
         }
         self.header_bytes = self.intake.additions().as_ref().map_or(0, |additions| additions.memory_bytes() as u32);
         self.deferred = matches!(after, After::BlockedOnPeer | After::LargePending);
-        // The read timeout does not run for a request that the server put off.
+        // The read timeout does not run for a request that the server itself has postponed.
         let timed = self.intake.is_partial(self.held.len()) && !self.deferred;
         self.since = if timed { self.since.or(Some(now)) } else { None };
         after

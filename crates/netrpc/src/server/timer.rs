@@ -8,12 +8,13 @@ use std::{
 
 use tokio::time::{Sleep, sleep_until};
 
-/// Tolerance for an earlier timer. A deadline at most this much later than the armed one is not armed again: the task wakes,
-/// finds nothing due, and arms the next deadline then.
+/// How late the timer may fire. If a new deadline is at most this much earlier than the armed deadline, the timer is not re-armed.
 const SLACK: Duration = Duration::from_millis(1);
 
-/// Distance from which a later deadline replaces the armed one. An idle session moves its keepalive at each ping of the peer, and
-/// would otherwise wake a thread once more for each.
+/// The timer is moved to a later deadline only if that is at least this much later than the armed deadline.
+///
+/// Otherwise the timer fires early, and is re-armed then. An idle session postpones its keepalive whenever the peer pings, and would wake a
+/// thread needlessly after each ping if its timer were never moved.
 const REPLACE_FROM: Duration = Duration::from_secs(5);
 
 /// Timer armed for the nearest of a connection's deadlines. It allocates nothing while there is none.
@@ -23,7 +24,8 @@ pub(super) struct Timer {
 }
 
 impl Timer {
-    /// Arms the timer for `next`. Returns true if it has expired: the caller checks its deadlines again.
+    /// Arms the timer for the deadline `next`. Returns true if the timer has fired, which may be before `next`, so the caller has to check
+    /// its deadlines again.
     pub(super) fn poll(&mut self, next: Option<Instant>, cx: &mut Context<'_>) -> bool {
         let Some(next) = next else {
             self.sleep = None;
@@ -31,12 +33,12 @@ impl Timer {
         };
         let armed = self.sleep.as_ref().map(|sleep| sleep.deadline().into_std());
         let sleep = match (&mut self.sleep, armed) {
-            // `reset` would leave the old deadline in the runtime's wheel.
+            // Replace the `Sleep`, because `reset` to a later time would leave the old deadline in tokio's timer wheel.
             (Some(sleep), Some(armed)) if next >= armed + REPLACE_FROM => {
                 sleep.set(sleep_until(next.into()));
                 sleep
             }
-            // A slightly earlier deadline is left armed: it is cheaper to wake once for nothing than to arm at every turn.
+            // Leave an earlier timer armed: one needless wake-up is cheaper than re-arming the timer in every poll.
             (Some(sleep), Some(armed)) if armed <= next + SLACK && !sleep.is_elapsed() => sleep,
             (Some(sleep), _) => {
                 sleep.as_mut().reset(next.into());

@@ -1,4 +1,4 @@
-//! The bound on the memory of the calls that wait for a built server's layers.
+//! Limits the memory of the calls that wait for the tower layers of a server from `Server::builder` to become ready.
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering::Relaxed},
@@ -9,11 +9,12 @@ use crate::Fault;
 /// Default of [`ServerBuilder::waiting_bytes_max`](super::ServerBuilder::waiting_bytes_max).
 pub const WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// Bytes that a connection's calls may have waiting even in a full server. So the connections that have filled the
-/// server are refused, and the small calls of other connections keep their turns.
+/// The bytes of waiting calls that each connection may have even when the server is over its limit.
+///
+/// So overload rejects calls on the connections that caused it, while small calls on other connections can still queue.
 const CONNECTION_SHARE_BYTES: usize = 64 * 1024;
 
-/// Memory of a waiting call beside its request: its task and its records.
+/// The estimated memory of a waiting call in addition to its request, for its task and its bookkeeping.
 const CALL_OVERHEAD_BYTES: usize = 1024;
 
 /// Counts the bytes of waiting calls, for a whole server and for one of its connections.
@@ -24,7 +25,7 @@ pub(super) struct WaitingBytes {
     of_connection: Arc<AtomicUsize>,
 }
 
-/// Counts a call until it is dropped.
+/// A guard that counts one waiting call's bytes towards the server's and the connection's totals until it is dropped.
 pub(super) struct Charge {
     counts: WaitingBytes,
     bytes: usize,
@@ -42,7 +43,7 @@ impl WaitingBytes {
     /// Counts a call whose request has this size. A request of any size is admitted while the server is below its limit.
     ///
     /// # Errors
-    /// The server is full, and the call would take its connection beyond its share.
+    /// The server is over its limit, and this call would take its connection's waiting bytes above [`CONNECTION_SHARE_BYTES`].
     pub(super) fn charge(&self, request_bytes: usize) -> Result<Charge, Fault> {
         let bytes = request_bytes + CALL_OVERHEAD_BYTES;
         let in_server = self.of_server.fetch_add(bytes, Relaxed);

@@ -38,8 +38,10 @@ pub struct Account(Option<Arc<Share>>);
 
 #[derive(Default)]
 pub(crate) struct Share {
-    /// Per-connection permits, as many for each lane of the pool as the lane has threads. A job needs one before it may queue for the lane,
-    /// so a connection with many calls cannot fill the pool's queue ahead of other connections.
+    /// Per-connection permits, as many for each lane of the pool as the lane has threads.
+    ///
+    /// A job needs one before it may queue for the lane, so a connection with many calls cannot fill the pool's queue ahead of other
+    /// connections.
     places: LanePermits,
     /// One bit for each method whose last call was costly.
     costly: [AtomicU64; COSTLY_WORDS],

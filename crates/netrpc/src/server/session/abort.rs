@@ -1,4 +1,4 @@
-//! Tells the peer of a session's abrupt end, on a connection whose closing the peer may not see.
+//! Aborts a session with an explicit `GoAway`, for transports on which the peer may not notice that the connection was closed.
 use std::{future::poll_fn, io, task::Poll};
 
 use proconsul_yamux::Code;
@@ -7,12 +7,13 @@ use tokio::io::AsyncWrite;
 use super::SessionServer;
 use crate::server::now;
 
-/// Cancels the pending calls. The future writes the unsent output, which may end within a frame, and then a
-/// `GoAway` with an error code, which ends a yamux session. It waits for the peer to read, so the caller limits its
-/// time.
+/// Aborts a session: cancels its pending calls, and returns a future that notifies the peer.
+///
+/// The future first writes the unsent output, because the socket may have accepted only part of a frame. It then writes a `GoAway` with an
+/// error code, which terminates a yamux session. It waits for as long as the peer does not read, so the caller should apply a timeout.
 ///
 /// # Errors
-/// The connection's error.
+/// Writing to the connection failed.
 pub fn abort_session<IO: AsyncWrite + Unpin, S, F>(
     server: SessionServer<IO, S, F>,
 ) -> impl Future<Output = io::Result<()>> {

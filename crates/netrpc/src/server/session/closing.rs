@@ -1,4 +1,4 @@
-//! Ends a session in order: finds the end of a drain, and closes the connection.
+//! Graceful shutdown of a session: detects when draining is complete, and closes the connection.
 use std::{
     io::ErrorKind,
     task::{Context, Poll, ready},
@@ -35,12 +35,13 @@ where
         self.slow.iter().any(|(_, key)| begun(key))
     }
 
-    /// Returns true once nothing more is read.
+    /// Returns true once the session is closing, and so reads no further frames.
     pub(super) fn is_closing(&self) -> bool {
         self.closing || self.go_away == GoAway::Drained
     }
 
-    /// Closes a session that the peer has not closed: the server stops, or a stream ended before its first byte.
+    /// Closes the session from the server's side, with a lingering close. This happens when the server shuts down, or when a stream ended
+    /// before its first byte, which Consul treats as a protocol error.
     pub(super) fn close_lingering(
         &mut self,
         input: &mut [u8],

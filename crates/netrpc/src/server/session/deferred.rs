@@ -1,9 +1,10 @@
-//! Interleaves large responses and streams of items, one frame each in turn, as fast as the socket takes them.
+//! Sends large responses and the items of streaming calls round-robin, one frame per stream, as fast as the socket accepts them.
 //!
-//! A client on a long link grants each call megabytes of window. If such a response went into the output whole, every
-//! other call would wait behind it on a narrow link. So its rest is *deferred* to the stream's backlog. There, the
-//! responses of blocking queries also share their bytes, and count towards the [limits](super::pressure). Items wait in
-//! their call's [own buffer](crate::server::duplex::Duplex).
+//! A client on a high-latency link grants each call megabytes of flow-control window. If a large response were appended to the connection's
+//! output all at once, it would cause head-of-line blocking for every other call on a slow link. So the rest of the response is *deferred*:
+//! it stays in the stream's send buffer, called its backlog. In the backlogs, identical responses to blocking queries share one allocation,
+//! and all bytes count towards the [backpressure limits](super::pressure). The items of a streaming call wait in [that call's
+//! buffer](crate::server::duplex::Duplex) instead.
 use std::{future::Future, task::Context, time::Instant};
 
 use bytes::Bytes;
@@ -30,7 +31,7 @@ where
         self.session.has_deferred() && self.session.has_room(self.unsent.len()) && !self.unsent.has_shared()
     }
 
-    /// Sends deferred frames until the socket is full, in at most so many writes.
+    /// Sends frames of the queued streams round-robin, until the socket is full or `writes_max` writes have been made.
     #[inline]
     pub(super) fn send_deferred(&mut self, writes_max: usize, now: Instant, cx: &mut Context<'_>) -> Result<(), End> {
         let mut writes = 0;

@@ -1,4 +1,4 @@
-//! Description of a session.
+//! Takes a diagnostic snapshot of a session's streams and pending calls.
 use std::time::Instant;
 
 use super::{SessionServer, Stream};

@@ -1,4 +1,5 @@
-//! Moves bytes between a session's streams and the calls that have [taken them over](crate::server::duplex::Duplex).
+//! Moves bytes between yamux streams and streaming calls, which [use their stream as a byte pipe](crate::server::duplex::Duplex) after the
+//! initial response.
 use std::future::Future;
 
 use proconsul_yamux::{
@@ -17,7 +18,8 @@ use crate::{
     },
 };
 
-/// Least window of an upload that its window has held back. It is the window with which a gRPC server begins.
+/// Once flow control has slowed an upload down, its receive window grows to at least this size. A gRPC server starts its streams with the
+/// same window.
 const UPLOAD_WINDOW_BYTES: u32 = 1 << 20;
 
 impl<IO, S, F> SessionServer<IO, S, F>
@@ -26,17 +28,20 @@ where
     S: RpcService<F>,
     F: Future<Output = Result<Answer, Fault>> + Unpin,
 {
-    /// Gives `input` to the call that has taken over the stream, and sends its output. Returns false if no call has taken it over.
+    /// Passes `input` to the stream's streaming call, and sends that call's pending output. Returns false if the stream has no streaming
+    /// call.
     #[inline]
     pub(super) fn pump(&mut self, key: StreamKey, input: &[u8]) -> bool {
         self.processor.calls.has_pipes() && {
-            // Output overtakes no stream that waits for its turn.
+            // For fairness, send immediately only if no other stream is queued for the socket.
             let has_turn = !self.session.has_deferred() && self.session.has_room(self.unsent.len());
             self.pump_pipe(key, input, has_turn).is_some()
         }
     }
 
-    /// As [`pump`](Self::pump). Without a turn, the call's output waits for [one](super::deferred).
+    /// Like [`pump`](Self::pump), but sends output only if `has_turn` is true.
+    ///
+    /// Otherwise a stream with output joins the [round-robin queue](super::deferred). Returns `None` if the stream has no streaming call.
     pub(super) fn pump_pipe(&mut self, key: StreamKey, input: &[u8], has_turn: bool) -> Option<()> {
         let is_behind = self.is_behind();
         let window = self.session.send_window(key) as usize;
@@ -49,8 +54,8 @@ where
             self.close(key);
             return Some(());
         }
-        // Bytes that came before the response come first. Those that arrived together with the request have been credited already,
-        // so the call's first reads must not credit them again.
+        // Input that arrived before the call's initial response is still in the stream's buffer, and has to be delivered first. Bytes that
+        // arrived together with the request have already been credited to the window, so the call's first reads must not credit them again.
         let mut early = entry.stream.take_held();
         entry.charge_held(&self.input_bytes);
         entry.uncredited = entry.uncredited.saturating_add(input.len() as u32);
@@ -66,6 +71,8 @@ where
         let (unread, charged) = (pipe.unread(), pipe.charged());
         drop(pipe);
         entry.charge.set(&self.input_bytes, Input::Piped, charged);
+        // Credit is normally granted only for bytes that the call has read. But if the call waits for an item that is larger than the
+        // window, unread bytes have to be credited too, or the item could never arrive.
         let is_credited_ahead = flow == Some(Flow::Continue) && !has_window;
         let credit = (entry.uncredited as usize).saturating_sub(if is_credited_ahead { 0 } else { unread });
         entry.uncredited -= credit as u32;
@@ -76,7 +83,8 @@ where
         } else if pumped.has_more && !is_behind && room < window && !std::mem::replace(&mut entry.awaits_turn, true) {
             self.session.defer(key);
         }
-        // The first ping follows the call's response, so its pong does not wait behind the call's items.
+        // Measure the round-trip time, which window sizing needs. The ping is sent right after the call's initial response and before its
+        // items, so that those items do not delay the measurement.
         self.session.probe_round_trip(now);
         let account = self.processor.memory.as_deref();
         let circumstances = || (now(), account.map_or(0, MemoryAccount::growth_allowance));

@@ -1,23 +1,27 @@
-//! Gathers the replies of calls that run in tasks of their own, so that they leave in one write.
+//! Batches the replies of calls that run in separate tasks, so that they are sent in one write.
 //!
-//! A task that ends wakes its connection, and tokio runs the task that was woken last first. So the connection would write each reply
-//! alone, while the tasks of the other calls wait in the queue. Instead it yields once, which puts it behind those tasks.
+//! When a call's task finishes, it wakes the connection's task, and tokio's LIFO slot runs that task next. The connection would therefore
+//! write each reply separately, while the tasks of the other calls wait in the run queue. To avoid that, the connection yields once, which
+//! puts it behind those tasks.
 
 #[derive(Debug, Default)]
 pub(super) struct Gather {
-    /// Pending calls among those that have begun together last. Older calls wait for something else than a thread.
+    /// How many calls of the most recently started batch are still pending.
+    ///
+    /// Their replies are expected soon. Older calls are not counted, because they are presumably waiting for something other than a thread.
     expected: u16,
     has_yielded: bool,
 }
 
 impl Gather {
-    /// Counts the pending calls that a turn has answered, and those that it has begun.
+    /// Updates the number of expected replies after a poll of the connection that completed `answered` pending calls and left `begun` new
+    /// calls pending.
     pub(super) fn count(&mut self, answered: usize, begun: usize) {
         let expected = if begun > 0 { begun } else { usize::from(self.expected).saturating_sub(answered) };
         self.expected = expected.try_into().unwrap_or(u16::MAX);
     }
 
-    /// Lets a call's task write its own reply, unless other replies are about to follow.
+    /// Allows a call's task to poll the connection and write its reply itself, unless more replies are expected that could share the write.
     #[inline]
     pub(super) fn offer_turn(&self) {
         if self.expected <= 1 {
@@ -25,7 +29,8 @@ impl Gather {
         }
     }
 
-    /// Returns true if the connection should yield before it takes this turn.
+    /// Returns true if the connection should yield instead of doing its work in this poll, so that more replies can accumulate. It never
+    /// returns true twice in a row.
     #[inline]
     pub(super) fn yields(&mut self) -> bool {
         self.has_yielded = self.expected > 1 && !self.has_yielded;

@@ -22,11 +22,12 @@ use crate::{
 
 /// The result of one read.
 pub(super) struct Read {
-    /// 0 is the end of the connection.
+    /// The number of bytes read. 0 means that the peer has closed the connection.
     pub(super) bytes: usize,
-    /// Bytes that the read has asked for. If it has got them all, more may be waiting.
+    /// The size of the buffer that was offered to the read. If the read filled it, the socket may have more bytes.
     pub(super) wanted: usize,
-    /// Bytes at the start of the read buffer, which the session has not seen yet.
+    /// The number of bytes at the start of the read buffer that still have to be passed to the yamux session. Any other bytes were read
+    /// directly into a request's buffer.
     pub(super) in_input: usize,
 }
 
@@ -52,7 +53,8 @@ where
         Poll::Ready(Ok(Read { bytes, wanted, in_input: bytes }))
     }
 
-    /// Returns `None` if the stream has no buffer with room for the `wanted` bytes.
+    /// Reads up to `wanted` bytes from the socket directly into the stream's request buffer, which saves a copy. Returns `None` if the
+    /// stream has no buffer with that much room.
     fn poll_read_in_place(
         &mut self,
         key: StreamKey,
@@ -88,7 +90,8 @@ where
         self.count_kept(key, bytes.len(), now);
     }
 
-    /// Counts the bytes that a stream has just buffered of an incomplete frame.
+    /// Does the bookkeeping after a stream has buffered `bytes` of an incomplete frame: starts the read timeout, and applies the memory
+    /// limits.
     fn count_kept(&mut self, key: StreamKey, bytes: usize, now: Instant) {
         let last_data_ms = self.millis(now);
         let Some(entry) = self.session.get_mut(key) else { return };

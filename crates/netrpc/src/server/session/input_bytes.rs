@@ -12,9 +12,9 @@ use std::sync::{
 pub(super) enum Input {
     /// Bytes of requests that are incomplete, or that wait behind a pending call.
     Held,
-    /// Bytes that a call which has taken over its stream has not read, except for whole items that it has asked for.
+    /// Input that a streaming call has not read yet. A complete item that the call was waiting for is not counted.
     Piped,
-    /// Extra window that an incomplete request has been granted and has not used.
+    /// Flow-control credit that was granted in advance for an incomplete request, and that the sender has not used yet.
     Promised,
 }
 

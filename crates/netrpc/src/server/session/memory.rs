@@ -1,6 +1,7 @@
 //! Applies the [server's limit on memory](crate::server::memory) to a session.
 //!
-//! The session never stops reading for it. A message is slowed by its stream's window alone, so pings and cancellations always pass.
+//! The limit never makes the session stop reading from its socket. A message is slowed down only through its stream's flow-control window,
+//! so pings and cancellations always get through.
 use std::{future::Future, task::Context, time::Instant};
 
 use proconsul_yamux::{StreamKey, internal::GrowthExt as _};
@@ -16,7 +17,7 @@ use crate::{
 };
 
 impl StreamEntry {
-    /// Returns true if the sender certainly has window left.
+    /// Returns true if the sender certainly has flow-control credit left on this stream.
     pub(super) fn has_window(&self) -> bool {
         (self.uncredited as usize) < HALF_WINDOW_BYTES
     }
@@ -28,8 +29,10 @@ where
     S: RpcService<F>,
     F: Future<Output = Result<Answer, Fault>> + Unpin,
 {
-    /// Credits the bytes of a stream that were served to its window. Under a limit on memory, an unfinished request is
-    /// [paced](Self::pace_request) instead.
+    /// Grants flow-control credit for the bytes that the stream has received.
+    ///
+    /// If the server has a memory limit and the request is incomplete, [`pace_request`](Self::pace_request) decides about the credit
+    /// instead.
     #[inline]
     pub(super) fn credit(&mut self, key: StreamKey, entry: &mut StreamEntry) {
         if self.processor.memory.is_none() || entry.stream.since().is_none() {
@@ -38,7 +41,8 @@ where
         }
     }
 
-    /// Opens the window of a stream's unfinished request as far as the server's memory allows, or gives the request up.
+    /// Grants flow-control credit for a stream's incomplete request if the server's memory limit allows it, or rejects the request if its
+    /// sender has stalled.
     pub(super) fn pace_request(&mut self, key: StreamKey, now: Instant) {
         self.use_promised_window(key);
         let (Some(account), Some(entry)) = (&mut self.processor.memory, self.session.get_mut(key)) else { return };
@@ -49,9 +53,9 @@ where
                 let text = account.stalled_text();
                 self.refuse(key, text);
             }
-            // Less than half a window would not be announced anyway.
+            // The sender still has credit, and yamux would send no window update for less than half a window anyway.
             _ if has_window => {}
-            // The time for which the server holds a request back is not its sender's.
+            // The server is pausing this request, so the wait must not count towards the request's read timeout.
             Flow::Hold => entry.stream.restart_timeout(now),
             Flow::Continue => {
                 let bytes = std::mem::take(&mut entry.uncredited);
@@ -63,27 +67,29 @@ where
         }
     }
 
-    /// Refuses a request that has just begun and is unfinished, if the server is full and this connection holds much. A sender needs no
-    /// permission for a stream's first window, so it cannot be slowed there.
+    /// Rejects a new, incomplete request if the server has reached its memory limit and this connection uses more than its share.
+    ///
+    /// Flow control cannot slow such a request down, because every stream starts with a full window.
     pub(super) fn refuse_if_full(&mut self, key: StreamKey) {
         if let Some(text) = self.processor.memory.as_ref().and_then(|account| account.refusal()) {
             self.refuse(key, text);
         }
     }
 
-    /// Returns true while the server is full and the peer has left many responses unread. Its further requests then wait.
+    /// Returns true while the server is at its memory limit and the peer has left many responses unread. The peer's further requests then
+    /// wait.
     #[inline]
     pub(super) fn has_excess_backlog(&self) -> bool {
         self.processor.memory.as_ref().is_some_and(|account| account.is_excess(self.session.backlog_bytes_total()))
     }
 
-    /// Charges what the session holds.
+    /// Reports the session's buffered input and output to the server's memory account.
     #[inline]
     pub(super) fn charge_memory(&mut self) {
         self.charge_memory_except(0);
     }
 
-    /// Charges what the session holds, except for so many bytes of its input.
+    /// Reports the session's buffered input and output to the server's memory account, leaving out `bytes` of the input.
     #[inline]
     pub(super) fn charge_memory_except(&mut self, bytes: usize) {
         if let Some(account) = &mut self.processor.memory {
@@ -95,7 +101,8 @@ where
         }
     }
 
-    /// Lets the messages go on that have got their reservations, and gives up stalled ones.
+    /// Updates the session's memory charge, resumes the partially received messages that have been granted a memory reservation, and
+    /// discards those whose senders have stalled.
     pub(super) fn settle_memory(&mut self, now: Instant, cx: &mut Context<'_>) {
         if self.processor.memory.is_none() {
             return;
@@ -116,7 +123,7 @@ where
         }
     }
 
-    /// Returns the memory that is reserved for the message of a stream that has ended.
+    /// Releases the memory that was reserved for the partially received message of a stream that has closed.
     pub(super) fn end_reservation(&mut self, key: StreamKey) {
         if let Some(account) = &mut self.processor.memory {
             account.end(Some(key), 0);

@@ -75,7 +75,8 @@ where
         }
     }
 
-    /// Serves the streams of `large_pending` for as long as this turn and the backlogs have room for large responses.
+    /// Serves the streams of `large_pending`, whose calls may have large responses, until this poll has produced its quota of large
+    /// responses or too many response bytes are buffered.
     ///
     /// It takes the newest and the oldest stream alternately. Under overload the oldest callers have often timed out,
     /// so serving in order of arrival would satisfy nobody; serving only the newest would starve the oldest.
@@ -124,8 +125,10 @@ where
         }
     }
 
-    /// Returns when the task must wake to serve the queued streams. Returns `None` if nothing is queued, or if the
-    /// peer is behind, in which case the socket or the next check of memory wakes the task.
+    /// Returns the time at which the task must wake to serve the queued streams.
+    ///
+    /// Returns `None` if nothing is queued, or if too much output is waiting for the peer. In the second case, the socket or the periodic
+    /// memory check wakes the task.
     pub(super) fn waiting_until(&self, now: Instant) -> Option<Instant> {
         if self.is_behind() {
             return None;
@@ -136,14 +139,14 @@ where
         if self.large_pending.is_empty() {
             return (self.holds_reads && reads_are_waiting()).then(|| now + RECHECK_INTERVAL);
         }
-        // The stream may have been queued only because this turn's share of large responses was used up, or the peer
-        // may have read since.
+        // There may be room already: the stream may have been queued only because this poll's quota of large responses was used up, or the
+        // peer may have read since.
         let has_room = self.session.backlog_bytes_total() < BACKLOG_BYTES_STOP_SERVING;
         Some(if has_room { now.max(self.large_paused_until) } else { now + RECHECK_INTERVAL })
     }
 
-    /// Resets abandoned streams until the backlogs are within their limits, beginning with the stream
-    /// whose backlog has not moved for the longest time.
+    /// Resets abandoned streams until the backlogs (unsent response bytes) are within their limits, beginning with the stream whose backlog
+    /// has not moved for the longest time.
     ///
     /// A stream with a backlog counts as abandoned if the client has half-closed it, as Consul's connection pool does
     /// after a timeout, or has read nothing from it for `write_timeout`.
@@ -183,7 +186,8 @@ where
         }
     }
 
-    /// Lets the next [search](Self::reset_unread) happen, if this stream is half-closed and has a backlog.
+    /// If this stream is half-closed and has unsent response bytes, records that, so that [`reset_unread`](Self::reset_unread) does not
+    /// skip its next search for abandoned streams.
     #[inline]
     pub(super) fn note_ended_backlog(&mut self, key: StreamKey) {
         self.has_ended_backlog |=

@@ -8,7 +8,7 @@ use crate::server::{
     processor::AnswerSink,
 };
 
-/// Size up to which a shared response is copied behind its header. A larger response is sent in a separate frame.
+/// An already encoded reply of up to this size is copied into the frame of its response header. A larger reply is sent in separate frames.
 const COPY_BYTES_MAX: usize = 4 * 1024;
 
 impl AnswerSink for Session<StreamEntry> {

@@ -1,7 +1,9 @@
-//! Grants a large request the window for its rest at once, so that its sender does not wait a round trip for every 256 KiB.
+//! Grants flow-control credit for the remainder of a large request in advance, so that its sender does not wait a round trip for every 256
+//! KiB.
 //!
-//! The extra window is a promise to accept bytes, so it is charged to the server's memory from the moment of the grant. The bytes that
-//! arrive next take its place in that charge. It never exceeds what the request has announced, so none is left for a later request.
+//! The extra window is a promise to accept bytes, so it counts towards the server's memory limit as soon as it is granted. As bytes arrive,
+//! they are counted instead of the promise. The extra window never exceeds the length that the request has declared, so no extra credit
+//! remains for a later request.
 use proconsul_yamux::{StreamKey, internal::GrowthExt as _};
 
 use super::{Input, SessionServer};
@@ -11,11 +13,12 @@ use crate::server::memory::HALF_WINDOW_BYTES;
 const PROMISED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 impl<IO, S, F> SessionServer<IO, S, F> {
-    /// Grants extra window to a stream whose unfinished request has just been credited. Returns true if it has done so.
+    /// Grants extra flow-control window for the rest of a stream's incomplete request, if the server has memory to spare. Call it after
+    /// crediting the bytes that have arrived. Returns true if it granted any.
     pub(super) fn promise_window(&mut self, key: StreamKey) -> bool {
         if let (Some(account), Some(entry)) = (&self.processor.memory, self.session.get_mut(key))
             && let bytes = entry.stream.missing().min(PROMISED_BYTES_MAX)
-            // Less is not worth a frame.
+            // A smaller grant is not worth a window update frame.
             && bytes > HALF_WINDOW_BYTES
             && account.can_promise(bytes)
         {
