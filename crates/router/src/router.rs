@@ -182,7 +182,9 @@ impl Inner {
     /// Gives outlier detection the final status of an attempt, and returns true if it is the server's fault.
     pub(crate) fn judge(&self, pick: &Pick, finished: Finished<'_>, now: Instant) -> bool {
         let (is_fault, change) = self.directory.lock().finished(pick, finished, now);
-        change.into_iter().for_each(|change| change.log(&pick.server, &finished.status));
+        if let Some(change) = change {
+            change.log(&pick.server, &finished.status);
+        }
         is_fault
     }
 
@@ -396,7 +398,9 @@ impl Router {
         let ids: Vec<_> = records.map(|(_, id)| id).collect();
         let removed = directory.remove(area, datacenter, name);
         drop(directory);
-        removed.into_iter().for_each(|server| self.drain(&server));
+        if let Some(server) = removed {
+            self.drain(&server);
+        }
         self.0.servers_changed.notify_waiters();
         ids
     }

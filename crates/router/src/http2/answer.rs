@@ -313,7 +313,11 @@ impl HttpBody for AnswerBody {
         open.stream.cancels_request |= matches!(frame, Some(Err(_)));
         if let Some(observer) = &mut open.observer {
             match frame.as_ref().map(Result::as_ref).transpose() {
-                Ok(Some(frame)) if frame.is_data() => frame.data_ref().into_iter().for_each(|data| observer.data(data)),
+                Ok(Some(frame)) if frame.is_data() => {
+                    if let Some(data) = frame.data_ref() {
+                        observer.data(data);
+                    }
+                }
                 end => {
                     if open.call.as_ref().is_some_and(|(connection, _)| connection.is_going_away()) {
                         observer.server_stops();

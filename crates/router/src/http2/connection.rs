@@ -128,7 +128,9 @@ impl Drop for Connection {
         state.is_abandoned = true;
         let task = state.task.take();
         drop(state);
-        task.into_iter().for_each(Waker::wake);
+        if let Some(task) = task {
+            task.wake();
+        }
     }
 }
 

@@ -261,7 +261,9 @@ impl Watcher {
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await.transpose()? {
             if let Some(data) = frame.data_ref() {
                 decoder.feed(data).ok_or_else(|| Status::internal("a health report is compressed or too large"))?;
-                decoder.status.into_iter().for_each(|status| self.publish(self.is_healthy(status)));
+                if let Some(status) = decoder.status {
+                    self.publish(self.is_healthy(status));
+                }
             }
             status = frame.trailers_ref().and_then(Status::from_header_map).or(status);
         }

@@ -87,7 +87,9 @@ impl GrpcRequest {
             return Ok(None);
         }
         let mut head = Box::new(self.parts.clone());
-        split.into_iter().for_each(|split| split.request.apply(&mut head.headers));
+        if let Some(split) = split {
+            split.request.apply(&mut head.headers);
+        }
         if let Some(route) = route {
             route.headers.request.apply(&mut head.headers);
             route.rewrite_path(&mut head).map_err(|error| {

@@ -241,7 +241,9 @@ impl Inner {
             began: now(),
             first_dial,
         });
-        first.into_iter().for_each(|first| dials.dial(first));
+        if let Some(first) = first {
+            dials.dial(first);
+        }
         dials.dial_due();
         let (running, dials_due) = (Arc::clone(&dials), Arc::clone(&self.dials_due));
         let task = spawn(async move {

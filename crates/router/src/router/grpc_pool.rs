@@ -31,7 +31,9 @@ impl GrpcPool {
     /// probed.
     pub(crate) fn retire(&self, server: &Peer) {
         let connections = self.0.lock().get(server).cloned();
-        connections.into_iter().for_each(|connections| connections.retire());
+        if let Some(connections) = connections {
+            connections.retire();
+        }
     }
 
     /// Closes idle connections, except to servers for which `is_kept` is true. Also removes the entries of servers that have left or
@@ -75,11 +77,17 @@ impl GrpcPool {
             return Arc::clone(connections);
         }
         let (weak, aging) = (Arc::downgrade(router), Arc::clone(peer));
-        let on_max_age = move || weak.upgrade().into_iter().for_each(|it| it.directory.lock().connection_aged(&aging));
+        let on_max_age = move || {
+            if let Some(router) = weak.upgrade() {
+                router.directory.lock().connection_aged(&aging);
+            }
+        };
         let pool = &router.pool;
         let (router, watched) = (Arc::downgrade(router), Arc::clone(peer));
         let on_health = move |service: &str, is_serving| {
-            router.upgrade().into_iter().for_each(|it| it.set_serving(&watched, &format!("/{service}"), is_serving));
+            if let Some(router) = router.upgrade() {
+                router.set_serving(&watched, &format!("/{service}"), is_serving);
+            }
         };
         let connections = Connections {
             origin: settings

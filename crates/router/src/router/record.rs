@@ -141,7 +141,9 @@ impl Attempt<'_> {
         if is_responsive && self.plan().evidence == Evidence::FinalStatusOrDrop && !self.has_rival() {
             let timeout = FinalStatus::new(self.call.method(), Code::DeadlineExceeded);
             let change = self.call.router.directory.lock().gave_up(&self.pick, &timeout, now());
-            change.into_iter().for_each(|change| change.log(&self.pick.server, &timeout));
+            if let Some(change) = change {
+                change.log(&self.pick.server, &timeout);
+            }
         }
     }
 

@@ -103,11 +103,9 @@ impl Attempt<'_> {
     fn leave_closed_connection(&self) -> Cause {
         *self.stage.lock() = Stage::Starting;
         let mut directory = self.call.router.directory.lock();
-        directory
-            .listed(&self.pick)
-            .zip(self.call.connection_kind())
-            .into_iter()
-            .for_each(|(it, of)| it.disconnected(of));
+        if let Some((listed, protocol)) = directory.listed(&self.pick).zip(self.call.connection_kind()) {
+            listed.disconnected(protocol);
+        }
         if self.pick.has_waited { CLOSED_AT_ONCE } else { Cause::Avoided }
     }
 

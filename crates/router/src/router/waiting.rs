@@ -69,7 +69,9 @@ impl RoutedCall<'_> {
                 |cause: Cause| FailedAttempt { server: Some(unready.chosen.clone()), was_sent: false, ..cause.into() };
             let dial_error = unready.failed.map(|server| router.dial_error(server).unwrap_or(CLOSED_AT_ONCE));
             if let Some((_, limit)) = limit.filter(|(deadline, _)| *deadline <= now) {
-                dial_error.into_iter().for_each(|cause| driver.waits_after(cause));
+                if let Some(cause) = dial_error {
+                    driver.waits_after(cause);
+                }
                 return Err(failure(Cause::TimedOut(limit)));
             }
             let mut hold_ends = None;

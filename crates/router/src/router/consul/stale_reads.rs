@@ -108,8 +108,10 @@ impl Attempt<'_> {
             // Move the lagging server to the end of the list, so that the next query does not start there. The caller's usual server is
             // moved only if it has failed to catch up during a whole blocking query.
             let mut directory = call.router.directory.lock();
-            if has_waited || directory.is_stand_in(&self.pick) {
-                directory.list_of(&self.pick).into_iter().for_each(|list| list.move_to_end(self.pick.id));
+            if (has_waited || directory.is_stand_in(&self.pick))
+                && let Some(list) = directory.list_of(&self.pick)
+            {
+                list.move_to_end(self.pick.id);
             }
             return Err(Cause::Avoided);
         }
