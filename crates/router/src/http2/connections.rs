@@ -112,7 +112,8 @@ impl Connections {
             match dialled {
                 Ok(Ok(Ok(()))) => has_dialled = true,
                 Ok(Ok(Err(cause))) if !is_extra => return Err(cause),
-                Ok(Err(_runtime_is_gone)) => return Err(Cause::Closed),
+                // The dial's task was dropped, because its runtime has shut down.
+                Ok(Err(_)) => return Err(Cause::Closed),
                 Ok(Ok(Err(_))) | Err(_) => {}
             }
         }
@@ -178,7 +179,8 @@ impl Connections {
             let mut state = this.state.lock();
             state.dial = None;
             state.failed_at = result.is_err().then(now);
-            let _nobody_waits = tell.send(result.map(|successor| {
+            // Sending fails only if no call waits for this dial any more.
+            let _ = tell.send(result.map(|successor| {
                 successor.shared.on_max_age.get_or_init(|| Arc::clone(&this.on_max_age));
                 let State { open, writes, .. } = &mut *state;
                 open.iter().filter(|it| !it.takes_calls()).for_each(|silent| silent.shared.liveness.replaced());

@@ -193,7 +193,8 @@ async fn answers(inner: &Inner, pick: Pick) -> bool {
         let mut second = inner.directory.lock().pick_server(&pick.server.datacenter, pick.id, now());
         if let Some(second) = &mut second {
             inner.directory.lock().waits(second);
-            let _the_ping_decides = inner.probe(second, super::CONNECT, &probe).await;
+            // This probe only refreshes the gRPC health reports. The ping below decides whether the server responds.
+            let _ = inner.probe(second, super::CONNECT, &probe).await;
         }
     }
     let result = inner.probe(&pick, PING, &NetRpc).await;

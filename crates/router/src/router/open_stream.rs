@@ -62,7 +62,8 @@ impl Exchange for OpenStream<'_> {
         NetRpc.span(attempt)
     }
 
-    fn follow(&self, _has_its_open_call: &mut Self::Output, _: &Attempt<'_>) -> bool {
+    fn follow(&self, _: &mut Self::Output, _: &Attempt<'_>) -> bool {
+        // `run` has already attached an `OpenCall` to the stream.
         true
     }
 

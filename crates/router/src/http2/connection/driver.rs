@@ -130,7 +130,8 @@ impl Driver {
             }
         }
         shared.liveness.closed();
-        let _closed_anyway = timeout(CLOSE_TIMEOUT, poll_fn(|cx| self.poll_close(cx))).await;
+        // An error or a timeout does not matter, because the socket is dropped next.
+        let _ = timeout(CLOSE_TIMEOUT, poll_fn(|cx| self.poll_close(cx))).await;
     }
 
     /// Reads and writes until the socket would block or it is time to yield. Returns `Ready` when the connection is to be closed.
