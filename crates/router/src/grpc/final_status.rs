@@ -14,7 +14,7 @@ use crate::{
     status::Code,
 };
 
-struct Follower {
+struct StatusObserver {
     call: OpenCall,
     /// The time until the response headers arrived. It is `None` for a large or streaming request, whose time is no measure of latency.
     latency: Option<Duration>,
@@ -30,7 +30,7 @@ struct Follower {
 pub(super) fn follow(call: OpenCall, latency_starts: Option<Instant>, response: &mut Response<AnswerBody>) {
     let content_type = fields::find(response.headers(), "content-type");
     let is_grpc = content_type.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
-    let mut follower = Follower {
+    let mut observer = StatusObserver {
         call,
         latency: latency_starts.map(|start| now().saturating_duration_since(start)),
         messages: MessageCount::default(),
@@ -38,13 +38,13 @@ pub(super) fn follow(call: OpenCall, latency_starts: Option<Instant>, response: 
         code_without_status: if is_grpc { Code::Internal } else { Code::of_http(response.status().as_u16()) },
     };
     if fields::find(response.headers(), "grpc-status").is_some() {
-        follower.ended(Ok(Some(response.headers())));
+        observer.ended(Ok(Some(response.headers())));
     } else {
-        response.body_mut().observe(Box::new(follower));
+        response.body_mut().observe(Box::new(observer));
     }
 }
 
-impl BodyObserver for Follower {
+impl BodyObserver for StatusObserver {
     fn data(&mut self, data: &[u8]) {
         self.call.received();
         self.messages.count(data);
@@ -80,7 +80,7 @@ impl BodyObserver for Follower {
     }
 }
 
-impl Drop for Follower {
+impl Drop for StatusObserver {
     fn drop(&mut self) {
         // Detect a message that exceeds the size limit of tonic's decoder, which does not report this error to the channel. The decoder is
         // given the length prefix of a large first message on its own. If it drops the body right after that prefix, the length has

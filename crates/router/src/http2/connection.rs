@@ -15,7 +15,7 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_http2::client::{Failure, GoAway, Session};
 
-use self::driver::Driver;
+use self::driver::ConnectionTask;
 pub(crate) use self::stream::{RequestWriter, ResponseReader};
 use super::{Http2Settings, connections::OnMaxAge, health::HealthWatches};
 use crate::{
@@ -82,7 +82,7 @@ impl Connection {
             holds_resets: AtomicBool::new(false),
             request_header_bytes_max: AtomicU32::new(u32::MAX),
         });
-        let mut driver = Box::new(Driver::new(io, Arc::clone(&shared), settings.is_consul_port));
+        let mut driver = Box::new(ConnectionTask::new(io, Arc::clone(&shared), settings.is_consul_port));
         poll_fn(|cx| driver.poll_handshake(server, cx)).await?;
         let handshake = now() - began;
         let marks_refusals = shared.state.lock().session.marks_refusals();

@@ -34,7 +34,7 @@ pub(crate) type OnHealth = Arc<dyn Fn(&str, bool) + Send + Sync>;
 pub(crate) type OnMaxAge = Arc<dyn Fn() + Send + Sync>;
 
 /// The result of a dial, for all calls that wait for it.
-type Dial = Shared<oneshot::Receiver<Result<(), Cause>>>;
+type SharedDial = Shared<oneshot::Receiver<Result<(), Cause>>>;
 
 pub(crate) struct Connections {
     /// The server's name in error messages.
@@ -56,7 +56,7 @@ pub(crate) struct State {
     /// The connection that carried the latest write whose order matters. It gets the next such write too, and so stays open even after a
     /// new connection has replaced it for other calls.
     writes: Weak<Connection>,
-    dial: Option<(Instant, Dial)>,
+    dial: Option<(Instant, SharedDial)>,
     /// The time at which the latest dial failed, or `None` if it succeeded. While this is set, a call queues on a full connection and does
     /// not wait for an additional connection.
     failed_at: Option<Instant>,
@@ -153,7 +153,7 @@ impl Connections {
     }
 
     /// Returns the dial in progress with the time of its start, or starts one.
-    fn shared_dial(self: &Arc<Self>, state: &mut State) -> (Instant, Dial) {
+    fn shared_dial(self: &Arc<Self>, state: &mut State) -> (Instant, SharedDial) {
         // A dial's task clears `state.dial` before it sends its result. So if the dial here has already resolved, its task was dropped, and
         // a new dial is needed.
         state.dial.take_if(|(_, dial)| dial.peek().is_some());
@@ -161,7 +161,7 @@ impl Connections {
     }
 
     /// Starts a dial in a separate task, so that it continues even if the call that started it is cancelled.
-    fn dial(self: &Arc<Self>) -> Dial {
+    fn dial(self: &Arc<Self>) -> SharedDial {
         let (tell, told) = oneshot::channel();
         let this = Arc::clone(self);
         self.pool.spawn_dial(async move {

@@ -52,7 +52,7 @@ struct Source {
 }
 
 /// The request's body for one attempt. It replays the buffered chunks, and then continues with the caller's body.
-pub(crate) struct Attempt {
+pub(crate) struct AttemptBody {
     source: Arc<Mutex<Source>>,
     turn: u32,
     /// Number of buffered chunks that this attempt has sent.
@@ -84,13 +84,13 @@ impl Replay {
     ///
     /// The bodies of earlier attempts fail from then on, unless the caller's body has already ended, in which case attempts can send it
     /// side by side.
-    pub(crate) fn attempt(&self) -> Attempt {
+    pub(crate) fn attempt(&self) -> AttemptBody {
         let mut source = self.0.lock();
         source.turn += u32::from(!source.ended);
         // The previous attempt's upload can run on for a moment after that attempt has failed, and may have overflowed the buffer. The
         // start of the body is then gone, so give the new attempt a number that makes its body fail.
         let turn = if source.settled { u32::MAX } else { source.turn };
-        Attempt { turn, source: Arc::clone(&self.0), at: 0, timed: None }
+        AttemptBody { turn, source: Arc::clone(&self.0), at: 0, timed: None }
     }
 
     /// Returns true if the body can still be replayed from its beginning.
@@ -131,7 +131,7 @@ impl Replay {
     }
 }
 
-impl Attempt {
+impl AttemptBody {
     pub(crate) fn timed_by(self, timer: Option<&ResponseTimer>) -> Self {
         Self { timed: timer.map(|timer| (timer.upload_progress(), Bytes::new())), ..self }
     }
@@ -167,7 +167,7 @@ impl Source {
     }
 }
 
-impl HttpBody for Attempt {
+impl HttpBody for AttemptBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -196,7 +196,7 @@ impl HttpBody for Attempt {
     }
 }
 
-impl Attempt {
+impl AttemptBody {
     fn poll_source(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let Self { source, turn, at, .. } = self;
         let mut source = source.lock();
@@ -256,7 +256,7 @@ mod tests {
         Replay::new(Body::new(Pieces(pieces.iter().map(|piece| Bytes::from_static(piece)).collect())), false)
     }
 
-    fn next(attempt: &mut Attempt) -> Option<Bytes> {
+    fn next(attempt: &mut AttemptBody) -> Option<Bytes> {
         let frame = poll_fn(|cx| Pin::new(&mut *attempt).poll_frame(cx)).now_or_never().expect("it is there");
         frame.map(|frame| frame.expect("a piece").into_data().expect("data"))
     }

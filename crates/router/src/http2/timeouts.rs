@@ -23,7 +23,7 @@ pub(crate) struct ResponseTimer {
     callers_timeout: Option<Duration>,
     request_timeout: Option<Duration>,
     idle_timeout: Option<Duration>,
-    activity: Arc<Mutex<Activity>>,
+    activity: Arc<Mutex<TransferState>>,
     has_head: bool,
     /// When the caller was last given a part of the response. It is `None` again once the caller asks for the next part.
     delivered: Option<Instant>,
@@ -31,29 +31,29 @@ pub(crate) struct ResponseTimer {
 }
 
 #[derive(Clone, Copy)]
-struct Activity {
+struct TransferState {
     /// The last progress in either direction.
     latest: Instant,
-    upload: Upload,
+    upload: UploadState,
 }
 
 #[derive(Clone, Copy)]
-enum Upload {
+enum UploadState {
     AwaitsCaller,
     AwaitsServer,
     Ended(Instant),
 }
 
 /// Reports the progress of a request's body to its `ResponseTimer`. Dropping it tells the timer that the request is complete.
-pub(crate) struct UploadProgress(Arc<Mutex<Activity>>);
+pub(crate) struct UploadProgress(Arc<Mutex<TransferState>>);
 
 impl UploadProgress {
     /// Records that the connection has polled the request's body for its next chunk. `has_piece` says whether a chunk was ready.
     pub(crate) fn polled(&self, has_piece: bool) {
         let mut activity = self.0.lock();
-        if has_piece || matches!(activity.upload, Upload::AwaitsServer) {
-            let upload = if has_piece { Upload::AwaitsServer } else { Upload::AwaitsCaller };
-            *activity = Activity { latest: Instant::now(), upload };
+        if has_piece || matches!(activity.upload, UploadState::AwaitsServer) {
+            let upload = if has_piece { UploadState::AwaitsServer } else { UploadState::AwaitsCaller };
+            *activity = TransferState { latest: Instant::now(), upload };
         }
     }
 }
@@ -61,7 +61,7 @@ impl UploadProgress {
 impl Drop for UploadProgress {
     fn drop(&mut self) {
         let now = Instant::now();
-        *self.0.lock() = Activity { latest: now, upload: Upload::Ended(now) };
+        *self.0.lock() = TransferState { latest: now, upload: UploadState::Ended(now) };
     }
 }
 
@@ -74,7 +74,7 @@ impl ResponseTimer {
             callers_timeout,
             request_timeout,
             idle_timeout,
-            activity: Arc::new(Mutex::new(Activity { latest: Instant::now(), upload: Upload::AwaitsServer })),
+            activity: Arc::new(Mutex::new(TransferState { latest: Instant::now(), upload: UploadState::AwaitsServer })),
             has_head: false,
             delivered: None,
             next_check: Box::pin(sleep(shortest)),
@@ -117,7 +117,7 @@ impl ResponseTimer {
         if let Some(delivered) = std::mem::replace(&mut self.delivered, is_ready.then_some(now)) {
             let mut activity = self.activity.lock();
             activity.latest = now;
-            if let Upload::Ended(ended) = &mut activity.upload {
+            if let UploadState::Ended(ended) = &mut activity.upload {
                 *ended += now.saturating_duration_since(delivered.max(*ended));
             }
         }
@@ -130,9 +130,9 @@ impl ResponseTimer {
     fn poll_expiry(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
         loop {
             ready!(self.next_check.poll_unpin(cx));
-            let Activity { latest, upload } = *self.activity.lock();
-            let ended = if let Upload::Ended(at) = upload { Some(at) } else { None };
-            let stalled = matches!(upload, Upload::AwaitsServer).then_some(latest);
+            let TransferState { latest, upload } = *self.activity.lock();
+            let ended = if let UploadState::Ended(at) = upload { Some(at) } else { None };
+            let stalled = matches!(upload, UploadState::AwaitsServer).then_some(latest);
             let mut pause = Duration::MAX;
             for (limit, since, text) in [
                 (self.callers_timeout, stalled, "the request's body was not read for"),

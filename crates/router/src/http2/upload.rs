@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     connection::RequestWriter,
-    replay::{Attempt, REPLAY_BYTES_MAX},
+    replay::{AttemptBody, REPLAY_BYTES_MAX},
 };
 
 /// Number of body chunks after which the upload yields to other tasks.
@@ -23,7 +23,7 @@ const PIECES_PER_POLL: usize = 64;
 /// closes or the `deadline` passes. It keeps the guard that `hold` returns alive until then.
 pub(super) fn start<T: Send + 'static>(
     writer: RequestWriter,
-    body: Attempt,
+    body: AttemptBody,
     deadline: Option<Instant>,
     hold: impl FnOnce() -> T,
 ) {
@@ -60,7 +60,7 @@ pub(super) fn start<T: Send + 'static>(
 
 struct Upload {
     writer: RequestWriter,
-    body: Attempt,
+    body: AttemptBody,
     /// The next chunk of the body, which waits until the connection has taken the previous chunk.
     next: Bytes,
     sent_bytes: usize,

@@ -35,14 +35,14 @@ pub(super) const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250)
 /// The cause for a connection that has closed before it took a call.
 pub(super) const CLOSED_AT_ONCE: Cause = Cause::Open(OpenError::Over);
 
-type Connect = dyn Fn(&Arc<Inner>, Arc<Peer>) -> BoxFuture<'static, Result<IsOpen, Cause>> + Send + Sync;
+type ConnectFn = dyn Fn(&Arc<Inner>, Arc<Peer>) -> BoxFuture<'static, Result<IsOpen, Cause>> + Send + Sync;
 
 /// Connects to a router's servers with one protocol. The transport reuses an open connection or a dial in progress, if it has one.
 #[derive(Clone)]
 pub(crate) struct Connector {
     router: Weak<Inner>,
     pub(super) protocol: Protocol,
-    connect: Arc<Connect>,
+    connect: Arc<ConnectFn>,
 }
 
 impl Connector {

@@ -46,7 +46,7 @@ const REST_MIN: Duration = Duration::from_millis(1);
 /// Header of a PING frame that asks for an acknowledgement.
 pub(super) const PING_HEADER: [u8; 9] = [0, 0, 8, 6, 0, 0, 0, 0, 0];
 
-pub(super) struct Driver {
+pub(super) struct ConnectionTask {
     io: Box<dyn Io>,
     shared: Arc<Shared>,
     /// Bytes that were read from the socket, but that the session has not consumed yet. They are processed at the next poll.
@@ -71,7 +71,7 @@ pub(super) struct Driver {
     has_alert: bool,
 }
 
-impl Driver {
+impl ConnectionTask {
     pub(super) fn new(io: Box<dyn Io>, shared: Arc<Shared>, is_consul_port: bool) -> Self {
         let unwritten = shared.state.lock().session.take_output();
         Self {
@@ -274,7 +274,7 @@ impl Driver {
 }
 
 /// Fails the remaining calls when the task is dropped, for example with its runtime. Calls on other runtimes would otherwise wait forever.
-impl Drop for Driver {
+impl Drop for ConnectionTask {
     fn drop(&mut self) {
         self.end(|session| session.abort(&Failure::Retired));
         let reason = self.shared.state.lock().session.refusal().cloned();
