@@ -57,7 +57,7 @@ impl Attempt<'_> {
     pub(super) fn dial_pause(&self) -> Option<DialPause> {
         let mut pause = self.call.router.dial_pauses.lock().get(&self.pick.id)?.clone();
         // While the call waits for an unresponsive server, redial a server that refuses connections less often. A dial that has timed out
-        // needs no longer backoff, because the timeout has already delayed the next dial.
+        // keeps the normal backoff, because the timeout has already delayed the next dial.
         if self.call.waits_out_silence() && pause.cause.is_refused_or_closed() {
             pause.until = pause.until.max(pause.since + SILENCE_DIAL_PAUSE);
         } else if self.plan().kind == CallKind::Probe {
