@@ -65,7 +65,7 @@ mod hold; // keeps a connection open although its route has no handler
 pub(crate) mod in_words; // rewrites TLS errors to state their cause and remedy
 pub(crate) mod lingering_close; // closes a rejected connection so that the client can still read the error
 pub(crate) mod log; // limits repeated log lines to one a minute
-mod own; // custom protocols that an application adds to Consul's routes
+pub(crate) mod own; // custom protocols that an application adds to Consul's routes
 pub(crate) mod peer_alert; // recognizes an I/O error that is a TLS alert from the peer
 #[cfg(all(feature = "tls", feature = "tonic"))]
 pub(crate) mod peer_certs; // the value behind tonic's `Request::peer_certs`

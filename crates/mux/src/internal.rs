@@ -14,6 +14,7 @@ pub use crate::driver::{
     entry::EntryExt,
     lingering_close::{LINGERING_CLOSE_MAX, close as close_lingering},
     log::Quiet,
+    own::is_unserved,
     peer_alert::{PeerAlert, is_peer_alert},
     registry::RegistryExt,
     reserve::Reserve,

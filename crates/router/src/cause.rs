@@ -15,7 +15,10 @@ use proconsul_types::{Advice, Operation, RequestSeq, WireText};
 use proconsul_yamux::{ConnectionError, OpenError};
 
 pub(crate) use self::pushback::Pushback;
-pub use self::{code::code_of_error, response::ErrorResponse};
+pub use self::{
+    code::{NOT_LEADER, code_of_error},
+    response::ErrorResponse,
+};
 use crate::{ErrorChain, NoRoute};
 
 /// How far a failed attempt got, which decides whether a handler may have run.

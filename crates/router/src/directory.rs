@@ -6,6 +6,7 @@ mod distance; // datacenters by distance, and their coordinates
 mod faults; // outlier detection
 mod health; // the circuit breaker of one server
 mod kept; // the servers to which a load-balancing client stays connected
+mod leader_hints; // where the calls go that only the leader of a replicated service accepts
 mod leader_status; // leader checks of one server
 mod leaders; // leader checks of a list, and servers that are cut off from their leader
 mod members; // turns gossip members into servers
@@ -42,7 +43,7 @@ pub use self::{
     view::ServerView,
     write_order::DELIVERY_FEATURE,
 };
-use self::{choose::UserCode, faults::FaultChange, kept::Demand, splits::Splits};
+use self::{choose::UserCode, faults::FaultChange, kept::Demand, leader_hints::LeaderHints, splits::Splits};
 pub(crate) use self::{
     choose::{Choice, NoPick},
     connectivity::Protocol,
@@ -107,6 +108,7 @@ pub struct Directory {
     /// The seed that selects this directory's [`subset`] of each long server list. It is drawn when the first long list arrives.
     subset_seed: Option<u64>,
     demand: Demand,
+    pub(crate) leader_hints: LeaderHints,
     /// The server lists of each datacenter, in the order in which the datacenter's areas became known.
     datacenters: BTreeMap<Arc<str>, Vec<ServerList>>,
     /// The gossip members that cannot be used as servers, by area and name, each with the reason.
@@ -170,6 +172,7 @@ impl Directory {
             random: Rng::with_seed(seed),
             subset_seed: None,
             demand: Demand::new(seed),
+            leader_hints: LeaderHints::default(),
             // The node's own datacenter is known before its first server.
             datacenters: BTreeMap::from([(Arc::clone(&datacenter), vec![ServerList::new(Area::Lan, None, false)])]),
             datacenter,

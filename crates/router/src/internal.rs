@@ -30,7 +30,7 @@ pub use crate::{
     attempts::{Driver, FailedAttempt, Picker, Remaining},
     budget::{QUERY_ACCEPTED_AFTER, RetryBudget},
     cause::{
-        code_of_error,
+        NOT_LEADER, code_of_error,
         response::error_body,
         texts::{is_denial, is_final_rejection},
     },

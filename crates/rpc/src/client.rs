@@ -15,6 +15,8 @@ mod method_config; // retries and timeouts of single methods
 mod netrpc; // a net/rpc call, from its argument to the router
 mod options; // deadline, metadata, token and key of a call
 mod outgoing; // a call as layers see it
+#[cfg(feature = "tls")]
+mod own_dialler; // connections to the custom protocols of other servers
 mod streams; // streaming calls
 mod target; // parses the addresses of servers
 mod time_limits; // the deadlines and timeouts of a call
@@ -32,6 +34,8 @@ use proconsul_types::Secret;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinHandle;
 
+#[cfg(feature = "tls")]
+pub use self::own_dialler::OwnDialler;
 pub use self::{
     builder::{CALL_TIMEOUT, ClientBuilder, TOKEN_BYTES_MAX},
     changes::{Changes, watch},

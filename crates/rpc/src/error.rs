@@ -1,4 +1,5 @@
 //! Errors of calls and of builders.
+mod not_leader; // the refusal of a server that is not the leader
 mod outcome; // traits that take a handler's return type apart
 mod sources; // logs an error's sources instead of sending them to the peer
 mod typed; // the error of a method that declares its error type
@@ -9,8 +10,9 @@ use proconsul_router::{Cause, ErrorChain};
 
 #[cfg(feature = "grpc")]
 pub(crate) use self::sources::log_sources;
-pub(crate) use self::sources::text_for_peer;
+pub(crate) use self::{not_leader::is_not_leader, sources::text_for_peer};
 pub use self::{
+    not_leader::{NotError, NotLeader, or_not_leader},
     outcome::{ErrorText, HandlerError, Outcome, TypedOutcome, boxed_error},
     typed::{Failure, FromFailure, TypedError},
 };
@@ -184,8 +186,8 @@ pub enum BuildError {
     UnknownInline(&'static str),
     /// A [custom protocol](crate::ServerBuilder::protocol) uses a reserved type byte or ALPN name.
     #[error(
-        "{0:?} is reserved: choose a type byte from 10 on, except 22 (TLS) and 80 (HTTP/2), or an ALPN name of 1 to 255 bytes other than \
-         h2 and Consul's"
+        "{0:?} is reserved: choose another type byte than 0 and 4 (net/rpc), 8 and 80 (gRPC), and 3 and 22 (TLS), or an ALPN name of 1 to \
+         255 bytes that gRPC and net/rpc do not use"
     )]
     ReservedProtocol(OwnProtocol),
     /// Two custom protocols have the same type byte or ALPN name.
@@ -194,6 +196,13 @@ pub enum BuildError {
     /// A custom protocol is selected by ALPN, but the server does not use TLS.
     #[error("the ALPN name {0:?} needs TLS: call `tls`, or choose a type byte")]
     AlpnWithoutTls(&'static str),
+    /// The server has a [`peer_protocol`](crate::ServerBuilder::peer_protocol), but cannot tell other servers from clients.
+    #[cfg(feature = "tls")]
+    #[error(
+        "`peer_protocol` needs mTLS, and the name that only servers have: call `tls` with `Certificates::from_files` or `from_pem`, or \
+         with a CA and a `domain_name`"
+    )]
+    PeersWithoutName,
     /// There are external gRPC services, but no listener for them.
     #[error("the external gRPC services have no listener: call `external_listener`")]
     NoExternalListener,

@@ -10,13 +10,13 @@
 //! | call it | [`Client`], [`ClientBuilder`], [`CallOptions`], [`Changes`], [`DeadlineInheritance`], [`within_call`] |
 //! | balance calls | [`Balance`], [`Balancer`], [`Candidate`], [`Split`], [`Priority`], [`is_server_fault`], [`FinalStatus`], [`ServerView`] |
 //! | retry calls | [`MethodConfig`], [`RetryPolicy`], [`Code`] |
-//! | handle errors | [`CallError`], [`TypedError`], [`BuildError`], [`ConnectError`], [`BoxError`], [`EncodeError`] |
+//! | handle errors | [`CallError`], [`TypedError`], [`NotLeader`], [`BuildError`], [`ConnectError`], [`BoxError`], [`EncodeError`] |
 //! | write a layer | [`Incoming`], [`Outgoing`], [`Response`], [`Next`], [`Denied`], [`guard`] |
 //! | rate-limit callers | [`LimitCallers`], [`LimitedCallers`], [`CallerRates`], [`LimitMode`], [`RateLimited`] |
 //! | change a service safely | [`Schema`], [`SchemaError`], [`ServiceClient`] |
 //! | serve closures without a trait | [`Service`], [`Method`], [`IntoShared`], [`Encode`] |
 //! | serve a custom protocol | [`OwnProtocol`], [`OwnConnection`], [`Route`] |
-#![cfg_attr(feature = "tls", doc = " | use TLS | [`Certificates`], [`PeerCertificate`], [`TestCa`] |")]
+#![cfg_attr(feature = "tls", doc = " | use TLS | [`Certificates`], [`PeerCertificate`], [`OwnDialler`], [`TestCa`] |")]
 #![cfg_attr(
     feature = "grpc",
     doc = " | use gRPC | [`Channel`], [`GrpcClientSettings`], [`GrpcServerSettings`], [`GrpcHandler`], [`GrpcRoutes`], [`HealthReporter`], [`ServingStatus`], [`HeaderMap`], [`HttpRoute`] |"
@@ -45,6 +45,8 @@ mod watched; // values that blocking queries wait for
 
 #[cfg(feature = "tls")]
 pub use certificates::{Certificates, TestCa};
+#[cfg(feature = "tls")]
+pub use client::OwnDialler;
 pub use client::{
     CALL_TIMEOUT, CallOptions, Changes, Client, ClientBuilder, ConnectError, DeadlineInheritance, LOOKUP_INTERVAL,
     METADATA_BYTES_MAX, MethodConfig, Outgoing, TOKEN_BYTES_MAX,
@@ -53,7 +55,7 @@ pub use client::{
 pub use client::{Channel, GrpcClientSettings};
 pub use codec::MESSAGE_BYTES_MAX;
 pub use context::Context;
-pub use error::{BoxError, BuildError, CallError, Denied, Result, TypedError};
+pub use error::{BoxError, BuildError, CallError, Denied, NotLeader, Result, TypedError};
 #[cfg(feature = "grpc")]
 pub use http::HeaderMap;
 pub use inherited::within_call;
@@ -134,7 +136,9 @@ pub mod __private {
     pub use crate::{
         client::{Upload, call, open, upload, watch},
         codec::Codec,
-        error::{ErrorText, Failure, FromFailure, HandlerError, Outcome, TypedOutcome, boxed_error},
+        error::{
+            ErrorText, Failure, FromFailure, HandlerError, NotError, Outcome, TypedOutcome, boxed_error, or_not_leader,
+        },
         method::{
             Is, NamedContext, NoArgument, NotContext, NotOption, NotResult, OwnContext, Parameter, Returns, Signature,
             check_context, replying, streaming, typed_error, watching,

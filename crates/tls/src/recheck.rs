@@ -39,6 +39,11 @@ impl VerifiedPeer {
         &self.chain
     }
 
+    /// Returns true if the peer has presented a certificate that is valid for `name`.
+    pub fn has_name(&self, name: &ServerName<'_>) -> bool {
+        self.chain.first().is_some_and(|leaf| has_name(leaf, name).is_ok())
+    }
+
     /// Returns the time of the handshake.
     pub fn verified_at(&self) -> UnixTime {
         self.verified_at

@@ -1,8 +1,8 @@
 //! Custom protocols that an application serves in addition to Consul's routes.
 use super::{Serve, Settings};
 use crate::{
-    Needs, Route, Row, Then,
-    routes::{HTTP2_PREFACE, LAST_TYPE_BYTE, TLS_BYTE, row_of_alpn, row_of_byte},
+    Match, Needs, Posture, Route, Row, Then,
+    routes::{HTTP2_PREFACE, TLS_BYTE, row_of_alpn, row_of_byte},
     verdict::CLIENT_HELLO,
 };
 
@@ -32,25 +32,25 @@ pub(super) const OWN_ROW: Row =
     Row { byte: None, alpn: None, label: "own", needs: Needs::Nothing, then: Then::Retired };
 
 impl OwnProtocol {
-    /// Returns true if neither Consul's route table nor TLS uses this byte or name, so that it is available on any port.
-    pub fn is_free(self) -> bool {
-        match self {
-            Self::TypeByte(byte) => byte > LAST_TYPE_BYTE && byte != CLIENT_HELLO && byte != HTTP2_PREFACE[0],
-            Self::Alpn(name) => (1..=usize::from(u8::MAX)).contains(&name.len()) && row_of_alpn(name).is_none(),
-        }
-    }
-
-    /// Returns true if this byte or name is available, because neither TLS nor a route that `handler` serves needs it under these
-    /// settings.
+    /// Returns true if this byte or name is available on a port with this handler and these settings.
     pub(super) fn is_available(self, handler: &impl Serve, settings: &Settings) -> bool {
-        let row = match self {
-            Self::TypeByte(TLS_BYTE | CLIENT_HELLO) => return settings.tls.is_none(),
-            Self::TypeByte(byte) if byte == HTTP2_PREFACE[0] => {
-                return !(settings.http2_preface && handler.serves(Route::InternalGrpc));
-            }
-            Self::TypeByte(byte) => row_of_byte(byte),
-            Self::Alpn(name) => row_of_alpn(name),
-        };
-        row.and_then(|row| row.then.route()).is_none_or(|route| !handler.serves(route))
+        let on =
+            Posture { native_tls: settings.tls.is_some(), http2_preface: settings.http2_preface, ..Posture::default() };
+        is_unserved(self, on, |route| handler.serves(route))
     }
+}
+
+/// Returns true if a custom protocol can have this byte or name, because neither TLS nor a route that the port `serves` needs it.
+pub fn is_unserved(protocol: OwnProtocol, on: Posture, serves: impl Fn(Route) -> bool) -> bool {
+    let row = match protocol {
+        OwnProtocol::TypeByte(TLS_BYTE | CLIENT_HELLO) => return !on.native_tls,
+        OwnProtocol::TypeByte(byte) if byte == HTTP2_PREFACE[0] => {
+            return !(on.http2_preface && serves(Route::InternalGrpc));
+        }
+        OwnProtocol::TypeByte(byte) => row_of_byte(byte),
+        // TLS cannot carry such a name.
+        OwnProtocol::Alpn(name) if !Match::Alpn(name).is_valid() => return false,
+        OwnProtocol::Alpn(name) => row_of_alpn(name),
+    };
+    row.and_then(|row| row.then.route()).is_none_or(|route| !serves(route))
 }

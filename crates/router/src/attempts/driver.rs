@@ -187,11 +187,18 @@ impl<'p> Driver<'p> {
                 Some((_, Ok(reply))) => return Ok(reply),
                 Some((position, Err(failure))) => {
                     let (can_send_again, random) = (picker.can_send_again(), || picker.random());
+                    let is_refused_hedge = position > 0 && failure.cause.is_not_leader();
                     let decision =
                         self.attempts_mut().failed(&self.plan, failure, position == 0, can_send_again, random);
                     match decision {
                         Decision::Fail(error) => return Err(error),
-                        Decision::AwaitOthers => continue,
+                        Decision::AwaitOthers => {
+                            if is_refused_hedge {
+                                // The hedged request was paid for, and a follower's refusal must cost nothing.
+                                picker.with_budget(RetryBudget::refund);
+                            }
+                            continue;
+                        }
                         Decision::Resend => {}
                         Decision::RetryByPolicy(failure, backoff) => {
                             // As in gRFC A6, the retries of a retry policy are throttled only if the user has configured a budget.
@@ -219,7 +226,8 @@ impl<'p> Driver<'p> {
         let is_retry = self.attempts_mut().count.is_retry();
         Box::pin(async move {
             let result = picker.attempt(self).await;
-            if is_retry && uses_budget && result.as_ref().err().is_none_or(|failure| failure.was_sent) {
+            let is_evidence = |failure: &FailedAttempt| failure.was_sent && !failure.cause.is_not_leader();
+            if is_retry && uses_budget && result.as_ref().err().is_none_or(is_evidence) {
                 // An application error such as `NOT_FOUND` counts as a successful retry: like a reply, it shows that the server has
                 // capacity for retries.
                 let is_served = |it: &FailedAttempt| it.is_answer && is_result(&self.plan, it, true);

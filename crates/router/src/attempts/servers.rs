@@ -13,6 +13,8 @@ pub(crate) struct UsedServers {
     pub(crate) answered: Vec<ServerId>,
     /// Servers that have rejected the call. If another server then accepts the call, the rejection counts against these servers.
     pub(crate) refusing: Vec<ServerId>,
+    /// Servers that have refused the call in this round because they are not the leader, in the order of their refusals.
+    pub(crate) followers: Vec<ServerId>,
     /// Servers that have returned an outdated reply, or have failed while another attempt was in flight.
     ///
     /// They get no further attempt until the list is cleared, which happens at the latest when the call's only attempt in flight fails.

@@ -59,7 +59,7 @@ fn is_safe_to_repeat(plan: &CallPlan<'_>, class: &Classification) -> bool {
 pub(super) fn costs_budget(plan: &CallPlan<'_>, cause: &Cause) -> bool {
     // A blocking query that the router itself has moved to another server has not failed, so its retry is free.
     let is_moved = plan.waits && matches!(cause, Cause::CutOff | Cause::Unlisted);
-    !cause.is_unsent() && !is_moved
+    !cause.is_unsent() && !cause.is_not_leader() && !is_moved
 }
 
 impl Attempts {
@@ -129,7 +129,10 @@ impl Attempts {
         let is_about_call = class.code == Code::Unimplemented || failure.is_answer && class.is_layers_answer;
         let is_unread = failure.was_sent && class.fact == Fact::Unsent;
         self.servers.failed(failure.server_id(), is_unread || class.is_refusal && !is_about_call, has_rival);
-        if has_rival {
+        if class.remedy == Remedy::FindLeader {
+            // A hedged request has excluded its server already, and the next one may start without a backoff.
+            self.servers.followers.extend(failure.server_id().filter(|_| !has_rival));
+        } else if has_rival {
             self.schedule.hedge_failed(class.is_result || class.is_paced);
         }
     }
@@ -172,7 +175,7 @@ impl Attempts {
         failure.end.map_or(Ok(()), Err)?;
         match class.remedy {
             Remedy::Report => return Err(End::NoRemedy),
-            Remedy::DialOtherServer if left <= Remaining::Untried => return Ok(Duration::ZERO),
+            Remedy::DialOtherServer | Remedy::FindLeader if left <= Remaining::Untried => return Ok(Duration::ZERO),
             _ if plan.retries == Retries::Transparent => return Err(End::NoRetries),
             _ if left == Remaining::Nothing => return Err(End::Down),
             _ => {}
@@ -208,7 +211,7 @@ impl Attempts {
     /// time for retries (the hold time) is over.
     fn has_other_server(&self, plan: &CallPlan<'_>, class: &Classification, left: Remaining, now: Instant) -> bool {
         match class.remedy {
-            Remedy::Pause | Remedy::AwaitLeader => false,
+            Remedy::Pause | Remedy::AwaitLeader | Remedy::FindLeader => false,
             Remedy::HealthyServerOrReport => left <= Remaining::Healthy,
             _ if class.is_paced => left <= Remaining::Healthy && self.count.refused < plan.refusals_max,
             _ if class.fact == Fact::Answered && self.schedule.hold_left(plan, class, now).is_zero() => false,
@@ -236,6 +239,8 @@ impl Attempts {
         if !class.is_paced || left > Remaining::Healthy {
             self.servers.tried.clear();
         }
+        // Any follower may have been elected by the end of the pause.
+        self.servers.followers.clear();
         Ok(pause)
     }
 

@@ -11,6 +11,10 @@ use crate::status::{Code, FinalStatus, is_server_fault};
 /// starts with it.
 const SYSTEM_PREFIX: &str = "rpc: ";
 
+/// The reason with which a server refuses a call that only its leader can serve. It counts only in a response that the server has marked
+/// as a refusal, which no handler can do.
+pub const NOT_LEADER: &str = "the server is not the leader";
+
 /// Error with which a service's `Status.Ping` reports that its server wants no calls.
 const NOT_SERVING: &str = "rpc: not serving";
 
@@ -21,7 +25,8 @@ const OVERLOADED: &str = "rpc: server is overloaded";
 const STATUS_PREFIX: &str = "code: '";
 
 /// Maps the start of the reason for a rejection to its status code. A reason that is not listed here counts as overload.
-const REFUSALS: [(&str, Code); 10] = [
+const REFUSALS: [(&str, Code); 11] = [
+    (NOT_LEADER, Code::Unavailable),
     ("permission denied", Code::PermissionDenied),
     ("the argument of ", Code::InvalidArgument),
     ("code: 'The caller does not have permission", Code::PermissionDenied),
@@ -78,6 +83,11 @@ impl Cause {
             && matches!(self, Self::Refused(_))
             && !self.message().trim_start_matches(REFUSED_PREFIX).starts_with(STATUS_PREFIX);
         self.fact() == Fact::Refused && !is_server_fault(&status) && !is_undecodable
+    }
+
+    /// Returns true if the server has refused the call because it is not the leader.
+    pub(crate) fn is_not_leader(&self) -> bool {
+        self.fact() == Fact::Refused && self.message().trim_start_matches(REFUSED_PREFIX) == NOT_LEADER
     }
 
     fn code_of_refusal(text: &str) -> Code {

@@ -56,6 +56,10 @@ pub(crate) struct Choice<'a> {
     pub(crate) answered: &'a [ServerId],
     /// Servers that must not get this attempt.
     pub(crate) exclude: &'a [ServerId],
+    /// Servers that have refused the call because they are not the leader.
+    pub(crate) followers: &'a [ServerId],
+    /// The presumed leader, if only the leader accepts the call's method. The directory fills this in from its hints.
+    pub(crate) leader: Option<ServerId>,
     /// Servers with an overdue ping or dial must not get this attempt.
     pub(crate) skips_suspected: bool,
     /// If set, the call needs a server that is already connected with this protocol. If `None`, each attempt dials by itself.
@@ -253,7 +257,8 @@ impl Directory {
     pub(super) fn with_settings<'a>(&self, datacenter: &str, choice: Choice<'a>) -> Choice<'a> {
         let Self { order, has_breaker, is_sticky, .. } = *self;
         let fails_fast = has_breaker && *datacenter != *self.datacenter;
-        Choice { order, has_breaker, fails_fast, is_sticky: is_sticky || choice.is_sticky, ..choice }
+        let leader = self.leader_hints.get(choice.method).filter(|_| choice.key.is_none() && !choice.follows_attempt());
+        Choice { order, has_breaker, fails_fast, leader, is_sticky: is_sticky || choice.is_sticky, ..choice }
     }
 
     /// Returns the split that the call was assigned to, if that split is still usable and belongs to the call's route.
@@ -372,7 +377,7 @@ impl ServerList {
                 is_last_resort: is_outlier || listed.is_behind || listed.turn.weight == 0,
                 is_tried: choice.avoid.contains(&listed.id) || choice.answered.contains(&listed.id),
             };
-            condition.fitness()
+            choice.with_leadership(listed.id, condition.fitness())
         };
         self.candidates(choice).iter().map(fitness_of).enumerate()
     }
@@ -490,7 +495,8 @@ impl ServerList {
     fn take(&mut self, selected: Selected, balance: Balance, choice: Choice<'_>, now: Instant) -> &mut Listed {
         let Selected { server: mut at, turn_of } = selected;
         self.count_attempt(at, choice.method, now);
-        if let Some(at) = turn_of {
+        // A call that needs the leader spends no turn. Otherwise the calls of other methods would avoid the leader.
+        if let Some(at) = turn_of.filter(|_| !choice.needs_leader()) {
             self.servers[at].turn.take(&mut self.clock);
             self.count_inherited_turn(at);
         }

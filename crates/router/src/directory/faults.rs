@@ -171,6 +171,7 @@ impl Outlier {
     /// Returns true if calls should avoid the outlier: its ejection has not expired, or its probe call is in flight.
     ///
     /// After an ejection, the outlier gets one call at a time. So if it still hangs, only one call is lost for each ejection period.
+    /// A trial call that hangs blocks further trials for as long as the latest ejection lasted.
     fn is_ejected(self, now: Instant) -> bool {
         now < self.ejected_until || self.trial.is_some_and(|began| now < began + ejection_time(self.ejections))
     }

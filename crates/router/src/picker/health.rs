@@ -50,6 +50,8 @@ pub(crate) enum Fitness {
     /// preferred to this server.
     NotServing,
     NotServingAndTried,
+    /// The call needs the leader, and this server has refused it as a follower, or another server is presumed to lead.
+    Follower,
     LeftOut,
     LeftOutAndTried,
     /// See [`Reachability::Failed`]. Like a gRPC subchannel in `TRANSIENT_FAILURE`, the server is skipped by round robin, and does not

@@ -79,6 +79,8 @@ pub(crate) enum Remedy {
     Pause,
     /// Pause until there is a new leader.
     AwaitLeader,
+    /// Try at once a server that has not yet refused the call as a follower. If none is left, pause for an election.
+    FindLeader,
     /// Retry by the rules of the gRPC service config, which replace the usual backoff and hold time. The value is a fixed delay, such as a
     /// server's pushback. `None` means a random backoff.
     #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only a gRPC channel has it"))]
@@ -151,7 +153,8 @@ impl CallPlan<'_> {
         let caller = self.policy.caller;
         let (fact, remedy) = (caller.fact(cause), caller.remedy(cause));
         let is_rejection = caller.is_consuls() && cause.is_rejection();
-        let is_refusal = fact == Fact::Refused || is_rejection;
+        // A follower that refuses a call is working as it should, so its refusal counts neither against it nor against the call.
+        let is_refusal = fact == Fact::Refused && remedy != Remedy::FindLeader || is_rejection;
         let is_paced = is_refusal || caller.is_consuls() && cause.is_lost_elsewhere();
         let has_consuls_pauses = is_paced && caller.is_consuls() && caller != Caller::Follower;
         Classification {
@@ -184,7 +187,8 @@ impl CallPlan<'_> {
     /// Returns true if the user's retry policy retries this failure. The policy never applies to a timeout, or to an unsent request, whose
     /// wait for a server has a separate time limit.
     pub(crate) fn is_retryable(&self, cause: &Cause, code: Code) -> bool {
-        self.retry.is_some_and(|retry| retry.covers(code)) && !cause.is_unsent() && !matches!(cause, Cause::TimedOut(_))
+        let is_exempt = cause.is_unsent() || cause.is_not_leader() || matches!(cause, Cause::TimedOut(_));
+        self.retry.is_some_and(|retry| retry.covers(code)) && !is_exempt
     }
 
     /// Returns true if the call waits and retries while the list of servers is empty, as it does in an outage. Otherwise it fails at once,
@@ -251,6 +255,7 @@ impl Caller {
             Fact::Unsent | Fact::Lost => advice(),
         };
         match (self, cause) {
+            (Self::Service, _) if cause.is_not_leader() => Remedy::FindLeader,
             (Self::Service, _) => by_transport(),
             #[cfg(feature = "grpc")]
             (Self::Channel(config), _) => config.remedy(cause),
@@ -301,6 +306,7 @@ impl Caller {
             // A follower retries in order to outlast an election. The election begins only when the leader is lost, so the time that the
             // call had already spent at that leader does not count.
             (Self::Follower, _) => false,
+            (Self::Service, _) if cause.is_not_leader() => false,
             // The time of a dial that hangs does not count, because a dial's own timeout may be longer than the hold time. This also
             // matches Consul, whose callers wait on their old connection to a paused server for as long as two such dials take.
             (_, Cause::Dial(_)) => self.is_consuls() && cause.is_refused() && !cause.is_closed(),

@@ -184,6 +184,7 @@ impl<'c> RoutedCall<'c> {
             avoid: &avoid,
             answered: &attempts.servers.answered,
             exclude: &exclude,
+            followers: &attempts.servers.followers,
             waits_since: attempts.servers.waits_since,
             ..first
         })

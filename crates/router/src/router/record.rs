@@ -9,7 +9,7 @@ use crate::{
     BreakerChange, Cause, Code, FinalStatus, Outcome, Peer, ServerId,
     directory::{Finished, Origin, Protocol, ServerList},
     liveness::{Standing, now},
-    policy::{CallKind, Classification, Dialling, Evidence, Retries, ServerEffect, WaitForReady},
+    policy::{CallKind, Classification, Dialling, Evidence, Remedy, Retries, ServerEffect, WaitForReady},
 };
 
 impl Attempt<'_> {
@@ -26,6 +26,9 @@ impl Attempt<'_> {
         let (mut breaker_change, mut fault_change) = (None, None);
 
         let mut directory = router.directory.lock();
+        if self.call.request.options.key.is_none() {
+            directory.leader_hints.accepted(status.method, self.pick.id);
+        }
         let (has_breaker, is_fault) = (directory.has_breaker, is_judged_now && directory.is_server_fault(&status));
         if is_probe {
             breaker_change = directory.ended(&self.pick, outcome, now);
@@ -97,6 +100,14 @@ impl Attempt<'_> {
         let router = self.call.router;
         let mut directory = router.directory.lock();
         let breaker_change = directory.attempt_ended(&self.pick, outcome, now);
+        // A call with a key goes to its own server, which says nothing about where other calls should go.
+        if self.call.request.options.key.is_none() {
+            if class.remedy == Remedy::FindLeader {
+                directory.leader_hints.refused(self.call.method(), self.pick.id);
+            } else if class.is_result {
+                directory.leader_hints.accepted(self.call.method(), self.pick.id);
+            }
+        }
         if let Some(list) = directory.list_of(&self.pick) {
             self.record_cause(list, cause, class.server, outcome, now);
         }
@@ -164,6 +175,7 @@ impl Attempt<'_> {
             _ if self.plan().kind == CallKind::Probe || !self.is_sent() || cause.is_unsent() => false,
             // The router itself has cancelled the attempt in order to move the call.
             Cause::CutOff | Cause::Unlisted => false,
+            _ if cause.is_not_leader() => false,
             Cause::TimedOut(_) => !self.plan().waits,
             // A Consul server that has no leader or cannot forward is handled separately: it has moved down the list, and leader checks
             // detect its recovery.

@@ -12,6 +12,7 @@
 //! | is a watch | its server has left the list, or is not serving while another server is | the same | `check` |
 //! | is a watch | its server responds with a fault | its next queries prefer other servers | `request/faulty_servers.rs` |
 //! | is a stale read or a watch | its reply is older than what the caller has seen | it is repeated elsewhere | `consul/stale_reads.rs` |
+//! | is refused with `NotLeader` | another reachable server has not refused it | the retry goes there at once | `directory/leader_hints.rs` |
 //! | has failed | `attempts/state.rs` allows a retry | the retry prefers a server that the call has not tried | `remaining` |
 //!
 //! A connection is *silent* while it has not answered a ping in time. A server is *suspected* once its connection is silent or a dial to it
@@ -40,7 +41,7 @@ use crate::{
     directory::Choice,
     liveness::{SILENCE, Standing, now, sleep_until},
     picker::Fitness,
-    policy::{CallKind, Commit, Failover, WaitForReady, consul::SILENCE_DIAL_PAUSE, query::datacenter_of},
+    policy::{CallKind, Commit, Failover, Remedy, WaitForReady, consul::SILENCE_DIAL_PAUSE, query::datacenter_of},
     request::Target,
 };
 
@@ -333,6 +334,9 @@ impl RoutedCall<'_> {
     /// See [`Picker::remaining`](crate::attempts::Picker::remaining).
     pub(super) fn remaining(&self, failure: &mut FailedAttempt) -> Remaining {
         let (plan, Target::Datacenter(datacenter)) = (self.plan(), self.request.to) else { return Remaining::Tried };
+        if failure.class(plan).remedy == Remedy::FindLeader {
+            return if self.may_have_unasked_leader() { Remaining::Untried } else { Remaining::Tried };
+        }
         let is_unforwarded = failure.cause.is_not_connected() && failure.class(plan).fact == Fact::Refused;
         if is_unforwarded && self.may_be_for_other_datacenter(&failure.cause) {
             return Remaining::Nothing;
@@ -352,6 +356,16 @@ impl RoutedCall<'_> {
             tracing::debug!(datacenter, "a call fails at once, because no server of its datacenter is reachable");
         }
         remaining
+    }
+
+    /// Returns true if a call that a follower has just refused has a reachable server left to ask in this round.
+    fn may_have_unasked_leader(&self) -> bool {
+        self.with_choice(&[], |choice| {
+            // A follower is asked twice in a round only if the dials of all other servers have failed meanwhile. Ending the round there
+            // keeps the call from alternating between those dials and that follower without ever pausing.
+            let is_repeated = choice.followers.split_last().is_some_and(|(last, earlier)| earlier.contains(last));
+            choice.key.is_none() && !is_repeated && self.best(choice) < Fitness::Follower
+        })
     }
 
     fn best_remaining(&self, failure: &FailedAttempt) -> Remaining {

@@ -52,6 +52,8 @@ impl<C> Configs<C> {
 pub(crate) struct ServerTls {
     configs: Configs<ServerConfig>,
     alpn: Vec<&'static str>,
+    /// The name that only the certificates of servers have. `None`: it is not known, or clients present no certificate.
+    pub(crate) peer_name: Option<ServerName<'static>>,
 }
 
 /// The loaded TLS configuration of a client.
@@ -82,7 +84,13 @@ impl Certificates {
                 ));
             }
         };
-        Ok(ServerTls { configs, alpn })
+        let peer_name = match &self.server_name {
+            _ if matches!(self.source, Source::NoCas) => None,
+            RequiredName::Default => parse_name(DEFAULT_SERVER_NAME).ok(),
+            RequiredName::Given(name) => parse_name(name).ok(),
+            RequiredName::Host => None,
+        };
+        Ok(ServerTls { configs, alpn, peer_name })
     }
 
     /// Loads the certificates of a client.
@@ -179,6 +187,14 @@ impl ServerTls {
     pub(crate) fn recheck(&self, connection: &Entry) -> Result<(), Error> {
         let Some((policy, client)) = connection.verified_client() else { return Ok(()) };
         self.configs.recheck(client, |tls, now| tls.recheck_client(policy, None, client, now))
+    }
+
+    /// Returns true if the client of this connection has presented the certificate of a server. The handshake has verified its chain.
+    pub(crate) fn is_peer(&self, connection: &Entry) -> bool {
+        connection
+            .verified_client()
+            .zip(self.peer_name.as_ref())
+            .is_some_and(|((_, client), name)| client.has_name(name))
     }
 }
 

@@ -14,6 +14,8 @@ use proconsul_mux::internal::Quiet;
 use proconsul_router::ErrorChain;
 use proconsul_types::internal::TokenBucket;
 
+use super::{NotLeader, is_not_leader};
+
 /// The burst size and the refill rate of the token bucket that limits these log lines for the whole process.
 const LINES_BURST: u32 = 32;
 const LINES_PER_SECOND: f64 = 1.0;
@@ -43,6 +45,9 @@ static LIMIT: LazyLock<LogLimit> = LazyLock::new(|| LogLimit {
 /// Returns the message of `error` without its sources, for sending to the peer. The sources are logged instead.
 #[cold]
 pub(crate) fn text_for_peer(method: Option<&str>, error: &(dyn Error + 'static)) -> String {
+    if is_not_leader(error) {
+        return NotLeader.to_string();
+    }
     log_sources(method, error);
     #[cfg(feature = "grpc")]
     if let Some(status) = error.downcast_ref::<tonic::Status>() {
@@ -61,7 +66,7 @@ pub(crate) fn log_sources(method: Option<&str>, error: &(dyn Error + 'static)) {
         // worth logging.
         return;
     }
-    if error.source().is_none() {
+    if error.source().is_none() || is_not_leader(error) {
         return;
     }
     let error = ErrorChain(error).to_string();

@@ -15,9 +15,9 @@ use proconsul_netrpc::{Fault, client::REPLY_BYTES_MAX};
 
 use super::{Method, Signature};
 use crate::{
-    BoxError, Context, Message, Response, Result, Streaming, Watched,
+    BoxError, Context, Message, NotLeader, Response, Result, Streaming, Watched,
     codec::{Codec, Limit, MESSAGE_BYTES},
-    error::ErrorText,
+    error::{ErrorText, is_not_leader},
     error_texts,
     inherited::Scope,
     layers::{Calling, Passes, Reply},
@@ -78,6 +78,9 @@ impl Begun {
     /// Returns what the layers see of the handler's error.
     #[cold]
     fn fail(&self, error: &BoxError) -> BoxError {
+        if is_not_leader(&**error) {
+            return self.passes.fail(error_texts::refused(NotLeader));
+        }
         self.passes.fail(self.responder.failure(error))
     }
 }

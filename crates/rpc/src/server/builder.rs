@@ -1,19 +1,20 @@
 //! Collects the services and the settings of a server, checks them, and starts it.
 #[cfg(feature = "grpc")]
 mod grpc; // the methods for gRPC and plain HTTP
+mod protocols; // the methods for custom protocols
 
 use std::{
     fmt::{self, Display},
     future::Future,
-    io,
     sync::Arc,
     time::Duration,
 };
 
+#[cfg(feature = "tls")]
 use futures_util::FutureExt;
 use proconsul_mux::{
     GRPC_PORT, GRPC_TLS_PORT,
-    driver::{OwnProtocol, Registry, SERVICE_HANDSHAKE_TIMEOUT, Settings},
+    driver::{Registry, SERVICE_HANDSHAKE_TIMEOUT, Settings},
     internal::{Admission, RegistryExt as _},
 };
 use proconsul_types::Stop;
@@ -25,12 +26,12 @@ use super::grpc::overall_health;
 #[cfg(not(feature = "grpc"))]
 use super::health::overall_health;
 use super::{
-    HealthReporter, Incoming, Listener, OwnConnection, Port, Server,
+    HealthReporter, Incoming, Listener, Port, Server,
     guard::Guard,
     keepalive::{KEEPALIVE_TIME, Keepalive},
     listener::{NO_ADDRESS, SharedArrivals},
     netrpc::NetRpc,
-    port::{ListenerRules, OwnHandler, ServerTls},
+    port::{CustomProtocol, ListenerRules, ServerTls},
 };
 use crate::{BoxError, BuildError, Limits, Method, Next, Response, Service, layers::Layers};
 
@@ -52,7 +53,7 @@ pub struct ServerBuilder {
     connections_max: Option<usize>,
     handshake_timeout: Option<Duration>,
     without_standby: bool,
-    protocols: Vec<(OwnProtocol, OwnHandler)>,
+    protocols: Vec<CustomProtocol>,
     external_address: Option<String>,
     health: HealthReporter,
     #[cfg(feature = "grpc")]
@@ -147,29 +148,6 @@ impl ServerBuilder {
     /// ```
     pub fn health(self, reporter: HealthReporter) -> Self {
         Self { health: reporter, ..self }
-    }
-
-    /// Serves a custom protocol on the main listener. A client selects it by an ALPN name, or by a *type byte*, the first byte of its
-    /// connection.
-    ///
-    /// `handler` is called for each such connection. The server's TLS settings and connection limits apply, but its layers do not.
-    ///
-    /// ```
-    /// use proconsul_rpc::{OwnProtocol, Server};
-    /// use tokio::io::AsyncWriteExt;
-    ///
-    /// let builder = Server::builder().protocol(OwnProtocol::TypeByte(42), async |mut connection| connection.write_all(b"hello").await);
-    /// ```
-    pub fn protocol<F>(
-        mut self,
-        protocol: OwnProtocol,
-        handler: impl Fn(OwnConnection) -> F + Send + Sync + 'static,
-    ) -> Self
-    where
-        F: Future<Output = io::Result<()>> + Send + 'static,
-    {
-        self.protocols.push((protocol, Box::new(move |connection| handler(connection).boxed())));
-        self
     }
 
     /// Limits the connections from one IP address to each listener. The default is 0, which means no limit. Note that all clients behind a
@@ -435,8 +413,7 @@ impl ServerBuilder {
         let requires_tls = tls.is_some() || self.has_tls();
         #[cfg(not(feature = "tls"))]
         let requires_tls = false;
-        let (own_protocols, own_handlers): (Vec<_>, Vec<_>) = self.protocols.into_iter().unzip();
-        check_protocols(&own_protocols, allows_alpn)?;
+        protocols::check(&self.protocols, allows_alpn, requires_tls)?;
         #[cfg(feature = "grpc")]
         let grpc_services = self.grpc.names();
         #[cfg(not(feature = "grpc"))]
@@ -467,8 +444,7 @@ impl ServerBuilder {
             tls,
             requires_tls,
             guards: self.guards,
-            own_protocols,
-            own_handlers,
+            custom_protocols: self.protocols,
             stop,
             tasks: watch::Sender::new(()),
             joined: Default::default(),
@@ -487,12 +463,14 @@ impl ServerBuilder {
 
     #[cfg(feature = "tls")]
     fn load_certificates(&mut self) -> Result<Option<ServerTls>, BuildError> {
-        let own_names = self.protocols.iter().filter_map(|(protocol, _)| match protocol {
-            OwnProtocol::Alpn(name) if protocol.is_free() => Some(*name),
-            _ => None,
-        });
-        let names = proconsul_mux::alpn_names(true).chain(own_names).chain(["http/1.1"]).collect();
-        self.certificates.take().map(|certificates| certificates.for_server(names)).transpose()
+        let names = protocols::alpn_names(&self.protocols);
+        let tls = self.certificates.take().map(|certificates| certificates.for_server(names)).transpose()?;
+        if self.protocols.iter().any(|custom| custom.is_for_peers)
+            && tls.as_ref().is_none_or(|tls| tls.peer_name.is_none())
+        {
+            return Err(BuildError::PeersWithoutName);
+        }
+        Ok(tls)
     }
 
     #[cfg(not(feature = "tls"))]
@@ -515,18 +493,6 @@ impl Server {
             stopping,
         ));
     }
-}
-
-fn check_protocols(protocols: &[OwnProtocol], has_tls: bool) -> Result<(), BuildError> {
-    for (position, &protocol) in protocols.iter().enumerate() {
-        match protocol {
-            _ if !protocol.is_free() => return Err(BuildError::ReservedProtocol(protocol)),
-            _ if protocols[..position].contains(&protocol) => return Err(BuildError::DuplicateProtocol(protocol)),
-            OwnProtocol::Alpn(name) if !has_tls => return Err(BuildError::AlpnWithoutTls(name)),
-            _ => {}
-        }
-    }
-    Ok(())
 }
 
 /// Additional methods of [`ServerBuilder`] that only `proconsul-mesh` uses.

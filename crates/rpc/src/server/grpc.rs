@@ -43,9 +43,9 @@ use super::{
     incoming::{Incoming, Invocation, Request, may_have_run},
 };
 use crate::{
-    BoxError, BuildError, Context, Denied, Next, RateLimited, Response,
+    BoxError, BuildError, Context, Denied, Next, NotLeader, RateLimited, Response,
     context::{Caller, RequestHead},
-    error::{log_sources, text_for_peer},
+    error::{is_not_leader, log_sources, text_for_peer},
     layers::{Calling, FOREIGN_RESPONSE, Reply},
 };
 
@@ -290,6 +290,9 @@ pub(super) fn dispatch(handler: &dyn Handler, context: Context, request: http::R
 
 /// Converts a layer's error to a gRPC status. The error's sources are logged, and are not sent to the caller.
 pub(crate) fn status_of(error: BoxError) -> Status {
+    if is_not_leader(&*error) {
+        return NotLeader.into();
+    }
     let error = match error.downcast::<Status>() {
         Ok(status) => {
             log_sources(None, &*status);

@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use super::netrpc::NetRpcRequest;
 use crate::{
     CallError, Context, Denied, Next, RateLimited,
+    error::is_not_leader,
     layers::{Calling, Passes, Passing, Stopped},
 };
 
@@ -124,7 +125,7 @@ pub(super) fn may_have_run(stopped: &Stopped, passes: &Passes) -> bool {
 /// Returns true if the layer that has failed with `error` may have sent its call to another server: the error comes from a call that may
 /// have run, or the layer has read the argument and has waited, and its error is no plain refusal.
 fn may_be_forwarded(error: &(dyn Error + 'static), has_read_and_waited: bool) -> bool {
-    let is_refusal = error.is::<Denied>() || error.is::<RateLimited>();
+    let is_refusal = error.is::<Denied>() || error.is::<RateLimited>() || is_not_leader(error);
     #[cfg(feature = "grpc")]
     let is_refusal = is_refusal || error.is::<tower::load_shed::error::Overloaded>();
     let mut causes = std::iter::successors(Some(error), |error| (*error).source());

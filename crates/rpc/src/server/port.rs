@@ -57,7 +57,28 @@ const HTTP1_NOT_SERVED: &str = "HTTP/1.1 400 Bad Request\r\n\
     \r\n\
     This is an RPC port. To serve HTTP/1 here, the server has to call `ServerBuilder::http`.\n";
 
-pub(super) type OwnHandler = Box<dyn Fn(OwnConnection) -> BoxFuture<'static, io::Result<()>> + Send + Sync>;
+type OwnHandler = Box<dyn Fn(OwnConnection) -> BoxFuture<'static, io::Result<()>> + Send + Sync>;
+
+/// A protocol that the user serves on the main listener.
+pub(super) struct CustomProtocol {
+    pub(super) protocol: OwnProtocol,
+    pub(super) handler: OwnHandler,
+    /// Only connections with the certificate of a server are admitted.
+    #[cfg(feature = "tls")]
+    pub(super) is_for_peers: bool,
+}
+
+/// Returns what a listener accepts as the first bytes of a connection.
+pub(super) fn posture(has_tls: bool) -> Posture {
+    Posture { inside_tls: false, native_tls: has_tls, require_tls: has_tls, http2_preface: true }
+}
+
+/// Returns true for the routes of Consul's port that a server has. [`Route::RpcInsecure`] is not among them, because its callers have no
+/// certificate.
+pub(super) fn serves(route: Route) -> bool {
+    matches!(route, Route::RpcSingle | Route::RpcMulti)
+        || (cfg!(feature = "grpc") && matches!(route, Route::InternalGrpc | Route::ExternalGrpc))
+}
 
 /// The state that all connections of a server share: the services of each protocol, the open connections, the limits and the stop signal.
 pub(crate) struct Port {
@@ -79,9 +100,7 @@ pub(crate) struct Port {
     pub(super) requires_tls: bool,
     /// The guards that authorize each call, in the order in which they are checked.
     pub(super) guards: Vec<Arc<dyn Guard>>,
-    pub(super) own_protocols: Vec<OwnProtocol>,
-    /// The handler of each custom protocol, at the same index as the protocol in `own_protocols`.
-    pub(super) own_handlers: Vec<OwnHandler>,
+    pub(super) custom_protocols: Vec<CustomProtocol>,
     pub(super) stop: watch::Sender<Stop>,
     /// Each task of the server holds a receiver of this channel, so the channel closes when all tasks have finished.
     pub(super) tasks: watch::Sender<()>,
@@ -186,7 +205,15 @@ impl Port {
     /// connections, or the connection's drain time expires.
     fn serve_own(&self, index: usize, mut io: Stream, entry: Arc<Entry>) -> ServingOwn<'_> {
         Box::pin(async move {
-            let Some(handler) = self.own_handlers.get(index) else { return Reason::NotServed };
+            let Some(custom) = self.custom_protocols.get(index) else { return Reason::NotServed };
+            #[cfg(feature = "tls")]
+            if custom.is_for_peers && !self.tls.as_ref().is_some_and(|tls| tls.is_peer(&entry)) {
+                entry.note(format!(
+                    "{:?} is only for servers, and the client's certificate lacks their name",
+                    custom.protocol
+                ));
+                return Reason::NotAServer;
+            }
             let caller = self.caller(&entry, &mut io);
             let guard = caller.guard().cloned();
             let drain = self.drain_signals.register(entry.id(), DrainSignal::new());
@@ -197,7 +224,7 @@ impl Port {
                 () = drain.asked().then(|()| tokio::time::sleep(OWN_PROTOCOL_DRAIN_TIME)) => return Reason::Stopped,
                 // The async block defers the call of `handler` until this branch is polled. The guard's branch is polled first, so the
                 // handler is never called for a denied connection.
-                result = async { handler(OwnConnection { io, caller }).await } => result,
+                result = async { (custom.handler)(OwnConnection { io, caller }).await } => result,
             };
             result.map(|()| Reason::PeerClosed).unwrap_or_else(|error| {
                 entry.note(error.to_string());
@@ -273,13 +300,12 @@ impl PortRules for ListenerRules {
     }
 
     fn posture(&self) -> Posture {
-        let has_tls = self.port.tls.is_some();
-        Posture { inside_tls: false, native_tls: has_tls, require_tls: has_tls, http2_preface: true }
+        posture(self.port.tls.is_some())
     }
 
     fn by_first_bytes(&self, ahead: &[u8], on: Posture) -> Option<Choice> {
         let first = OwnProtocol::TypeByte(*ahead.first()?);
-        if let Some(index) = self.port.own_protocols.iter().position(|own| *own == first) {
+        if let Some(index) = self.port.custom_protocols.iter().position(|custom| custom.protocol == first) {
             return Some(Choice::TypeByte(index));
         }
         if begins_http1(ahead)? { Some(Choice::Http1(HTTP1)) } else { Choice::by_table(ahead, on) }
@@ -294,8 +320,8 @@ impl PortRules for ListenerRules {
     ///
     /// HTTP/1 is always detected by its first bytes, because the ALPN table has no entry for it and many HTTP/1 clients do not use ALPN.
     fn by_alpn(&self, agreed: Option<&str>) -> Option<Choice> {
-        let is_agreed = |own: &OwnProtocol| matches!(own, OwnProtocol::Alpn(name) if Some(*name) == agreed);
-        match self.port.own_protocols.iter().position(is_agreed) {
+        let is_agreed = |it: &CustomProtocol| matches!(it.protocol, OwnProtocol::Alpn(name) if Some(name) == agreed);
+        match self.port.custom_protocols.iter().position(is_agreed) {
             Some(index) => Some(Choice::Own(index)),
             None => row_of_alpn(agreed?).map(Choice::Row),
         }
@@ -306,11 +332,8 @@ impl PortRules for ListenerRules {
         self.port.tls.as_ref()?.config(how)
     }
 
-    /// Returns true for the protocols that this server accepts. [`Route::RpcInsecure`] is excluded on purpose, because it admits callers
-    /// without a client certificate.
     fn serves(&self, route: Route) -> bool {
-        matches!(route, Route::RpcSingle | Route::RpcMulti)
-            || (cfg!(feature = "grpc") && matches!(route, Route::InternalGrpc | Route::ExternalGrpc))
+        serves(route)
     }
 
     /// Serves a connection until it closes.

@@ -1,4 +1,4 @@
-//! The wire format of a stream's items. `docs/develop/reference.md` lists the kinds of frame.
+//! The wire format of a stream's items. `docs/develop/wire-formats.md` lists the kinds of frame.
 //!
 //! A frame is one byte for its kind, four bytes for the length of its payload (big-endian), and the payload. A stream must end with an
 //! `End` or an `Error` frame. If the bytes end before such a frame, the stream was cut off, which is an error.

@@ -21,6 +21,7 @@ async fn a_server_with_a_mistake_does_not_start() {
     let node = Node::new("alpha");
     let dns = || DnsServiceServer::from_arc(node.clone());
     let taken = Server::builder().bind(ANY_PORT).await.unwrap();
+    let certificates = TestCa::new().unwrap().server().unwrap();
     for (builder, text) in [
         (
             node.builder().service(LaboratoryServer::from_arc(node.clone())),
@@ -30,8 +31,11 @@ async fn a_server_with_a_mistake_does_not_start() {
         (Server::builder().service(Method::once("Dotless", async |_, (): ()| Ok(()))), "write it as Service.Method"),
         (Server::builder().external_grpc(dns()), "call `external_listener`"),
         (Server::builder().external_listener(taken.address()), "name a free `host:port`"),
-        (with_protocols(&[TypeByte(4)]), "TypeByte(4) is reserved: choose a type byte from 10 on"),
-        (with_protocols(&[TypeByte(0x16)]), "is reserved"),
+        (with_protocols(&[TypeByte(4)]), "TypeByte(4) is reserved: choose another"),
+        (with_protocols(&[TypeByte(0x16)]).tls(certificates.clone()), "is reserved"),
+        (with_protocols(&[TypeByte(3)]).tls(certificates.clone()), "is reserved"),
+        (with_protocols(&[Alpn("")]).tls(certificates), "is reserved"),
+        (Server::builder().peer_protocol(TypeByte(1), async |_| Ok(())), "`peer_protocol` needs mTLS"),
         (with_protocols(&[TypeByte(b'P')]), "is reserved"),
         (with_protocols(&[Alpn("h2")]), "is reserved"),
         (with_protocols(&[TypeByte(42), TypeByte(42)]), "has two handlers"),

@@ -15,6 +15,8 @@ mod frozen; // writes that a frozen server has not got
 mod http2; // the gRPC transport
 mod keepalives; // when each side gives a silent peer up
 mod kept_connections; // the connections of a client that balances
+mod leader_simulation; // seeded elections and faults
+mod leaders; // calls that only the leader accepts
 pub(crate) mod link; // a network that delays, throttles, freezes and cuts
 mod long_lists; // subsets, and the cost of many servers
 mod outcomes; // what errors say about a call

@@ -28,8 +28,10 @@ mod layers; // tower on both sides
 #[cfg(target_os = "linux")]
 mod names; // a name whose first address is silent
 mod netrpc_memory; // the bound on request bytes, on net/rpc
+mod not_leader; // which errors refuse a call as not the leader, and what other clients get
 mod odd_responses; // gRPC responses without a status, or with headers that tonic cannot parse
 mod options; // options of one call, and inherited deadlines
+mod own_protocols; // the bytes and names that a server leaves free, their dialler, and who is admitted
 mod plain_replies; // methods that return no `Result`
 mod schema; // schemas, and breaking changes
 mod schema_changes; // pairs of versions of one field
@@ -44,7 +46,7 @@ mod stream_ends; // when a stream is complete, and how long its halves live
 mod streams; // streams and typed errors
 mod tap; // a connection that records its writes
 mod tasks; // handlers that compute, block or panic
-mod tls; // certificates, and protocols of the user's own
+mod tls; // certificates
 mod tls_logs; // what working and broken certificates log
 mod tls_rechecks; // open connections whose certificates are no longer accepted
 mod typed_services; // `typed_error` for a whole service

@@ -224,6 +224,15 @@ fn handler(service: &Ident, implementation: &Ident, client: &Ident, method: &Met
         ),
     };
     let constructor = Ident::new(constructor, at_output);
+    // A typed error loses its sources when it is converted, so it is tested for `NotLeader` first.
+    let convert = match method.error {
+        ErrorForm::Text => convert,
+        _ => quote_spanned!(at_output=> {
+            #[allow(unused_imports)]
+            use ::proconsul_rpc::__private::NotError as _;
+            ::proconsul_rpc::__private::or_not_leader(::proconsul_rpc::__private::Is::<<#output as #outcome>::Error>::NOT_LEADER, #convert)
+        }),
+    };
     quote_spanned! {at_output=>
         #(#conditions)*
         #lints

@@ -27,6 +27,10 @@ fn failures() -> Vec<(&'static str, Cause)> {
         ("the call times out", Cause::TimedOut(HOLD)),
         ("the server is cut off from its leader", Cause::CutOff),
         ("the server marks a refusal", Cause::Refused(WireText::other("rpc: refused: overloaded"))),
+        (
+            "a handler returns `NotLeader`",
+            Cause::Refused(WireText::other("rpc: refused: the server is not the leader")),
+        ),
         ("a handler's error", answered("no such order")),
         ("a denial", Cause::from(WireText::PERMISSION_DENIED)),
         ("no cluster leader", Cause::from(WireText::NO_LEADER)),

@@ -14,7 +14,10 @@ use super::{
     routes::{Responding, ResponseFuture, code_of},
     unread::Unread,
 };
-use crate::error::log_sources;
+use crate::{
+    NotLeader,
+    error::{is_not_leader, log_sources},
+};
 
 /// The services of one listener.
 pub(super) struct ListenerServices {
@@ -68,7 +71,7 @@ fn call_service(service: &(dyn Handler + 'static), request: Request<Body>) -> im
     service.call_when_ready(request).map(move |Ok(mut response)| {
         if let Some(status) = response.extensions().get::<Status>() {
             log_sources(target.as_ref().map(PathAndQuery::path), status);
-            return Ok(response);
+            return Ok(mark_not_leader(response));
         }
         let is_unknown_method = code_of(&response) == Some(Code::Unimplemented)
             && !response.headers().contains_key(Status::GRPC_MESSAGE)
@@ -106,7 +109,7 @@ fn call_router(
         let is_grpc =
             response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         if is_grpc || !(is_missing || response.status().is_success()) {
-            return Ok(response);
+            return Ok(mark_not_leader(response));
         }
         match (unread.take(), otherwise) {
             (Some(body), Some(service)) => call_service(&*service, Request::from_parts(head, body)).await,
@@ -114,4 +117,17 @@ fn call_router(
             _ => Ok(unknown(head.uri.path())),
         }
     })
+}
+
+/// Marks the response as a refusal if its handler has returned [`NotLeader`].
+///
+/// tonic puts the status that a handler returns into the response's extensions, with its source. A source never crosses the network, so
+/// the status of a backend that the handler has called is not mistaken for the handler's own refusal.
+fn mark_not_leader(mut response: Response<Body>) -> Response<Body> {
+    if !response.extensions().get::<Status>().is_some_and(|status| is_not_leader(status)) {
+        return response;
+    }
+    // `Status::from_error` chooses another code. Only invalid details could make this fail, and there are none.
+    let _ = Status::from(NotLeader).add_header(response.headers_mut());
+    Mark::NotRun.on(response)
 }

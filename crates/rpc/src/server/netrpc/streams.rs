@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use proconsul_layers::internal::{CallTimer, MethodMetrics, RequestMemory, set_server_status};
 use proconsul_netrpc::{
     Answer, Fault, Park, Parked, ReplyTo,
-    internal::{Duplex, ReplyToExt as _},
+    internal::{Duplex, FaultExt as _, ReplyToExt as _},
 };
 use proconsul_router::Code;
 use proconsul_types::{MethodRow, Rejected};
@@ -34,7 +34,7 @@ use super::{
     measured::{status_of, status_of_fault},
 };
 use crate::{
-    Denied, Message, Method, Result, Streaming,
+    Denied, Message, Method, NotLeader, Result, Streaming,
     codec::{Codec, Limit},
     error_texts,
     layers::{FOREIGN_RESPONSE, Reply},
@@ -270,7 +270,7 @@ impl Writing {
             biased;
             denied = &mut revoked => return Err(error_texts::aborted(denied).into()),
             result = &mut running => running = ready(Ok(result?)).boxed(),
-            () = link.wanted.notified() => {}
+            () = link.wanted.notified() => running = running.map(|result| result.map_err(after_opening)).boxed(),
         }
         // Sending fails only if the call has been cancelled.
         let _ = opens.send(());
@@ -299,6 +299,12 @@ impl Writing {
         }
         Ok(())
     }
+}
+
+/// Returns the failure of a handler that has begun to read its stream of requests. It is too late for a refusal then, because the client
+/// could not send those requests again. The only refusal that a running handler can produce is [`NotLeader`].
+fn after_opening(failure: Failure) -> Failure {
+    if failure.fault.is_refusal() { Fault::answer(NotLeader.to_string()).into() } else { failure }
 }
 
 struct Writer {

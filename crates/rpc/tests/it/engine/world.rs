@@ -16,8 +16,8 @@ use proconsul_proto_public::pbdns::{
     dns_service_server::{DnsService, DnsServiceServer},
 };
 use proconsul_rpc::{
-    Balance, CallError, Changes, Channel, Client, ClientBuilder, GrpcServerSettings, Incoming, Method, Route, Server,
-    ServingStatus, Streaming, Watched, internal::ServerExt,
+    Balance, CallError, Changes, Channel, Client, ClientBuilder, GrpcServerSettings, Incoming, Method, NotLeader,
+    Route, Server, ServingStatus, Streaming, Watched, internal::ServerExt,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -157,6 +157,10 @@ pub(crate) struct State {
     pub(crate) refuses: bool,
     /// Calls that this layer has refused.
     pub(crate) refusals: usize,
+    /// The handlers of jobs and of watches return `NotLeader`.
+    pub(crate) is_follower: bool,
+    /// Calls that the handlers have refused in that way.
+    pub(crate) follower_refusals: usize,
     /// No handler returns, but the server responds to pings.
     pub(crate) hangs: bool,
     /// Every handler fails at once.
@@ -193,7 +197,10 @@ impl Machine {
         let server = Server::builder()
             .service(Method::once("Jobs.Run", move |_, job| {
                 let machine = Arc::clone(&runs);
-                async move { Ok(machine.run(job).await?) }
+                async move {
+                    machine.check_leadership()?;
+                    Ok(machine.run(job).await?)
+                }
             }))
             .service(Method::watch("Jobs.Value", move |_, _: u8| {
                 watches.state.lock().queries += 1;
@@ -201,7 +208,8 @@ impl Machine {
                     watches.cut();
                 }
                 let error = watches.state.lock().watch_error;
-                ready(error.map_or(Ok(watches.value.clone()), |text| Err(text.into())))
+                let error = error.map(Into::into).or_else(|| Some(watches.check_leadership().err()?.into()));
+                ready(error.map_or(Ok(watches.value.clone()), Err))
             }))
             .service(Method::once("Jobs.Read", move |_, query: Query| {
                 let State { index, limits_reads, forwards_to, .. } = *reads.state.lock();
@@ -261,6 +269,13 @@ impl Machine {
         self.link.send_modify(|link| link.is_frozen = is_frozen);
     }
 
+    /// Refuses a call if this server is a follower.
+    fn check_leadership(&self) -> Result<(), NotLeader> {
+        let mut state = self.state.lock();
+        state.follower_refusals += usize::from(state.is_follower);
+        if state.is_follower { Err(NotLeader) } else { Ok(()) }
+    }
+
     async fn run(&self, job: Job) -> Result<u8, String> {
         let _running = Arc::clone(&self.running);
         {
@@ -314,6 +329,7 @@ trait Echo {
 
 impl Echo for Machine {
     async fn echo(&self, job: Job, items: Streaming<u8>) -> proconsul_rpc::Result<Streaming<u8>> {
+        self.check_leadership()?;
         let pause = MS * job.millis;
         self.run(Job { millis: 1, ..job }).await?;
         let running = stream::repeat(Arc::clone(&self.running));
@@ -328,6 +344,7 @@ impl Echo for Machine {
 impl DnsService for Machine {
     async fn query(&self, request: Request<QueryRequest>) -> Result<Response<QueryResponse>, Status> {
         let job: Job = proconsul_msgpack::from_slice(&request.get_ref().msg).unwrap();
+        self.check_leadership()?;
         let length = job.reply_bytes.max(1);
         let result = self.run(job).await;
         result.map(|number| Response::new(QueryResponse { msg: Bytes::from(vec![number; length]) })).map_err(|text| {
@@ -391,6 +408,18 @@ impl World {
 
     pub(crate) fn set_links(&self, change: impl Fn(&mut Link)) {
         self.machines.iter().for_each(|machine| machine.link.send_modify(&change));
+    }
+
+    /// Makes this server the leader, and all others followers. `None`: there is no leader.
+    pub(crate) fn elect(&self, leader: Option<usize>) {
+        for (number, machine) in self.machines.iter().enumerate() {
+            machine.state.lock().is_follower = leader != Some(number);
+        }
+    }
+
+    /// Returns the number of calls that each server has refused as a follower since the last count.
+    pub(crate) fn take_follower_refusals(&self) -> Vec<usize> {
+        self.machines.iter().map(|machine| std::mem::take(&mut machine.state.lock().follower_refusals)).collect()
     }
 
     pub(crate) fn runs(&self) -> Vec<Run> {
