@@ -31,6 +31,12 @@ pub mod reference {}
 #[doc = include_str!("../guide/wire-formats.md")]
 pub mod wire_formats {}
 
+// Its code is the program in `tests/queue`, whose test compares the two.
+#[cfg(not(doctest))]
+#[doc = include_str!("../guide/links.md")]
+#[doc = include_str!("../guide/replicated.md")]
+pub mod replicated {}
+
 #[doc = include_str!("../guide/links.md")]
 #[doc = include_str!("../guide/from-tarpc.md")]
 pub mod from_tarpc {}

@@ -8,9 +8,10 @@ use super::record::{Kind, Program};
 use crate::{metadata::Package, run::command, tutorial};
 
 /// Pages whose Rust is an excerpt, each with the example that has the whole program.
-const EXCERPTS: [(&str, &str); 2] = [
+const EXCERPTS: [(&str, &str); 3] = [
     ("docs/develop/from-tonic.md", "tests/tonic/examples/from_tonic.rs"),
     ("docs/develop/metrics.md", "tests/tonic/examples/prometheus.rs"),
+    ("docs/develop/replicated.md", "tests/queue/src/main.rs"),
 ];
 
 /// Examples that start their own servers and end by themselves. The others are only compiled.
@@ -110,8 +111,9 @@ fn with_main(code: &str) -> String {
 
 /// Returns the example whose root is `file`, with its modules in place. `None`: the file is a module, or no part of the manual.
 fn example(file: &str, read: &dyn Fn(&str) -> Result<String>) -> Result<Option<Program>> {
-    let path = file.split_once("/examples/").map_or(file, |(_, path)| path);
-    let name = path.strip_suffix("/main.rs").or(path.strip_suffix(".rs"));
+    // The program of a guide may be a package of its own in `tests`.
+    let path = file.split_once("/examples/").map(|(_, path)| path).or(file.strip_prefix("tests/")).unwrap_or(file);
+    let name = ["/src/main.rs", "/main.rs", ".rs"].into_iter().find_map(|suffix| path.strip_suffix(suffix));
     let Some(name) = name.filter(|name| !name.contains('/') && !TEST_TOOLS.contains(name)) else { return Ok(None) };
     let mut text = String::new();
     for line in read(file)?.lines() {
