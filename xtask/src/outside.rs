@@ -9,22 +9,12 @@ use crate::{
     run::{command, succeed},
 };
 
-/// The READMEs whose first Rust block is a program, and whose first TOML block is its manifest.
-const READMES: &[&str] = &[
-    "crates/mux",
-    "crates/netrpc",
-    "crates/router",
-    "crates/client",
-    "crates/raft",
-    "crates/gossip",
-    "crates/stream",
-    "proto",
-    "proto-public",
-];
-
 /// The guide to metrics, which has a manifest, and the program that it shows in part.
 const METRICS_GUIDE: &str = "docs/develop/metrics.md";
 const METRICS_PROGRAM: &str = "tests/tonic/examples/prometheus.rs";
+
+/// The guide whose Rust blocks together are one program.
+const REPLICATED_GUIDE: &str = "docs/develop/replicated.md";
 
 /// The tests of the compact form, with the dependencies of its manifest.
 const VALUES_MANIFEST: &str = r#"
@@ -45,17 +35,23 @@ name = "it"
 path = "../proconsul/crates/internal/rpc/compact/tests/it/main.rs"
 "#;
 
-/// Builds the program of each README and of the guide to metrics, with the manifest that its page gives.
+/// Builds the program of each README and of the guides that have a manifest, with the manifest that its page gives.
 ///
 /// # Errors
 /// A manifest does not resolve, or a program does not compile.
 pub(crate) fn build_programs() -> Result<()> {
     let outside = Outside::new()?;
-    for folder in READMES {
+    for Package { name, folder, .. } in metadata::members()?.into_iter().filter(Package::is_supported) {
         let page = fs::read_to_string(workspace_root().join(folder).join("README.md"))?;
-        let first = |language| blocks(&page, language).next().with_context(|| format!("{folder} has no {language}"));
-        outside.cargo("build", first("toml")?, first("rust")?).with_context(|| format!("{folder}/README.md"))?;
+        // A README without a manifest says which crate to use instead. Otherwise its first Rust block is the program.
+        let Some(manifest) = blocks(&page, "toml").next() else { continue };
+        let program = blocks(&page, "rust").next().with_context(|| format!("the README of {name} has no program"))?;
+        outside.cargo("build", manifest, program).with_context(|| format!("the README of {name}"))?;
     }
+    let guide = fs::read_to_string(workspace_root().join(REPLICATED_GUIDE))?;
+    let manifest = blocks(&guide, "toml").next().context("the guide has no manifest")?;
+    outside.cargo("build", manifest, &String::from_iter(blocks(&guide, "rust"))).context(REPLICATED_GUIDE)?;
+
     let guide = fs::read_to_string(workspace_root().join(METRICS_GUIDE))?;
     let program = fs::read_to_string(workspace_root().join(METRICS_PROGRAM))?;
     for manifest in blocks(&guide, "toml") {
