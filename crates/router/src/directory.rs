@@ -36,7 +36,7 @@ use proconsul_members::{ServerMeta, wan_name};
 pub use self::{
     area::Area,
     distance::{DatacenterMap, datacenter_maps},
-    health::{BreakerChange, Outcome, TRIAL_PAUSE_MAX},
+    health::{AttemptOutcome, BreakerChange, TRIAL_PAUSE_MAX},
     leader_status::LEADER_RECHECK_INTERVAL,
     members::Misfit,
     rebalance::Rebalance,
@@ -54,7 +54,7 @@ pub(crate) use self::{
 #[cfg(feature = "driver")]
 pub(crate) use self::{
     connectivity::{DialNumber, DialScope, FailedDial, IsOpen, Unready},
-    faults::Origin,
+    faults::StatusOrigin,
     health::{TRIAL_PAUSE_MIN, TRIAL_TIME},
     kept::KeptServer,
     members::removes_server,
@@ -327,8 +327,8 @@ impl Directory {
     }
 
     /// Records how a call ended. Returns the change if this opens or closes the server's circuit breaker.
-    pub fn ended(&mut self, pick: &Pick, outcome: Outcome, now: Instant) -> Option<BreakerChange> {
-        if let Outcome::Answered(latency) = outcome
+    pub fn ended(&mut self, pick: &Pick, outcome: AttemptOutcome, now: Instant) -> Option<BreakerChange> {
+        if let AttemptOutcome::Answered(latency) = outcome
             && !pick.waits.load(Relaxed)
             && let Some(listed) = self.listed(pick)
         {
@@ -345,7 +345,7 @@ impl Directory {
         if let Some(listed) = self.listed(pick).filter(|_| !pick.waits.load(Relaxed)) {
             listed.load.failed();
         }
-        self.attempt_ended(pick, Outcome::Abandoned, now);
+        self.attempt_ended(pick, AttemptOutcome::Abandoned, now);
     }
 
     /// Records the final status of an attempt that reached its server, for outlier detection.
@@ -367,7 +367,12 @@ impl Directory {
 
     /// Records whether the server has responded to an attempt, which is all that the circuit breaker needs. The final status may be
     /// reported later.
-    pub(crate) fn attempt_ended(&mut self, pick: &Pick, outcome: Outcome, now: Instant) -> Option<BreakerChange> {
+    pub(crate) fn attempt_ended(
+        &mut self,
+        pick: &Pick,
+        outcome: AttemptOutcome,
+        now: Instant,
+    ) -> Option<BreakerChange> {
         self.list_of(pick)?.attempt_ended(pick, outcome, now).filter(|_| self.has_breaker)
     }
 
@@ -484,14 +489,21 @@ impl DirectoryExt for Directory {
 
 impl ServerList {
     /// See [`Directory::attempt_ended`].
-    pub(crate) fn attempt_ended(&mut self, pick: &Pick, outcome: Outcome, now: Instant) -> Option<BreakerChange> {
+    pub(crate) fn attempt_ended(
+        &mut self,
+        pick: &Pick,
+        outcome: AttemptOutcome,
+        now: Instant,
+    ) -> Option<BreakerChange> {
         let listed = self.by_id(pick.id)?;
         let was_left_out = listed.health.is_left_out();
         pick.end(listed, outcome, now);
         let change = BreakerChange::between(was_left_out, listed.health.is_left_out());
         // A server that fails loses the first position. If the list keeps writes in order, the router decides that instead, because it also
         // depends on the kind of attempt.
-        if matches!(outcome, Outcome::Busy | Outcome::Failed | Outcome::Frozen) && !self.keeps_write_order {
+        if matches!(outcome, AttemptOutcome::Busy | AttemptOutcome::Failed | AttemptOutcome::Frozen)
+            && !self.keeps_write_order
+        {
             self.cycle(pick.id);
         }
         if change.is_some() {
@@ -532,16 +544,16 @@ impl Pick {
     }
 
     /// Updates the server's circuit breaker, load and usage for the end of this call.
-    fn end(&self, Listed { health, load, usage, faults, .. }: &mut Listed, outcome: Outcome, now: Instant) {
+    fn end(&self, Listed { health, load, usage, faults, .. }: &mut Listed, outcome: AttemptOutcome, now: Instant) {
         health.end(outcome, self.began, self.is_trial, now);
         faults.end_trial(self.began);
         usage.watches -= u32::from(self.is_watch);
-        load.has_latest_succeeded &= outcome != Outcome::Failed;
+        load.has_latest_succeeded &= outcome != AttemptOutcome::Failed;
         if self.waits.load(Relaxed) {
             usage.waiting -= 1;
         } else {
             load.in_flight -= 1;
-            if matches!(outcome, Outcome::Answered(_) | Outcome::Busy) {
+            if matches!(outcome, AttemptOutcome::Answered(_) | AttemptOutcome::Busy) {
                 load.responded(now);
             }
         }

@@ -51,7 +51,7 @@ pub use dialler::Transport;
 #[cfg(feature = "driver")]
 pub use dialler::{DIAL_TIMEOUT, Dialler, Io};
 pub use directory::{
-    Area, BreakerChange, DATACENTERS_MAX, Directory, Misfit, Outcome, Pick, Rebalance, SERVERS_MAX, ServerView,
+    Area, AttemptOutcome, BreakerChange, DATACENTERS_MAX, Directory, Misfit, Pick, Rebalance, SERVERS_MAX, ServerView,
 };
 pub use error_chain::ErrorChain;
 #[cfg(feature = "driver")]

@@ -24,4 +24,4 @@ pub use self::{
     priority::Priority,
     split::Split,
 };
-pub(crate) use self::{health::Fitness, load::Load, turn::Turn};
+pub(crate) use self::{health::Fitness, load::Load, turn::RoundRobinState};

@@ -1,6 +1,6 @@
 //! Errors of calls and of builders.
+mod handler_output; // traits that take a handler's return type apart
 mod not_leader; // the refusal of a server that is not the leader
-mod outcome; // traits that take a handler's return type apart
 mod sources; // logs an error's sources instead of sending them to the peer
 mod typed; // the error of a method that declares its error type
 
@@ -10,12 +10,12 @@ use proconsul_router::{Cause, ErrorChain};
 
 #[cfg(feature = "grpc")]
 pub(crate) use self::sources::log_sources;
-pub(crate) use self::{not_leader::is_not_leader, sources::text_for_peer};
 pub use self::{
+    handler_output::{ErrorText, HandlerError, HandlerOutput, TypedHandlerOutput, boxed_error},
     not_leader::{NotError, NotLeader, or_not_leader},
-    outcome::{ErrorText, HandlerError, Outcome, TypedOutcome, boxed_error},
     typed::{Failure, FromFailure, TypedError},
 };
+pub(crate) use self::{not_leader::is_not_leader, sources::text_for_peer};
 use crate::{OwnProtocol, stream::frames::FrameError};
 
 /// A boxed error of any type. Both `?` and `"text".into()` convert to it.

@@ -137,7 +137,8 @@ pub mod __private {
         client::{Upload, call, open, upload, watch},
         codec::Codec,
         error::{
-            ErrorText, Failure, FromFailure, HandlerError, NotError, Outcome, TypedOutcome, boxed_error, or_not_leader,
+            ErrorText, Failure, FromFailure, HandlerError, HandlerOutput, NotError, TypedHandlerOutput, boxed_error,
+            or_not_leader,
         },
         method::{
             Is, NamedContext, NoArgument, NotContext, NotOption, NotResult, OwnContext, Parameter, Returns, Signature,

@@ -54,12 +54,12 @@ pub(crate) struct Finished<'a> {
     pub(crate) status: FinalStatus<'a>,
     /// The latency, if this was a unary call. It is recorded only if the call succeeded.
     pub(crate) latency: Option<Duration>,
-    pub(crate) origin: Origin,
+    pub(crate) origin: StatusOrigin,
 }
 
 /// Where a final status comes from, as far as its code does not show that. `UNAVAILABLE` can have each of these origins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum StatusOrigin {
     /// Nothing is known beyond the status code.
     Other,
     /// The server itself has said that it cannot take the call now.
@@ -70,7 +70,7 @@ pub(crate) enum Origin {
     LostConnection,
 }
 
-impl Origin {
+impl StatusOrigin {
     /// Returns the origin of a server's response with this code.
     pub(crate) fn of_response(code: Code) -> Self {
         if matches!(code, Code::Unavailable | Code::ResourceExhausted) { Self::BusyServer } else { Self::Other }
@@ -374,7 +374,7 @@ impl ServerList {
             return None;
         }
         let faults = &mut listed.faults;
-        if origin == Origin::LostConnection {
+        if origin == StatusOrigin::LostConnection {
             // All calls that are lost in one crash count as one fault. Otherwise the server would be ejected after its restart.
             if faults.lost_at.is_some_and(|lost_at| began < lost_at) {
                 return None;
@@ -394,7 +394,7 @@ impl ServerList {
         faults.is_latest_a_fault = is_fault;
         listed.turn.settle(is_fault);
         faults.proxy_failures_in_a_row =
-            if origin == Origin::PossibleProxy { faults.proxy_failures_in_a_row.saturating_add(1) } else { 0 };
+            if origin == StatusOrigin::PossibleProxy { faults.proxy_failures_in_a_row.saturating_add(1) } else { 0 };
         faults.count_for_sticky_calls(status.code, is_fault, is_unavailable, began, now);
         let becomes_unavailable = !was_unavailable && faults.unavailable_since.is_some();
         if is_fault && self.compare_rates(id, previous_result, now) {

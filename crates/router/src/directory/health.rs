@@ -21,7 +21,7 @@ const SILENT_AFTER: Duration = Duration::from_millis(2500);
 
 /// How an attempt ended, as far as that matters for the server's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum AttemptOutcome {
     /// The server responded after this time. An error response counts too.
     Answered(Duration),
     /// The server responded that it cannot serve calls at present.
@@ -170,12 +170,13 @@ impl Health {
     }
 
     /// Updates the circuit breaker with the outcome of a call that began at `began`.
-    pub(crate) fn end(&mut self, outcome: Outcome, began: Instant, is_trial: bool, now: Instant) {
+    pub(crate) fn end(&mut self, outcome: AttemptOutcome, began: Instant, is_trial: bool, now: Instant) {
         match outcome {
-            Outcome::Answered(_) | Outcome::Busy => self.answers(now),
+            AttemptOutcome::Answered(_) | AttemptOutcome::Busy => self.answers(now),
             // The server has responded since this call began, so this failure is out of date.
-            Outcome::Failed | Outcome::Frozen if self.answered.is_some_and(|answered| answered > began) => {}
-            Outcome::Failed | Outcome::Frozen => {
+            AttemptOutcome::Failed | AttemptOutcome::Frozen
+                if self.answered.is_some_and(|answered| answered > began) => {}
+            AttemptOutcome::Failed | AttemptOutcome::Frozen => {
                 self.failures = self.failures.saturating_add(1);
                 // Decide whether this failure continues the current run. With an open breaker it does, because probes test the server
                 // regularly. Otherwise the server may have worked between two failures that are far apart.
@@ -183,11 +184,11 @@ impl Health {
                 let failing =
                     FailureRun { since: series.map_or(now, |series| series.since), latest: now, is_refused: false };
                 self.failing = Some(failing);
-                if is_trial || self.failures >= FAILURES_MAX || outcome == Outcome::Frozen || failing.is_long() {
+                if is_trial || self.failures >= FAILURES_MAX || outcome == AttemptOutcome::Frozen || failing.is_long() {
                     self.leave_out(is_trial, now);
                 }
             }
-            Outcome::Abandoned => {}
+            AttemptOutcome::Abandoned => {}
         }
     }
 
@@ -196,7 +197,7 @@ impl Health {
     /// The dial takes the place of a probe, but resets the delay between probes to its minimum. So after an outage of all servers, the
     /// other servers are back in use within seconds of the first.
     pub(crate) fn dial_failed(&mut self, is_refused: bool, now: Instant) {
-        self.end(Outcome::Failed, now, false, now);
+        self.end(AttemptOutcome::Failed, now, false, now);
         if is_refused {
             self.refused();
         }
@@ -240,7 +241,7 @@ mod tests {
     const SEC: Duration = Duration::from_secs(1);
 
     /// Records one call that ends with `outcome`.
-    fn call(health: &mut Health, outcome: Outcome, now: Instant) {
+    fn call(health: &mut Health, outcome: AttemptOutcome, now: Instant) {
         let is_trial = health.begin(now);
         health.end(outcome, now, is_trial, now);
     }
@@ -248,23 +249,29 @@ mod tests {
     #[test]
     fn failures_in_a_row_leave_a_server_out_until_a_trial_succeeds() {
         let (mut health, now) = (Health::default(), Instant::now());
-        for outcome in [Outcome::Failed, Outcome::Failed, Outcome::Answered(MS), Outcome::Failed, Outcome::Failed] {
+        for outcome in [
+            AttemptOutcome::Failed,
+            AttemptOutcome::Failed,
+            AttemptOutcome::Answered(MS),
+            AttemptOutcome::Failed,
+            AttemptOutcome::Failed,
+        ] {
             call(&mut health, outcome, now);
             assert!(!health.is_left_out(), "{outcome:?}");
         }
-        call(&mut health, Outcome::Failed, now);
+        call(&mut health, AttemptOutcome::Failed, now);
         assert!(!health.is_usable(now) && health.trial_at() == Some(now + SEC));
         let trial = now + SEC;
-        call(&mut health, Outcome::Failed, trial);
+        call(&mut health, AttemptOutcome::Failed, trial);
         assert_eq!(health.trial_at(), Some(trial + SEC * 2), "the pause doubles");
-        call(&mut health, Outcome::Answered(MS), trial + SEC * 2);
+        call(&mut health, AttemptOutcome::Answered(MS), trial + SEC * 2);
         assert!(!health.is_left_out());
     }
 
     #[test]
     fn an_ordinary_call_is_the_trial_where_nobody_pings() {
         let (mut health, now) = (Health::default(), Instant::now());
-        call(&mut health, Outcome::Frozen, now);
+        call(&mut health, AttemptOutcome::Frozen, now);
         assert!(!health.is_usable(now + SEC));
         assert!(health.is_usable(now + SEC * 2));
         assert!(health.begin(now + SEC * 2), "it is a trial");
@@ -279,7 +286,7 @@ mod tests {
             health.begin(now);
         }
         for _ in 0..100 {
-            health.end(Outcome::Failed, now, false, now);
+            health.end(AttemptOutcome::Failed, now, false, now);
         }
         assert_eq!(health.trial_at(), Some(now + SEC));
     }
@@ -287,8 +294,8 @@ mod tests {
     #[test]
     fn a_call_that_began_before_the_last_answer_tells_nothing_new() {
         let (mut health, now) = (Health::default(), Instant::now());
-        call(&mut health, Outcome::Answered(MS), now + SEC);
-        health.end(Outcome::Frozen, now, false, now + SEC * 2);
+        call(&mut health, AttemptOutcome::Answered(MS), now + SEC);
+        health.end(AttemptOutcome::Frozen, now, false, now + SEC * 2);
         assert!(!health.is_left_out() && health.failures == 0);
     }
 }

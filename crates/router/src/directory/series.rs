@@ -2,7 +2,7 @@
 use metrics::{Counter, Histogram};
 use proconsul_types::internal::metric;
 
-use super::Outcome;
+use super::AttemptOutcome;
 
 /// The handles of one server's metrics.
 #[derive(Debug)]
@@ -14,14 +14,14 @@ pub(crate) struct Series {
 
 impl Series {
     /// Records an attempt in the metrics: its latency if the server responded normally, or a failure.
-    pub(crate) fn attempted(&self, outcome: Outcome) {
+    pub(crate) fn attempted(&self, outcome: AttemptOutcome) {
         if let Some(cross_dc) = &self.cross_dc {
             cross_dc.increment(1);
         }
         match outcome {
-            Outcome::Answered(latency) => self.calls.record(latency.as_secs_f64() * 1000.0),
-            Outcome::Busy | Outcome::Failed | Outcome::Frozen => self.failures.increment(1),
-            Outcome::Abandoned => {}
+            AttemptOutcome::Answered(latency) => self.calls.record(latency.as_secs_f64() * 1000.0),
+            AttemptOutcome::Busy | AttemptOutcome::Failed | AttemptOutcome::Frozen => self.failures.increment(1),
+            AttemptOutcome::Abandoned => {}
         }
     }
 

@@ -8,7 +8,7 @@ use super::{
     Area, LeaderStatus, Peer, Protocol, RetryBudget, SERVERS_MAX, ServerId, connectivity::Subchannel, faults::Faults,
     health::Health, write_order::GivenUpWrite,
 };
-use crate::picker::{Balance, Load, Turn, key_of};
+use crate::picker::{Balance, Load, RoundRobinState, key_of};
 
 /// One server's entry in a server list, with all the state that the client tracks for it.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub(crate) struct Listed {
     /// For net/rpc, a name is a service such as `Jobs`, or empty for the whole server. For gRPC, it is `/package.Jobs`, or `/` for the
     /// whole server.
     pub(crate) not_serving: Vec<(Box<str>, Instant)>,
-    pub(crate) turn: Turn,
+    pub(crate) turn: RoundRobinState,
     pub(crate) usage: ServerUsage,
     /// The server's metric handles, which the router caches here so that a call does not have to look them up.
     #[cfg(feature = "driver")]
@@ -89,7 +89,7 @@ pub(crate) struct ServerList {
     /// Set to the server of the sticky calls when that server closes a connection for reaching its maximum age. The sticky calls then draw
     /// a new server.
     pub(super) aged: Option<ServerId>,
-    /// The virtual clock of the weighted round robin, against which each server's [`Turn`] is scheduled.
+    /// The virtual clock of the weighted round robin, against which each server's [`RoundRobinState`] is scheduled.
     pub(crate) clock: u128,
     /// Number of attempts so far.
     pub(crate) calls: u64,
@@ -290,7 +290,7 @@ impl Listed {
             leader: LeaderStatus::default(),
             is_behind: false,
             not_serving: Vec::new(),
-            turn: Turn::default(),
+            turn: RoundRobinState::default(),
             usage: ServerUsage::default(),
             #[cfg(feature = "driver")]
             series: None,

@@ -13,7 +13,7 @@ use proconsul_members::ServerMeta;
 
 use super::{Area, Directory, Listed, Misfit, Peer, SERVERS_MAX, ServerId, ServerList, subset};
 use crate::{
-    picker::{Priority, Split, Turn},
+    picker::{Priority, RoundRobinState, Split},
     routes::{RequestHead, RouteAction, SplitGroup, SplitHeaders},
 };
 
@@ -29,7 +29,7 @@ pub(super) struct Splits {
 
 #[derive(Debug, Default)]
 pub(super) struct SplitState {
-    pub(super) turn: Turn,
+    pub(super) turn: RoundRobinState,
     /// The point, a fraction of 2^64, that selected the priority for this split's latest load-balanced call.
     pub(super) point: u64,
     /// See [`Split::keeping_share`].
@@ -136,7 +136,7 @@ impl Directory {
             }
             let at: Option<usize> = known.get(&server.name).copied().or_else(|| {
                 // Reset the round-robin position, because it refers to the virtual clock of the server's previous list.
-                list.servers.push(Listed { turn: Turn::default(), ..spare.get_mut(&server.name)?.pop()? });
+                list.servers.push(Listed { turn: RoundRobinState::default(), ..spare.get_mut(&server.name)?.pop()? });
                 Some(list.servers.len() - 1)
             });
             if at.is_some_and(|at| list.servers[at].server == *server && !list.servers[at].has_failed) {
@@ -190,7 +190,7 @@ impl Directory {
             clocks.resize(clocks.len().max(group + 1), 0);
             if group != number_of(state.group.as_ref()) {
                 // Reset the round-robin position, because it refers to the virtual clock of the split's previous group.
-                (state.turn, state.has_had_call) = (Turn::default(), false);
+                (state.turn, state.has_had_call) = (RoundRobinState::default(), false);
             }
             state.turn.weigh(split.weight, clocks[group], &mut self.random);
             state.group.clone_from(&split.group);

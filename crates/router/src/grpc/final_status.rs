@@ -7,7 +7,7 @@ use tonic::Status;
 
 use crate::{
     cause::{Cause, origin::is_of_possible_proxy},
-    directory::Origin,
+    directory::StatusOrigin,
     http2::answer::{AnswerBody, BodyObserver, MessageCount},
     liveness::now,
     router::OpenCall,
@@ -56,9 +56,9 @@ impl BodyObserver for StatusObserver {
             Err(failure) => {
                 let code = Cause::code_of_status(failure);
                 let origin = match code {
-                    _ if is_of_possible_proxy(failure) => Origin::PossibleProxy,
-                    Code::Unavailable => Origin::LostConnection,
-                    _ => Origin::Other,
+                    _ if is_of_possible_proxy(failure) => StatusOrigin::PossibleProxy,
+                    Code::Unavailable => StatusOrigin::LostConnection,
+                    _ => StatusOrigin::Other,
                 };
                 return self.call.report(code, failure.message(), None, origin);
             }
@@ -66,13 +66,18 @@ impl BodyObserver for StatusObserver {
         if trailers.and_then(|trailers| fields::find(trailers, "grpc-status")).is_some_and(|code| code == "0") {
             // Record the latency only for a response with exactly one message, because the wire does not say which methods are unary. A
             // stream's headers may arrive at once or only with its first message, so their time means nothing.
-            return self.call.report(Code::Ok, "", self.latency.filter(|_| self.messages.is_one()), Origin::Other);
+            return self.call.report(
+                Code::Ok,
+                "",
+                self.latency.filter(|_| self.messages.is_one()),
+                StatusOrigin::Other,
+            );
         }
         let Some(status) = trailers.and_then(Status::from_header_map) else {
             return self.call.finish(self.code_without_status);
         };
         let code = Cause::code_of_status(&status);
-        self.call.report(code, status.message(), None, Origin::of_response(code));
+        self.call.report(code, status.message(), None, StatusOrigin::of_response(code));
     }
 
     fn server_stops(&mut self) {

@@ -7,7 +7,7 @@ use std::{
 
 use fastrand::Rng;
 
-use super::{Load, Turn};
+use super::{Load, RoundRobinState};
 
 /// The load balancing policy, which chooses among the healthy servers for each net/rpc or gRPC call. For a custom policy, see [`Balancer`].
 ///
@@ -83,7 +83,7 @@ pub struct Candidate<'a> {
     /// The hash of the server's node ID or name, which is the same in all clients. Rendezvous hashing uses it.
     pub(crate) identity: u64,
     pub(crate) address: &'a SocketAddr,
-    pub(crate) turn: &'a Turn,
+    pub(crate) turn: &'a RoundRobinState,
     pub(crate) load: &'a Load,
     pub(crate) now: Instant,
 }

@@ -3,7 +3,7 @@
 //! Source: gRFC A28.
 use std::{net::SocketAddr, sync::Arc};
 
-use super::{Fitness, Priority, Turn};
+use super::{Fitness, Priority, RoundRobinState};
 use crate::routes::{SplitGroup, SplitHeaders};
 
 /// A share of a service's calls, such as a canary, with the servers that get it.
@@ -109,7 +109,7 @@ pub(crate) enum Readiness {
 
 /// Returns the index of the split that is next in the weighted round robin, among the splits with the best readiness. Splits of weight 0
 /// come last.
-pub(crate) fn choose(splits: impl Iterator<Item = (Turn, Readiness)>) -> Option<usize> {
+pub(crate) fn choose(splits: impl Iterator<Item = (RoundRobinState, Readiness)>) -> Option<usize> {
     let ranks = splits.map(|(turn, readiness)| (readiness, turn.weight == 0, turn.due));
     ranks.enumerate().min_by_key(|(_, rank)| *rank).map(|(position, _)| position)
 }
@@ -120,7 +120,7 @@ mod tests {
 
     fn shares<const N: usize>(splits: [(u32, Readiness); N]) -> [u32; N] {
         let mut turns = splits.map(|(weight, _)| {
-            let mut turn = Turn::default();
+            let mut turn = RoundRobinState::default();
             turn.weight = weight;
             turn
         });

@@ -9,7 +9,7 @@ const INHERITED_TURNS_MAX: u128 = 64;
 /// The participant that is due first gets the call, and is then due again after a stride that is inversely proportional to its weight. So
 /// the weights 2 and 1 give `a a b a a b`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Turn {
+pub(crate) struct RoundRobinState {
     pub(crate) weight: u32,
     /// When the participant's next turn is due, on the round robin's virtual clock. Zero means that no turn is scheduled.
     pub(crate) due: u128,
@@ -17,13 +17,13 @@ pub(crate) struct Turn {
     inherited: u128,
 }
 
-impl Default for Turn {
+impl Default for RoundRobinState {
     fn default() -> Self {
         Self { weight: 1, due: 0, inherited: 0 }
     }
 }
 
-impl Turn {
+impl RoundRobinState {
     fn stride(self) -> u128 {
         (u64::MAX / u64::from(self.weight.max(1))).into()
     }

@@ -16,7 +16,7 @@ use proconsul_budget::SharedAlarm;
 
 use super::{OpenSpan, RoutedCall, exchange::Exchange, finished::code_of_drop, write_order::WriteOrder};
 use crate::{
-    Cause, FinalStatus, Outcome, Peer, Pick, Pool,
+    AttemptOutcome, Cause, FinalStatus, Peer, Pick, Pool,
     attempts::{FailedAttempt, is_final_response},
     directory::Protocol,
     liveness::{Liveness, SILENCE, Standing, now},
@@ -323,7 +323,7 @@ impl Drop for Attempt<'_> {
                 router.directory.lock().cancelled(&self.pick, now);
                 WriteOrder::of(self).inspect(|order| order.given_up(now));
             } else {
-                router.directory.lock().attempt_ended(&self.pick, Outcome::Abandoned, now);
+                router.directory.lock().attempt_ended(&self.pick, AttemptOutcome::Abandoned, now);
             }
             let code = code_of_drop(self.call.driver.began, self.deadline, now);
             self.report(&FinalStatus::new(self.call.method(), code), now.saturating_duration_since(self.pick.began));

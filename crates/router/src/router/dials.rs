@@ -21,7 +21,7 @@ use tokio::{task::AbortHandle, time::timeout};
 
 use super::{HOLD, Inner, record::log_breaker_change};
 use crate::{
-    Cause, Outcome, Peer, ServerId,
+    AttemptOutcome, Cause, Peer, ServerId,
     directory::{DialNumber, DialScope, FailedDial, IsOpen, KeptServer, Protocol},
     liveness::{PING_TIMEOUT, SILENCE, now, sleep_until},
     policy::ServerEffect,
@@ -150,7 +150,10 @@ impl Dial {
         let has_breaker = directory.has_breaker;
         let change = directory.list_with(&self.server.datacenter, self.id).and_then(|list| {
             if let Some(listed) = list.by_id(self.id).filter(|_| failure.is_some()) {
-                listed.series.get_or_insert_with(|| router.metrics.series(&self.server)).attempted(Outcome::Failed);
+                listed
+                    .series
+                    .get_or_insert_with(|| router.metrics.series(&self.server))
+                    .attempted(AttemptOutcome::Failed);
             }
             list.dial_ended(self.id, self.protocol, result, now)
         });

@@ -21,7 +21,7 @@ use super::{
     now,
 };
 use crate::{
-    Outcome, Peer, Pick, Rebalance, Route,
+    AttemptOutcome, Peer, Pick, Rebalance, Route,
     directory::{KeptServer, Protocol},
     liveness::CloseObserver,
     pool::REAP_INTERVAL,
@@ -170,7 +170,7 @@ fn is_idle(inner: &Inner) -> bool {
 /// Probes a server, and returns whether it responds. If the server is this node itself, it counts as responding without a probe.
 async fn answers(inner: &Inner, pick: Pick) -> bool {
     if inner.directory.lock().is_own(&pick.server) {
-        inner.directory.lock().ended(&pick, Outcome::Abandoned, now());
+        inner.directory.lock().ended(&pick, AttemptOutcome::Abandoned, now());
         return true;
     }
     if inner.probes_by_dialling.load(Relaxed) {

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     RpcSession,
     cause::Cause,
-    directory::{Finished, Origin, Pick},
+    directory::{Finished, Pick, StatusOrigin},
     liveness::now,
     policy::Evidence,
     pool::Pooled,
@@ -91,26 +91,31 @@ impl OpenCall {
 
     /// Reports an end that is not the server's error, such as `OK` or the deadline. Only the first report counts.
     pub fn finish(&mut self, code: Code) {
-        self.report(code, "", None, Origin::Other);
+        self.report(code, "", None, StatusOrigin::Other);
     }
 
     /// Reports the end of a response of plain HTTP.
     #[cfg(feature = "grpc")]
     pub(crate) fn finish_http(&mut self, code: Code) {
-        self.report(code, "", None, if code == Code::Unavailable { Origin::BusyServer } else { Origin::Other });
+        self.report(
+            code,
+            "",
+            None,
+            if code == Code::Unavailable { StatusOrigin::BusyServer } else { StatusOrigin::Other },
+        );
     }
 
     /// Reports that a net/rpc stream has broken off before its regular end. The status is `UNAVAILABLE`.
     pub fn cut(&mut self) {
         self.check_session();
-        self.report(Code::Unavailable, "", None, Origin::LostConnection);
+        self.report(Code::Unavailable, "", None, StatusOrigin::LostConnection);
     }
 
     /// Reports the error with which a net/rpc server has ended the stream. `is_declared` says that the error carries a value of the
     /// method's error type.
     pub fn fail(&mut self, text: &str, is_declared: bool) {
         self.check_session();
-        self.report(Cause::code_of_text(text, is_declared), text, None, Origin::Other);
+        self.report(Cause::code_of_text(text, is_declared), text, None, StatusOrigin::Other);
     }
 
     fn check_session(&mut self) {
@@ -122,7 +127,7 @@ impl OpenCall {
 
     /// Reports the final status to outlier detection, the span and the metrics. Only the first report counts. See [`Finished`] for
     /// `latency` and `origin`.
-    pub(crate) fn report(&mut self, code: Code, message: &str, latency: Option<Duration>, origin: Origin) {
+    pub(crate) fn report(&mut self, code: Code, message: &str, latency: Option<Duration>, origin: StatusOrigin) {
         let Some(router) = self.router.take() else { return };
         let now = now();
         let status = FinalStatus { message, ..FinalStatus::new(self.method.as_str(), code) };

@@ -6,8 +6,8 @@ use std::{
 
 use super::{Attempt, attempt::Stage, write_order::WriteOrder};
 use crate::{
-    BreakerChange, Cause, Code, FinalStatus, Outcome, Peer, ServerId,
-    directory::{Finished, Origin, Protocol, ServerList},
+    AttemptOutcome, BreakerChange, Cause, Code, FinalStatus, Peer, ServerId,
+    directory::{Finished, Protocol, ServerList, StatusOrigin},
     liveness::{Standing, now},
     policy::{CallKind, Classification, Dialling, Evidence, Remedy, Retries, ServerEffect, WaitForReady},
 };
@@ -22,7 +22,7 @@ impl Attempt<'_> {
         let is_probe = plan.kind == CallKind::Probe;
         let is_judged_now = !(is_probe || is_open && plan.evidence != Evidence::ResponseHead);
         let refusing = self.refusing_servers();
-        let outcome = Outcome::Answered(latency);
+        let outcome = AttemptOutcome::Answered(latency);
         let (mut breaker_change, mut fault_change) = (None, None);
 
         let mut directory = router.directory.lock();
@@ -40,7 +40,8 @@ impl Attempt<'_> {
             }
             self.blame(&refusing, list, now);
             if is_judged_now {
-                let finished = Finished { status, latency: (!plan.waits).then_some(latency), origin: Origin::Other };
+                let finished =
+                    Finished { status, latency: (!plan.waits).then_some(latency), origin: StatusOrigin::Other };
                 fault_change = list.count_finished(&self.pick, finished, is_fault, false, now);
             }
         }
@@ -73,9 +74,9 @@ impl Attempt<'_> {
         let refusing = if is_answer && !class.is_refusal { self.refusing_servers() } else { Vec::new() };
         if let Some(list) = router.directory.lock().list_of(&self.pick) {
             self.blame(&refusing, list, now);
-            self.count_in_metrics(list, if class.is_refusal && !is_answer { Outcome::Busy } else { outcome });
+            self.count_in_metrics(list, if class.is_refusal && !is_answer { AttemptOutcome::Busy } else { outcome });
         }
-        self.record_connection(breaker_change, (outcome == Outcome::Failed).then_some(cause), now);
+        self.record_connection(breaker_change, (outcome == AttemptOutcome::Failed).then_some(cause), now);
         self.report(&status, latency);
         is_answer
     }
@@ -94,7 +95,7 @@ impl Attempt<'_> {
         &self,
         cause: &Cause,
         class: &Classification,
-        outcome: Outcome,
+        outcome: AttemptOutcome,
         now: Instant,
     ) -> Option<BreakerChange> {
         let router = self.call.router;
@@ -127,18 +128,18 @@ impl Attempt<'_> {
         breaker_change
     }
 
-    fn origin_of(&self, cause: &Cause, class: &Classification) -> Origin {
+    fn origin_of(&self, cause: &Cause, class: &Classification) -> StatusOrigin {
         match class.code {
             // Normally a rejection moves sticky calls to another server only once that server has accepted the call. A call without retries
             // cannot provide this evidence, so its rejection counts as a busy server right away.
             _ if class.is_refusal && self.plan().retries == Retries::Transparent && !class.is_layers_answer => {
-                Origin::BusyServer
+                StatusOrigin::BusyServer
             }
-            _ if class.is_refusal => Origin::Other,
-            _ if cause.is_of_possible_proxy() => Origin::PossibleProxy,
-            code if class.fact.is_response() => Origin::of_response(code),
-            Code::Unavailable => Origin::LostConnection,
-            _ => Origin::Other,
+            _ if class.is_refusal => StatusOrigin::Other,
+            _ if cause.is_of_possible_proxy() => StatusOrigin::PossibleProxy,
+            code if class.fact.is_response() => StatusOrigin::of_response(code),
+            Code::Unavailable => StatusOrigin::LostConnection,
+            _ => StatusOrigin::Other,
         }
     }
 
@@ -169,7 +170,7 @@ impl Attempt<'_> {
     }
 
     /// Returns true if the status of a failed attempt is evidence for outlier detection.
-    fn is_judged(&self, cause: &Cause, outcome: Outcome) -> bool {
+    fn is_judged(&self, cause: &Cause, outcome: AttemptOutcome) -> bool {
         match cause {
             // Probes and unsent requests are not evidence. The circuit breaker deals with servers that cannot be reached.
             _ if self.plan().kind == CallKind::Probe || !self.is_sent() || cause.is_unsent() => false,
@@ -179,7 +180,7 @@ impl Attempt<'_> {
             Cause::TimedOut(_) => !self.plan().waits,
             // A Consul server that has no leader or cannot forward is handled separately: it has moved down the list, and leader checks
             // detect its recovery.
-            Cause::Answered(_) => outcome != Outcome::Busy,
+            Cause::Answered(_) => outcome != AttemptOutcome::Busy,
             _ => true,
         }
     }
@@ -196,7 +197,7 @@ impl Attempt<'_> {
         }
     }
 
-    fn count_in_metrics(&self, list: &mut ServerList, outcome: Outcome) {
+    fn count_in_metrics(&self, list: &mut ServerList, outcome: AttemptOutcome) {
         if !self.plan().is_direct()
             && let Some(listed) = list.by_id(self.pick.id)
         {
@@ -217,42 +218,51 @@ impl Attempt<'_> {
     }
 
     /// Returns the outcome to report to the server's circuit breaker for a failed attempt.
-    fn outcome_of(&self, cause: &Cause, effect: ServerEffect, latency: Duration) -> Outcome {
+    fn outcome_of(&self, cause: &Cause, effect: ServerEffect, latency: Duration) -> AttemptOutcome {
         let outcome = match effect {
-            ServerEffect::None => Outcome::Abandoned,
-            ServerEffect::Responded | ServerEffect::LosesPlace => Outcome::Answered(latency),
-            ServerEffect::CannotServe | ServerEffect::LacksLeader | ServerEffect::Full => Outcome::Busy,
-            ServerEffect::Late | ServerEffect::LateAndLosesPlace | ServerEffect::NoResponse => Outcome::Failed,
-            ServerEffect::Frozen => Outcome::Frozen,
+            ServerEffect::None => AttemptOutcome::Abandoned,
+            ServerEffect::Responded | ServerEffect::LosesPlace => AttemptOutcome::Answered(latency),
+            ServerEffect::CannotServe | ServerEffect::LacksLeader | ServerEffect::Full => AttemptOutcome::Busy,
+            ServerEffect::Late | ServerEffect::LateAndLosesPlace | ServerEffect::NoResponse => AttemptOutcome::Failed,
+            ServerEffect::Frozen => AttemptOutcome::Frozen,
         };
         let is_untrusted_session = self.plan().dialling != Dialling::InBackground && self.has_dialled.load(Relaxed);
         match (&*self.stage.lock(), cause) {
             // This attempt has not dialled. The failed dial belonged to another attempt, which has already reported it.
-            (Stage::Paused, _) => Outcome::Abandoned,
+            (Stage::Paused, _) => AttemptOutcome::Abandoned,
             (Stage::Sent(Some(liveness)), _)
                 if effect == ServerEffect::LateAndLosesPlace && liveness.standing() == Standing::Responsive =>
             {
-                Outcome::Busy
+                AttemptOutcome::Busy
             }
             // An expired deadline does not count against the server, because pings detect a dead server. It counts only on a session that
             // has no such pings.
-            (Stage::Starting | Stage::Connecting(_) | Stage::Sent(Some(_)), Cause::TimedOut(_)) => Outcome::Abandoned,
+            (Stage::Starting | Stage::Connecting(_) | Stage::Sent(Some(_)), Cause::TimedOut(_)) => {
+                AttemptOutcome::Abandoned
+            }
             // A request that the server has provably not read usually means a graceful close, which is no failure. It is a failure on a new
             // session on which the server has never responded.
             (Stage::Sent(_), Cause::Open(_) | Cause::Dial(_)) if is_untrusted_session => outcome,
-            (Stage::Sent(_), _) if cause.is_unsent() => Outcome::Abandoned,
+            (Stage::Sent(_), _) if cause.is_unsent() => AttemptOutcome::Abandoned,
             _ => outcome,
         }
     }
 
     /// Records two details that the outcome does not carry: that the server has refused the connection, or that it has reported having no
     /// leader.
-    fn record_cause(&self, list: &mut ServerList, cause: &Cause, effect: ServerEffect, outcome: Outcome, now: Instant) {
+    fn record_cause(
+        &self,
+        list: &mut ServerList,
+        cause: &Cause,
+        effect: ServerEffect,
+        outcome: AttemptOutcome,
+        now: Instant,
+    ) {
         // Treat a new connection that the peer closes like a refused connection. Both fail at once, unlike a server that lets calls time
         // out.
         let is_refused = cause.is_refused() || cause.is_closed() && self.has_dialled.load(Relaxed);
         match list.by_id(self.pick.id) {
-            Some(listed) if outcome == Outcome::Failed && is_refused => listed.health.refused(),
+            Some(listed) if outcome == AttemptOutcome::Failed && is_refused => listed.health.refused(),
             Some(_) if effect == ServerEffect::LacksLeader => list.reported_no_leader(self.pick.id, now),
             _ => {}
         }

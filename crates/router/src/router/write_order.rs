@@ -10,7 +10,7 @@ use proconsul_types::internal::metric;
 
 use super::Attempt;
 use crate::{
-    Cause, Outcome, Peer,
+    AttemptOutcome, Cause, Peer,
     cause::Fact,
     policy::{CallKind, Classification},
 };
@@ -56,7 +56,7 @@ impl<'a> WriteOrder<'a> {
     }
 
     /// Called when the attempt has failed. Returns true if the failure makes the caller switch to the next server.
-    pub(super) fn failed(&self, cause: &Cause, class: &Classification, outcome: Outcome, now: Instant) -> bool {
+    pub(super) fn failed(&self, cause: &Cause, class: &Classification, outcome: AttemptOutcome, now: Instant) -> bool {
         let Attempt { call, pick, .. } = self.0;
         let leaves = match cause {
             _ if self.0.is_hedge => false,
@@ -64,7 +64,8 @@ impl<'a> WriteOrder<'a> {
             // silent connection, so the failure of this extra dial must not switch servers.
             Cause::Dial(_) => self.is_write() || !self.0.pool().has_silent_write_session(&pick.server),
             _ => {
-                class.server.is_servers_error() || matches!(outcome, Outcome::Busy | Outcome::Failed | Outcome::Frozen)
+                class.server.is_servers_error()
+                    || matches!(outcome, AttemptOutcome::Busy | AttemptOutcome::Failed | AttemptOutcome::Frozen)
             }
         };
         if !leaves {

@@ -6,7 +6,7 @@ use std::{
 
 use proconsul_gossip::{Coordinate, MemberChange};
 use proconsul_router::{
-    Area, Directory, Misfit, NoRoute, Order, Outcome, SERVERS_MAX, ServerId, ServerMeta, ServerView,
+    Area, AttemptOutcome, Directory, Misfit, NoRoute, Order, SERVERS_MAX, ServerId, ServerMeta, ServerView,
     internal::datacenter_maps,
 };
 
@@ -31,7 +31,7 @@ fn directory(order: Order, nodes: &[&str], now: Instant) -> Directory {
 }
 
 /// Makes a call that ends so, and returns the node that it went to.
-fn call(directory: &mut Directory, any_server: bool, outcome: Outcome, now: Instant) -> String {
+fn call(directory: &mut Directory, any_server: bool, outcome: AttemptOutcome, now: Instant) -> String {
     let pick = directory.pick("dc2", any_server, &[], now).expect("a server");
     directory.ended(&pick, outcome, now);
     pick.server.name.to_string()
@@ -45,15 +45,15 @@ fn view_of(directory: &Directory, name: &str, now: Instant) -> ServerView {
 fn the_first_server_of_the_list_is_called_until_it_fails() {
     let now = Instant::now();
     let mut directory = directory(Order::Consul, &["a", "b", "c"], now);
-    let answered = Outcome::Answered(MS);
+    let answered = AttemptOutcome::Answered(MS);
     assert_eq!([(); 3].map(|()| call(&mut directory, true, answered, now)), ["a", "a", "a"]);
     let earlier = directory.pick("dc2", true, &[], now).expect("a server");
-    assert_eq!(call(&mut directory, true, Outcome::Failed, now), "a");
+    assert_eq!(call(&mut directory, true, AttemptOutcome::Failed, now), "a");
     assert_eq!(call(&mut directory, true, answered, now), "b");
-    directory.ended(&earlier, Outcome::Failed, now);
+    directory.ended(&earlier, AttemptOutcome::Failed, now);
     assert_eq!(call(&mut directory, true, answered, now), "b", "only the first of the list is moved");
     directory.failed(Area::Wan, "dc2", "b.dc2", now);
-    assert_eq!(call(&mut directory, true, Outcome::Failed, now), "c");
+    assert_eq!(call(&mut directory, true, AttemptOutcome::Failed, now), "c");
     assert_eq!(call(&mut directory, true, answered, now), "a", "each failed once");
 }
 
@@ -94,9 +94,10 @@ fn rebalance(directory: &mut Directory, answers: impl Fn(&str) -> bool, now: Ins
         for (at, id) in rebalance.servers.iter().enumerate() {
             let pick = directory.pick_server(&rebalance.datacenter, *id, now).expect("it is there");
             pings += 1;
-            let outcome = if answers(&pick.server.name) { Outcome::Answered(MS) } else { Outcome::Failed };
+            let outcome =
+                if answers(&pick.server.name) { AttemptOutcome::Answered(MS) } else { AttemptOutcome::Failed };
             directory.ended(&pick, outcome, now);
-            if outcome != Outcome::Failed {
+            if outcome != AttemptOutcome::Failed {
                 answered = Some(at);
                 break;
             }
@@ -115,7 +116,7 @@ fn a_rebalance_puts_a_server_first_that_answers() {
     for _ in 0..300 {
         now += SEC * 180;
         rebalance(&mut directory, |name| name != "b", now);
-        *first.entry(call(&mut directory, false, Outcome::Answered(MS), now)).or_insert(0) += 1;
+        *first.entry(call(&mut directory, false, AttemptOutcome::Answered(MS), now)).or_insert(0) += 1;
     }
     assert_eq!(first.keys().collect::<Vec<_>>(), ["a", "c"]);
     assert!(first.values().all(|count| *count > 100), "{first:?}");
@@ -147,11 +148,11 @@ fn calls_that_any_server_may_answer_are_spread_evenly_and_others_go_to_the_first
     let mut directory = directory(Order::Balanced, &["a", "b", "c", "d", "e"], now);
     let mut calls = BTreeMap::new();
     for _ in 0..500 {
-        *calls.entry(call(&mut directory, true, Outcome::Answered(MS), now)).or_insert(0) += 1;
+        *calls.entry(call(&mut directory, true, AttemptOutcome::Answered(MS), now)).or_insert(0) += 1;
     }
     assert!(calls.len() == 5 && calls.values().all(|count| (95..=105).contains(count)), "{calls:?}");
     for _ in 0..5 {
-        assert_eq!(call(&mut directory, false, Outcome::Answered(MS), now), "a");
+        assert_eq!(call(&mut directory, false, AttemptOutcome::Answered(MS), now), "a");
     }
 }
 
@@ -161,13 +162,13 @@ fn a_server_that_comes_back_gets_its_share_and_not_what_it_missed() {
     let mut directory = directory(Order::Balanced, &["a", "b", "c", "d", "e"], now);
     directory.failed(Area::Wan, "dc2", "e.dc2", now);
     for _ in 0..1000 {
-        assert_ne!(call(&mut directory, true, Outcome::Answered(MS), now), "e");
+        assert_ne!(call(&mut directory, true, AttemptOutcome::Answered(MS), now), "e");
     }
     now += SEC;
     let trials = directory.trials(now);
     assert_eq!(trials.iter().map(|pick| &*pick.server.name).collect::<Vec<_>>(), ["e"]);
-    directory.ended(&trials[0], Outcome::Answered(MS), now);
-    let calls = (0..500).filter(|_| call(&mut directory, true, Outcome::Answered(MS), now) == "e").count();
+    directory.ended(&trials[0], AttemptOutcome::Answered(MS), now);
+    let calls = (0..500).filter(|_| call(&mut directory, true, AttemptOutcome::Answered(MS), now) == "e").count();
     assert!((95..=115).contains(&calls), "{calls}");
 }
 
@@ -175,7 +176,7 @@ fn a_server_that_comes_back_gets_its_share_and_not_what_it_missed() {
 fn slow_and_busy_servers_get_fewer_calls() {
     let now = Instant::now();
     let mut directory = directory(Order::Balanced, &["fast", "slow"], now);
-    let latency = |name: &str| Outcome::Answered(if name == "slow" { MS * 100 } else { MS });
+    let latency = |name: &str| AttemptOutcome::Answered(if name == "slow" { MS * 100 } else { MS });
     let mut slow = 0;
     for _ in 0..100 {
         let pick = directory.pick("dc2", true, &[], now).expect("a server");
@@ -185,7 +186,7 @@ fn slow_and_busy_servers_get_fewer_calls() {
     assert!((1..5).contains(&slow), "{slow}");
     // It is tried again when its latency is old.
     let later = now + SEC * 60;
-    assert!((0..10).any(|_| call(&mut directory, true, Outcome::Answered(MS), later) == "slow"));
+    assert!((0..10).any(|_| call(&mut directory, true, AttemptOutcome::Answered(MS), later) == "slow"));
 }
 
 #[test]
@@ -193,14 +194,14 @@ fn a_server_that_has_stopped_answering_holds_few_calls_until_it_is_given_up() {
     let now = Instant::now();
     let mut directory = directory(Order::Balanced, &["frozen", "b", "c"], now);
     for _ in 0..30 {
-        call(&mut directory, true, Outcome::Answered(MS), now);
+        call(&mut directory, true, AttemptOutcome::Answered(MS), now);
     }
     let mut held = Vec::new();
     for _ in 0..1000 {
         let pick = directory.pick("dc2", true, &[], now).expect("a server");
         match &*pick.server.name {
             "frozen" => held.push(pick),
-            _ => drop(directory.ended(&pick, Outcome::Answered(MS), now)),
+            _ => drop(directory.ended(&pick, AttemptOutcome::Answered(MS), now)),
         }
     }
     assert!((1..=5).contains(&held.len()), "{}", held.len());
@@ -219,7 +220,7 @@ fn calls_that_wait_for_news_are_no_load() {
         .collect();
     assert_eq!(view_of(&directory, "a.dc2", now).in_flight, 0);
     for pick in &waiting {
-        directory.ended(pick, Outcome::Answered(SEC * 300), now);
+        directory.ended(pick, AttemptOutcome::Answered(SEC * 300), now);
     }
     let view = view_of(&directory, "a.dc2", now);
     assert_eq!((view.in_flight, view.latency), (0, Duration::ZERO));
@@ -229,7 +230,7 @@ fn calls_that_wait_for_news_are_no_load() {
 fn a_server_that_failed_several_times_gets_no_calls_until_a_trial_succeeds() {
     let now = Instant::now();
     let mut directory = directory(Order::Balanced, &["a", "b", "c"], now);
-    let outcome = |name: &str| if name == "b" { Outcome::Failed } else { Outcome::Answered(MS) };
+    let outcome = |name: &str| if name == "b" { AttemptOutcome::Failed } else { AttemptOutcome::Answered(MS) };
     let mut to_b = 0;
     for _ in 0..100 {
         let pick = directory.pick("dc2", true, &[], now).expect("a server");
@@ -242,7 +243,7 @@ fn a_server_that_failed_several_times_gets_no_calls_until_a_trial_succeeds() {
     let trials = directory.trials(now + SEC);
     assert_eq!(trials.len(), 1);
     assert!(directory.trials(now + SEC).is_empty(), "one at a time");
-    directory.ended(&trials[0], Outcome::Answered(MS), now + SEC);
+    directory.ended(&trials[0], AttemptOutcome::Answered(MS), now + SEC);
     assert!(!view_of(&directory, "b.dc2", now).is_left_out);
 }
 
@@ -251,13 +252,13 @@ fn there_is_a_server_for_a_call_as_long_as_any_is_known() {
     let now = Instant::now();
     let mut directory = directory(Order::Balanced, &["a", "b", "c"], now);
     for _ in 0..20 {
-        call(&mut directory, true, Outcome::Frozen, now);
+        call(&mut directory, true, AttemptOutcome::Frozen, now);
     }
     assert!(directory.view(now).iter().all(|view| view.is_left_out));
     let mut tried: Vec<ServerId> = Vec::new();
     while directory.has_other("dc2", &tried, now) {
         let pick = directory.pick("dc2", false, &tried, now).expect("a server");
-        directory.ended(&pick, Outcome::Failed, now);
+        directory.ended(&pick, AttemptOutcome::Failed, now);
         assert!(!tried.contains(&pick.id));
         tried.push(pick.id);
     }
@@ -276,7 +277,7 @@ fn a_call_avoids_the_servers_that_failed_it() {
             let pick = directory.pick("dc2", true, &tried, now).expect("a server");
             assert!(!tried.contains(&pick.id), "{order:?}");
             tried.push(pick.id);
-            directory.ended(&pick, Outcome::Busy, now);
+            directory.ended(&pick, AttemptOutcome::Busy, now);
         }
         assert!(!directory.has_other("dc2", &tried, now));
     }
@@ -329,7 +330,7 @@ fn a_server_whose_node_has_a_new_name_is_not_called_twice_as_often() {
     directory.failed(Area::Wan, "dc2", "old.dc2", now);
     assert!(directory.trials(now + SEC * 100).is_empty());
     for _ in 0..20 {
-        assert_ne!(call(&mut directory, true, Outcome::Answered(MS), now + SEC * 100), "old");
+        assert_ne!(call(&mut directory, true, AttemptOutcome::Answered(MS), now + SEC * 100), "old");
     }
 }
 

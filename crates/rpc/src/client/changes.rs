@@ -60,17 +60,17 @@ impl<V: Message, E: From<CallError>> Changes<V, E> {
     {
         let query = Query { argument, index: 0, digest: 0, max_query_time: 0 };
         let client = client.with_options(CallOptions { faulty_servers: Some(Arc::default()), ..CallOptions::new() });
-        let follower = Follower { client, head, form, query, failures: 0 };
+        let watch = WatchLoop { client, head, form, query, failures: 0 };
         // Fetch each change in a spawned task. Otherwise a reader that stops polling, for example in `select!`, would leave its query
         // suspended inside the client's layers, where it would keep holding their permits.
-        let changes = futures_util::stream::unfold(Some(follower), |follower| async move {
-            let mut follower = follower?;
-            let router = follower.client.0.servers.router.clone();
+        let changes = futures_util::stream::unfold(Some(watch), |watch| async move {
+            let mut watch = watch?;
+            let router = watch.client.0.servers.router.clone();
             let fetching = Span::current().instrument(async move {
-                let change = follower.next_change().await;
-                follower.failures = if change.is_ok() { 0 } else { follower.failures.saturating_add(1) };
-                let is_last = change.is_err() && follower.client.0.servers.check_given().is_err();
-                (change, (!is_last).then_some(follower))
+                let change = watch.next_change().await;
+                watch.failures = if change.is_ok() { 0 } else { watch.failures.saturating_add(1) };
+                let is_last = change.is_err() && watch.client.0.servers.check_given().is_err();
+                (change, (!is_last).then_some(watch))
             });
             OwnedTask(router.in_runtime(|| tokio::spawn(fetching))).await
         });
@@ -96,7 +96,7 @@ impl<V: Message, E: From<CallError>> Changes<V, E> {
     }
 }
 
-struct Follower<A> {
+struct WatchLoop<A> {
     client: Client,
     head: Head,
     form: Form,
@@ -105,7 +105,7 @@ struct Follower<A> {
     failures: u32,
 }
 
-impl<A: Message> Follower<A> {
+impl<A: Message> WatchLoop<A> {
     async fn next_change<V: Message, E: FromFailure>(&mut self) -> Result<V, E> {
         if self.failures > 0 {
             // After an error, the reader must get the current value even if it has not changed, so forget the last digest. Keep the index,

@@ -32,7 +32,7 @@ pub(crate) struct Method {
     pub(crate) parameters: Vec<Parameter>,
     /// The whole return type.
     pub(crate) output: Type,
-    /// The path of the `Outcome` trait that converts the method's return value into a `Result`.
+    /// The path of the `HandlerOutput` trait that converts the method's return value into a `Result`.
     pub(crate) outcome: TokenStream,
     /// The type that the client receives.
     pub(crate) reply: Type,
@@ -45,7 +45,7 @@ pub(crate) enum ErrorForm {
     /// The error is serialized as a value of this type.
     Typed(Box<Type>),
     /// The error is serialized as a value if the return type turns out to be a `Result`, which the macro cannot see through an alias.
-    /// The tokens are the path `<Output as TypedOutcome<…>>`.
+    /// The tokens are the path `<Output as TypedHandlerOutput<…>>`.
     TypedIfResult(TokenStream),
 }
 
@@ -159,10 +159,12 @@ impl Method {
         let error = if !is_typed {
             ErrorForm::Text
         } else if options.typed_error.is_some() || returns != Returns::Reply {
-            ErrorForm::Typed(parse_quote_spanned!(output.span()=> <#output as #private::Outcome<true>>::Error))
+            ErrorForm::Typed(parse_quote_spanned!(output.span()=> <#output as #private::HandlerOutput<true>>::Error))
         } else {
             let is_result = is_result(output);
-            ErrorForm::TypedIfResult(quote_spanned!(output.span()=> <#output as #private::TypedOutcome<#is_result>>))
+            ErrorForm::TypedIfResult(
+                quote_spanned!(output.span()=> <#output as #private::TypedHandlerOutput<#is_result>>),
+            )
         };
         let is_repeatable = options.repeatable || options.watch;
         Ok(Self {
@@ -192,10 +194,10 @@ fn is_plain(output: &Type) -> bool {
         || NAMES.split(' ').any(|name| is_named(output, name))
 }
 
-/// Returns the path of the `Outcome` trait that converts a value of the type `output` into a `Result`.
+/// Returns the path of the `HandlerOutput` trait that converts a value of the type `output` into a `Result`.
 fn outcome(output: &Type) -> TokenStream {
     let is_result = is_result(output);
-    quote_spanned!(output.span()=> ::proconsul_rpc::__private::Outcome<#is_result>)
+    quote_spanned!(output.span()=> ::proconsul_rpc::__private::HandlerOutput<#is_result>)
 }
 
 /// Returns a constant expression that is true if `output` is a `Result`. If `output` might be a type alias, the expression lets the

@@ -6,7 +6,7 @@ use proconsul_msgpack::{GoStr, from_slice};
 use tokio::time::sleep;
 
 use crate::{
-    Cause, Outcome, Outgoing, Peer, Pick,
+    AttemptOutcome, Cause, Outgoing, Peer, Pick,
     directory::{Choice, TRIAL_PAUSE_MIN, TRIAL_TIME},
     liveness::{Liveness, Standing, now},
     policy::ServerEffect,
@@ -67,7 +67,7 @@ struct InUse<'r>(&'r Inner, Pick);
 
 impl Drop for InUse<'_> {
     fn drop(&mut self) {
-        self.0.directory.lock().ended(&self.1, Outcome::Abandoned, now());
+        self.0.directory.lock().ended(&self.1, AttemptOutcome::Abandoned, now());
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{BoxError, CallError, Message, TypedError, method::typed_error, schem
 ///
 /// The macro sees only syntax, so it cannot find these types itself if the return type is an alias of `Result`.
 #[diagnostic::on_unimplemented(message = "a `typed_error` method returns `Result<Reply, Error>`, and `{Self}` is none")]
-pub trait Outcome<const IS_RESULT: bool> {
+pub trait HandlerOutput<const IS_RESULT: bool> {
     /// The type of `Ok`, or the plain value.
     type Reply;
     /// The type of `Err`.
@@ -18,7 +18,7 @@ pub trait Outcome<const IS_RESULT: bool> {
     fn into_result(self) -> Result<Self::Reply, Self::Error>;
 }
 
-impl<T, E> Outcome<true> for Result<T, E> {
+impl<T, E> HandlerOutput<true> for Result<T, E> {
     type Reply = T;
     type Error = E;
 
@@ -27,7 +27,7 @@ impl<T, E> Outcome<true> for Result<T, E> {
     }
 }
 
-impl<T> Outcome<false> for T {
+impl<T> HandlerOutput<false> for T {
     type Reply = T;
     type Error = Infallible;
 
@@ -43,7 +43,7 @@ impl<T> Outcome<false> for T {
     message = "the error of `{Self}` needs serde's traits and `Display`, because the service has `typed_error`",
     label = "to send only the error's text, give the method `#[rpc(typed_error = false)]`"
 )]
-pub trait TypedOutcome<const IS_RESULT: bool>: Outcome<IS_RESULT> {
+pub trait TypedHandlerOutput<const IS_RESULT: bool>: HandlerOutput<IS_RESULT> {
     /// The error type that the generated client method returns.
     type ClientError: FromFailure;
     /// Describes the error type for the service's schema, or is `None` if the method has no typed error.
@@ -54,7 +54,7 @@ pub trait TypedOutcome<const IS_RESULT: bool>: Outcome<IS_RESULT> {
 }
 
 #[diagnostic::do_not_recommend]
-impl<T, E: Message + ErrorText> TypedOutcome<true> for Result<T, E> {
+impl<T, E: Message + ErrorText> TypedHandlerOutput<true> for Result<T, E> {
     type ClientError = TypedError<E>;
     const TRACED: Option<Traced> = Some(Traced::of::<E>());
 
@@ -64,7 +64,7 @@ impl<T, E: Message + ErrorText> TypedOutcome<true> for Result<T, E> {
 }
 
 #[diagnostic::do_not_recommend]
-impl<T> TypedOutcome<false> for T {
+impl<T> TypedHandlerOutput<false> for T {
     type ClientError = CallError;
     const TRACED: Option<Traced> = None;
 
