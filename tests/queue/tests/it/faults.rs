@@ -24,9 +24,12 @@ const WRITES_PER_STEP: usize = 10;
 /// Submits jobs one after another. Like any careful caller, it repeats a call that has failed, with the same key.
 async fn write(queue: QueueClient, acknowledged: watch::Sender<Vec<Job>>, is_over: Arc<AtomicBool>) {
     for key in (0..).map(|number| format!("job {number}")).take_while(|_| !is_over.load(Relaxed)) {
-        let job = until(&key, async || queue.submit(key.clone(), key.clone()).await.ok()).await;
-        acknowledged.send_modify(|jobs| jobs.push(job));
-        sleep(Duration::from_millis(10)).await;
+        loop {
+            sleep(Duration::from_millis(10)).await;
+            if let Ok(job) = queue.submit(key.clone(), key.clone()).await {
+                break acknowledged.send_modify(|jobs| jobs.push(job));
+            }
+        }
     }
 }
 
@@ -75,7 +78,7 @@ async fn acknowledged_writes_survive_each_loss_of_the_leader_exactly_once() {
     check_progress("writes after all servers are killed").await;
 
     is_over.store(true, Relaxed);
-    writer.await.unwrap();
+    timeout(PATIENCE, writer).await.unwrap().unwrap();
     let expected = acknowledged.borrow().clone();
     assert_eq!(queue.list().await.unwrap(), expected);
     for server in 0..SERVERS {

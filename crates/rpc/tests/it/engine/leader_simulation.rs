@@ -69,7 +69,7 @@ async fn simulate(random: &mut Rng, bug: Option<Bug>, log: &mut Vec<String>) -> 
     let jobs = Vec::from_iter((0..random.usize(1..=4)).map(|id| Job {
         id,
         is_repeatable: random.bool(),
-        ..Job::write(random.choice([1, 300]).unwrap())
+        ..Job::write(random.choice([1, 300, 2000]).unwrap())
     }));
     let calls = Vec::from_iter(jobs.iter().map(|job| {
         let (delay, is_stream) = (MS * random.u32(..FAULTS_MILLIS), system == System::NetRpc && random.u8(..4) == 0);

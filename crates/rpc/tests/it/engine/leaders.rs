@@ -25,9 +25,11 @@ async fn a_write_finds_the_leader_without_a_pause_and_later_calls_go_straight_th
         // Seven servers are more than the limit of attempts, and the empty budget allows no retry.
         let world = World::new(7).await;
         let client = world.builder().balance(balance).retry_budget(0.0, 0).build().await.unwrap();
-        // The client keeps a hint only for a method that has been refused, and its very first call may hit the leader by chance.
-        let first = Job::write(0).send(&client, system).await.unwrap();
-        for leader in [1, 6, 3].map(|offset| (first + offset) % 7) {
+        // The client keeps a hint only for a method that has been refused, so the first call must not hit the leader by chance.
+        world.elect(None);
+        meanwhile(Job::write(0).send(&client, system), MS * 10, async || world.elect(Some(1))).await.unwrap();
+        world.take_follower_refusals();
+        for leader in [6, 0, 3] {
             world.elect(Some(leader));
             let (result, took) = timed(Job::write(0).send(&client, system)).await;
             assert_eq!(result.unwrap(), leader);
