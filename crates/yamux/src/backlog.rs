@@ -4,14 +4,14 @@ use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
 use std::time::Instant;
 
-/// Size up to which small writes are gathered in one chunk.
+/// Small writes are appended to the backlog's last chunk as long as that chunk stays within this size, in bytes.
 const COPIED_CHUNK_BYTES: usize = 16 * 1024;
 
 #[derive(Debug)]
 enum Chunk {
-    /// Copied from the caller; small writes are appended.
+    /// Bytes that were copied from the writer, of which `sent` have been sent. Later small writes are appended to them.
     Copied { bytes: Vec<u8>, sent: usize },
-    /// Shared with the caller.
+    /// A reference-counted buffer of the writer, which is queued without a copy.
     Shared(Bytes),
 }
 
@@ -31,7 +31,7 @@ impl Chunk {
     }
 }
 
-/// Queue of bytes that wait for window. It is dropped when it is empty: the stream holds an `Option<Box<Backlog>>`.
+/// The bytes that a stream has written and that wait for send window. A stream drops its backlog once that is empty.
 #[derive(Debug)]
 pub(crate) struct Backlog {
     chunks: VecDeque<Chunk>,

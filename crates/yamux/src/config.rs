@@ -10,12 +10,13 @@ use std::time::Duration;
 pub const ADAPTIVE_WINDOW: u32 = INITIAL_WINDOW_BYTES - 1;
 /// Maximum number of outgoing streams that the peer has not acknowledged yet. A HashiCorp peer resets further ones.
 pub const ACCEPT_BACKLOG: u32 = 256;
-/// Largest number of streams in a session, started by either side. A further one is reset; the session goes on.
+/// The maximum number of streams in a session, opened by either side. A further stream from the peer is reset, and the
+/// session continues.
 pub const STREAMS_MAX: u32 = 16_384;
 /// Maximum number of bytes that a session buffers for streams that wrote beyond their send windows. See
 /// [`Config::backlog_bytes_max`].
 pub const BACKLOG_BYTES_MAX: usize = 64 << 20;
-/// Largest number of unanswered pings of this side; when one more is sent, the oldest is forgotten.
+/// The maximum number of this side's pings that may await a pong. When one more is sent, the oldest is forgotten.
 pub const PINGS_PENDING_MAX: usize = 64;
 /// Time without input after which the peer is pinged.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -35,22 +36,22 @@ pub const STREAM_CLOSE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Which end of the connection a session is. It decides only whether outgoing streams get odd or even IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Side {
-    /// The end that dialled: ids 1, 3, 5, …
+    /// The end that dialled. Its streams have the odd IDs 1, 3, 5, …
     Client,
-    /// The end that accepted: ids 2, 4, 6, …
+    /// The end that accepted the connection. Its streams have the even IDs 2, 4, 6, …
     Server,
 }
 
 /// Reason for ending a session: the value of a go-away frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Code {
-    /// 0: no new streams; those in flight go on.
+    /// Code 0: the sender accepts no new streams, and the streams in flight continue.
     Normal,
-    /// 1: the other end violated the protocol.
+    /// Code 1: the receiver of the go-away has violated the protocol.
     ProtocolError,
-    /// 2: this end has an internal error.
+    /// Code 2: the sender of the go-away has an internal error.
     InternalError,
-    /// Anything else. It ends the session like an error.
+    /// A code that the specification does not define. It ends the session like an error.
     Other(u32),
 }
 

@@ -4,7 +4,7 @@ use crate::session::StreamKey;
 use std::collections::VecDeque;
 use std::time::Instant;
 
-/// Queue length from which stale entries are swept out.
+/// The minimum queue length at which the entries of streams that have stopped waiting are swept out.
 const SWEEP_FROM: usize = 32;
 
 /// Streams and their deadlines, with lazy deletion. The entry of a stream that no longer waits stays until it reaches
@@ -24,7 +24,7 @@ impl Deadlines {
         self.queue.push_back((at, key));
     }
 
-    /// Removes entries at the front that no longer wait.
+    /// Removes entries from the front of the queue, for as long as `waits` returns false for their streams.
     pub(crate) fn prune(&mut self, waits: impl Fn(StreamKey) -> bool) {
         while self.queue.front().is_some_and(|(_, key)| !waits(*key)) {
             self.queue.pop_front();

@@ -54,8 +54,10 @@ pub const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 const BYTES_PER_POLL: usize = 1024 * 1024;
 /// Number of reads after which the driver yields, however small the reads are.
 const READS_PER_POLL: usize = 16;
-/// The driver waits to gather its readers' next writes only if one read has brought each reader at most this many bytes
-/// on average. See [`Driver::receive`].
+/// After a read that wakes several streams' readers, the driver lets them run first, so that their next writes share a
+/// system call.
+///
+/// It does so only if the read averages at most this many bytes for each reader. See [`Driver::receive`].
 const GATHERED_BYTES_MAX: usize = 16 * 1024;
 
 thread_local! {
@@ -114,8 +116,8 @@ pub struct Driver<IO> {
     io: IO,
     shared: Shared,
     writing: Batch,
-    /// The connection has accepted only a part of the last batch. The rest waits in the shared state, so that cancelled
-    /// requests can be withdrawn from it.
+    /// The connection has accepted only a part of the last batch of output. The rest is kept in the state that is
+    /// shared with the streams, so that cancelled requests can still be removed from it.
     is_blocked: bool,
     /// The connection may still buffer bytes that it has accepted, as a TLS session does until a flush completes.
     needs_flush: bool,
@@ -356,7 +358,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Driver<IO> {
             sleep.as_mut().reset(at);
         }
         ready!(sleep.as_mut().poll(cx));
-        // A tokio timer fires once.
+        // A tokio timer fires only once, so the next deadline needs a new timer.
         self.sleep = None;
         Poll::Ready(())
     }

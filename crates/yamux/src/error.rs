@@ -1,4 +1,4 @@
-//! Errors: reasons for a session's end, and for a stream that cannot be opened.
+//! The error types, which say why a yamux session has ended or why a stream cannot be opened.
 
 use crate::config::Code;
 use crate::stream::{StreamId, Violation};
@@ -62,7 +62,7 @@ pub enum SessionError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The session ended with an error.
+    /// The session has ended, or is closing.
     #[error("the session is over")]
     Over,
     /// The peer said that it takes no more streams (normal go-away). Streams in flight go on.

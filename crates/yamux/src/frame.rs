@@ -41,10 +41,11 @@ impl Flags {
     /// Resets a stream, in both directions.
     pub const RST: Self = Self(8);
 
-    // The following flags are proconsul's. HashiCorp's implementation ignores them.
+    // The following flags are proconsul's additions to yamux. HashiCorp's implementation ignores them.
 
-    /// One flag for each version of the embedder's extension. A ping offers a version with it, and the pong accepts
-    /// that version with the same flag.
+    /// The flags that negotiate an extension of the protocol that is spoken on the streams, one flag for each version.
+    ///
+    /// A ping offers a version with its flag, and the pong accepts that version with the same flag.
     pub(crate) const EXTENSIONS: [Self; 2] = [Self(0x0100), Self(0x0800)];
     /// Means RST to a proconsul peer, if it is a frame's only flag. It is sent while a real RST could still make a
     /// Consul server close the session.

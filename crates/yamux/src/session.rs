@@ -79,7 +79,7 @@ pub struct Session<T> {
     pings: Vec<(PingId, Instant)>,
     opens: Deadlines,
     closes: Deadlines,
-    /// Latest `now` passed to any method.
+    /// The session's current time, which is the latest `now` that was passed to any of its methods.
     clock: Instant,
     /// Latest `now` at which input came.
     last_input: Instant,
@@ -97,7 +97,7 @@ pub struct Session<T> {
     /// Bytes in all streams' backlogs.
     backlog_bytes: usize,
     body: Body,
-    /// The latest frame is [large](in_place).
+    /// True if the latest frame is long enough to be [read directly into its message's buffer](in_place).
     is_frame_large: bool,
     pending: Pending,
     /// Stream that both sides have closed. Its last event is being handled; the next call of `receive` frees it.
@@ -193,7 +193,8 @@ impl<T> Session<T> {
         self.stream(stream).map_or(0, Stream::backlog_len)
     }
 
-    /// Returns the time at which the stream's backlog last made progress or was created, or `None` without a backlog.
+    /// Returns the time at which the stream's backlog, its written bytes that are still unsent, last shrank or was
+    /// created. Returns `None` without a backlog.
     ///
     /// An old time means that the peer's reader is slow or gone. A backlog that has send window, and only waits for its
     /// turn in the output, counts as making progress now.

@@ -1,4 +1,4 @@
-//! Write timeout of a connection.
+//! Detects a connection that has accepted no bytes for the write timeout, although output is waiting.
 
 use std::time::{Duration, Instant};
 

@@ -16,7 +16,8 @@ impl fmt::Display for StreamId {
     }
 }
 
-/// State of a stream. Local states change when this side's flag is put on the wire, not when the embedder asks.
+/// State of a stream. Local states change when this side's flag is put on the wire, which may be later than the call
+/// that asks for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StreamState {
     /// This side started the stream, and the peer has not acknowledged it. Data may flow both ways already.
@@ -138,7 +139,7 @@ pub(crate) enum Reading {
     ReplyWithinWindow,
 }
 
-/// State of one stream: 32 bytes and the embedder's `T`.
+/// The state of one stream, which takes 32 bytes plus the data `T` that the session's owner attaches to it.
 #[derive(Debug)]
 pub(crate) struct Stream<T> {
     pub(crate) id: StreamId,
@@ -148,7 +149,7 @@ pub(crate) struct Stream<T> {
     pub(crate) state: StreamState,
     /// Started by this side and not acknowledged; counts against the peer's accept backlog.
     pub(crate) unacked: bool,
-    /// FIN is sent after the backlog.
+    /// True once this side has ended its writing. FIN is sent as soon as all buffered data has been sent.
     pub(crate) finishing: bool,
     pub(crate) reading: Reading,
     pub(crate) backlog: Option<Box<Backlog>>,

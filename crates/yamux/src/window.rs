@@ -92,7 +92,7 @@ impl RecvWindow {
         self.granted == 0
     }
 
-    /// Returns the held bytes, and the bytes that the peer may still send.
+    /// Returns the sum of the received bytes that are still unread and the bytes that the peer may still send.
     pub(crate) fn outstanding(self) -> u32 {
         self.granted + self.held
     }

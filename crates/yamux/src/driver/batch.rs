@@ -8,9 +8,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::AsyncWrite;
 
-/// Capacity up to which an empty write buffer is kept.
+/// An empty write buffer is kept for reuse only if its capacity is at most this many bytes.
 const KEPT_BYTES: usize = 4 * 1024;
-/// Number of parts in one vectored write.
+/// The maximum number of slices in one vectored write.
 const PARTS_PER_WRITE: usize = 32;
 
 /// Output for a vectored write: large pieces of requests, which are not copied, and the bytes between them.

@@ -1,4 +1,5 @@
-//! Handles of a connection's owner: open and accept streams, ping, close.
+//! The handles through which the owner of a yamux connection opens and accepts streams, pings the peer, and closes the
+//! connection.
 
 use super::shared::Shared;
 use super::{now, stream::Stream};
@@ -109,7 +110,7 @@ impl Control {
     }
 }
 
-/// The methods of a [`Control`] for net/rpc's client.
+/// Extra methods of a [`Control`] that only proconsul's net/rpc client needs.
 pub trait ControlExt {
     /// Returns a stream that is opened only by its [first request](super::stream::ExchangeExt::begin), so that the peer
     /// sees nothing of a call that is dropped before then.
@@ -171,7 +172,7 @@ impl Incoming {
         poll_fn(|cx| self.poll_accept(cx)).await
     }
 
-    /// As [`accept`](Self::accept).
+    /// The polling form of [`accept`](Self::accept).
     pub fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<Option<Stream>> {
         let id = self.shared.lock().poll_accept(cx);
         id.map(|id| id.map(|id| Stream::new(self.shared.clone(), id)))

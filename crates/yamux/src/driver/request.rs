@@ -1,4 +1,4 @@
-//! The bytes of a request that the driver has not framed yet.
+//! The unsent bytes of a request, which the connection's task (the driver) cuts into data frames piece by piece.
 
 use super::batch::Parts;
 use bytes::Bytes;
@@ -15,7 +15,7 @@ const BUFFER_PER_PIECE_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub struct Request {
     head: Vec<u8>,
-    /// The unframed rest of the parts that follow the head.
+    /// The buffers that follow `head` in the request, without the bytes that have already been put into frames.
     parts: VecDeque<Bytes>,
     /// Number of bytes that have been framed from the first of `parts`.
     framed: usize,

@@ -18,14 +18,16 @@ const SILENCE_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(super) enum Rest {
-    /// The runtime has worker threads, so it is never suspended.
+    /// The runtime is not a current-thread runtime, so it is never suspended between two calls of `block_on`.
     Never,
     Possible,
-    /// The driver has yielded. When the waker has been dropped, the runtime has polled the operating system.
+    /// The driver has yielded with this waker. Once tokio has dropped the waker, it has polled the operating system for
+    /// I/O events.
     Yielded(Weak<ResumeDriver>),
 }
 
-/// What the driver does in one poll.
+/// The order of the driver's I/O in one poll: as usual, no I/O until the runtime has polled the operating system, or
+/// all reads before any write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     Usual,

@@ -1,4 +1,5 @@
-//! State shared by the driver, the control and the streams of one connection.
+//! The state of one yamux connection behind a mutex. The connection's task (the driver), the `Control` handles and the
+//! stream handles all share it.
 
 mod driving; // operations of the driver: input, timeouts, end
 mod exchanges; // requests that are cancelled, or known to be unread
@@ -29,7 +30,8 @@ use tokio::sync::oneshot;
 /// Size from which a write counts as large. When the output is nearly full, only large writers keep waiting.
 const LARGE_WRITE_BYTES: usize = 16 * 1024;
 
-/// Index of a [`Cell`]. The session stores it for each stream; `None` once the stream's handle is gone.
+/// The index of a [`Cell`], which holds the state that a stream's handle uses. The session stores this index for each
+/// stream, or `None` once the stream's handle is gone.
 pub(super) type CellId = usize;
 
 #[derive(Clone, Debug)]
@@ -80,7 +82,7 @@ enum Phase {
     },
     /// The session has ended: streams can only read buffered data. Output may still be written.
     Over,
-    /// The driver is done.
+    /// The connection's task has finished, and nothing more is written.
     Ended,
 }
 
@@ -90,15 +92,15 @@ enum Phase {
 pub(super) struct Status {
     /// Bytes that wait to be written to the connection.
     pub(super) waiting: usize,
-    /// Tasks wait for room in the output, or can open a stream now.
+    /// True if tasks are waiting for room in the output, or if a task that waits to open a stream could proceed.
     pub(super) has_writers: bool,
-    /// The driver can frame [requests].
+    /// True if the previous output is written, and queued [requests] have data that can be put into frames.
     pub(super) can_frame: bool,
-    /// Bytes of requests in the last batch.
+    /// The number of bytes that queued requests contributed to the output that the driver took last.
     pub(super) request_bytes: usize,
     pub(super) next_read: Option<NextRead>,
     pub(super) is_closing: bool,
-    /// The next batch will contain the first frame of a request.
+    /// True if the next write to the connection will contain the first frame of a new request.
     pub(super) begins_exchange: bool,
     pub(super) timeout: Option<Instant>,
 }
@@ -112,7 +114,8 @@ struct Accepting {
 /// State of a stream that its handle uses.
 #[derive(Debug)]
 struct Cell {
-    /// [`StreamKey::NONE`] until the first request opens the stream.
+    /// The stream's key in the session. For a stream that is opened lazily, it is [`StreamKey::NONE`] until the first
+    /// request opens the stream.
     key: StreamKey,
     /// Received data that was not read yet.
     input: BytesMut,
@@ -120,7 +123,7 @@ struct Cell {
     is_finished: bool,
     /// The stream was reset by either side, or its session ended.
     is_reset: bool,
-    /// This side has reset the stream at its open timeout or its close timeout.
+    /// This side has reset the stream, because the peer did not acknowledge or close it within the timeout.
     is_overdue: bool,
     exchange: exchanges::Exchange,
     reply: replies::Reply,
@@ -170,7 +173,7 @@ pub(super) struct Inner {
     is_driver_woken: bool,
     /// Tasks that wait to open a stream.
     openers: wakers::WakerQueue,
-    /// The driver's current poll has already woken some of the `openers`.
+    /// The driver's current poll has already woken some of the tasks that wait to open a stream.
     has_woken_openers: bool,
     /// Streams whose writers wait for output to be written, oldest first, with the bytes that each would write.
     output_waiters: Vec<(CellId, usize)>,
@@ -185,11 +188,14 @@ pub(super) struct Inner {
     last_output_bytes: usize,
     /// Bytes that the driver took from the session's output and has not written yet.
     pub(super) writing: usize,
-    /// The unwritten rest of the driver's batch, kept here between two attempts to write it.
+    /// The output that the driver has taken for a write and that the connection has not accepted yet. It is kept here
+    /// between two attempts to write it.
     pub(super) blocked_batch: Batch,
-    /// Number of bytes at the end of the driver's batch that belong to requests.
+    /// The number of bytes at the end of the output that the driver is writing that come from queued requests, as
+    /// opposed to plain stream writes.
     request_bytes: usize,
-    /// Number of the batch that the driver takes next.
+    /// The sequence number of the next batch, which is the output that the driver takes for one write to the
+    /// connection.
     batch_number: u64,
     exchanges: exchanges::Exchanges,
     /// Dropped streams whose peers have exhausted their send windows, each with the time at which it will be reset.
@@ -213,8 +219,10 @@ fn was_reset() -> io::Error {
 
 /// Operations of [`super::Control`] and [`super::Incoming`].
 impl Inner {
-    /// Opens a stream. Pending while the limit of unacknowledged streams is reached, while the output is full, or while
-    /// the session is [in doubt](Self::check_pause) after a pause of this process.
+    /// Opens a stream.
+    ///
+    /// Pending while the limit of unacknowledged streams is reached, while the output is full, or while a ping
+    /// [checks](Self::check_pause) that the session has survived a pause of this process.
     pub(super) fn poll_open(&mut self, cx: &mut Context<'_>, now: Instant) -> Poll<Result<CellId, OpenError>> {
         if !self.is_running() {
             return Poll::Ready(Err(OpenError::Over));

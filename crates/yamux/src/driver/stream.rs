@@ -24,7 +24,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub struct Stream {
     shared: Shared,
     cell: CellId,
-    /// The number of the stream's next exchange.
+    /// The number that will identify the stream's next request, and that is unique on the connection.
     next_number: u64,
 }
 
@@ -50,7 +50,7 @@ impl Stream {
     }
 }
 
-/// The methods of a [`Stream`] that carries one request and its reply after another.
+/// Extra methods of a [`Stream`] that carries RPCs one at a time: a request, then its reply, then the next request.
 pub trait ExchangeExt {
     /// Hands a request to the driver, which sends it whether or not anybody polls the stream. The request must not be empty, and nothing
     /// else may be written to the stream until the response begins. A request that has not begun when a go-away arrives is never sent.
@@ -77,13 +77,13 @@ pub trait ExchangeExt {
         reply_buffer: Option<ReplyBuffer>,
     ) -> Poll<io::Result<usize>>;
 
-    /// Returns true if an idle stream may carry another exchange.
+    /// Returns true if an idle stream may be reused for another request.
     ///
     /// It may not if it has unread bytes, or has been closed or reset. It also may not if an earlier reply has left it
     /// a larger window than the next reply should start with, because yamux cannot take granted credit back.
     fn is_reusable(&self) -> bool;
 
-    /// Cancels an exchange whose caller has gone. Unlike [`reset`](Stream::reset), it withdraws a request that is still
+    /// Cancels a request whose caller has gone. Unlike [`reset`](Stream::reset), it withdraws a request that is still
     /// unsent, and it delays RST until that cannot make a Consul server close the session.
     fn cancel(&mut self);
 }
@@ -128,7 +128,8 @@ impl ExchangeExt for Stream {
     }
 }
 
-/// A handle to the request of one exchange. It is valid until its stream is dropped or begins another exchange.
+/// A handle with which one request can be withdrawn while it is unsent. It is valid until its stream is dropped or
+/// begins another request.
 #[derive(Debug)]
 pub struct RequestHandle {
     shared: Shared,

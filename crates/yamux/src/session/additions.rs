@@ -1,5 +1,9 @@
-//! proconsul's additions to yamux: cancellation, the end of a drain, and the negotiation of one extension. They use
-//! flags that other implementations ignore.
+//! Implements three signals that proconsul adds to yamux, with frame flags that other implementations ignore.
+//!
+//! One flag cancels a stream at times when RST would make a Consul server close the session. Another marks the last
+//! frame of a graceful shutdown, which tells the peer that requests without a response are safe to retry. Further flags
+//! on pings and pongs negotiate the version of an extension to the protocol on the streams, which net/rpc uses for its
+//! compact encoding.
 
 use super::Session;
 use crate::config::Code;
@@ -13,9 +17,9 @@ use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
 pub(super) struct Extension(u8);
 
 impl Extension {
-    /// This side's pings offer the versions up to its own.
+    /// This bit is set if this side's pings offer the extension, in all versions that this side supports.
     const OFFERED: u8 = 0x40;
-    /// A pong has accepted the offer, and the version is the agreed one.
+    /// This bit is set once the peer's pong has accepted the extension. The low bits then hold the agreed version.
     const ACCEPTED: u8 = 0x80;
 
     /// Returns the latest version that this side accepts.
@@ -31,7 +35,7 @@ impl Extension {
         if self.is(Self::OFFERED) { self.of_pong(Flags(u16::MAX)) } else { Flags::NONE }
     }
 
-    /// Returns the flags for the pong of a ping with these flags.
+    /// Returns the flags with which a pong accepts those extension versions that `ping` offers and this side supports.
     pub(super) fn of_pong(self, ping: Flags) -> Flags {
         self.shared(ping).fold(Flags::NONE, |all, flag| all | flag)
     }
@@ -50,14 +54,15 @@ impl Extension {
 }
 
 impl<T> Session<T> {
-    /// Returns true once the peer has [announced](AdditionsExt::announce_drained) that it is drained.
+    /// Returns true once the peer has [announced](AdditionsExt::announce_drained) that its graceful shutdown is
+    /// complete.
     #[cfg(feature = "tokio")]
     pub(crate) fn is_remote_drained(&self) -> bool {
         self.remote_drained
     }
 }
 
-/// The methods of a [`Session`] for proconsul's own flags.
+/// Extra methods of a [`Session`] for the signals that proconsul adds to standard yamux.
 pub trait AdditionsExt {
     /// Sends a ping whose ID is the bytes of a blank line, to detect a peer that is an HTTP server.
     ///
@@ -68,13 +73,15 @@ pub trait AdditionsExt {
     /// Returns true if the peer has responded to any ping.
     fn has_pong(&self) -> bool;
 
-    /// Accepts the extension up to `version` if a ping of the peer offers it.
+    /// Declares that this side supports versions up to `version` of an extension to the protocol on the streams. Its
+    /// pongs then accept those versions when the peer's pings offer them.
     fn support_extension(&mut self, version: u8);
 
-    /// Offers the extension up to `version` in the following pings.
+    /// Makes this side's following pings offer versions up to `version` of an extension to the protocol on the streams.
     fn offer_extension(&mut self, version: u8);
 
-    /// Returns the version of the [offer](Self::offer_extension) that the peer has accepted, or 0.
+    /// Returns the version of the [offered](Self::offer_extension) protocol extension that the peer has accepted, or 0
+    /// if it has accepted none.
     fn accepted_extension(&self) -> u8;
 
     /// Sends the last frame of a graceful stop. It promises the peer that no request without a response has been

@@ -64,7 +64,7 @@ impl<T> Session<T> {
         self.stream(key).map_or(0, |stream| stream.recv.outstanding() as usize)
     }
 
-    /// Returns true if the peer may send more on this stream than a reply is granted in advance.
+    /// Returns true if the stream's receive window is larger than the window with which a new reply should start.
     #[cfg(feature = "tokio")]
     #[inline]
     pub(crate) fn has_excess_window(&self, key: StreamKey) -> bool {
@@ -90,14 +90,14 @@ impl<T> Session<T> {
     }
 }
 
-/// The methods of a [`Session`] with which its embedder lets receive windows grow.
+/// Extra methods of a [`Session`] with which the code that drives it lets the streams' receive windows grow.
 pub trait GrowthExt {
     /// Grants the peer `bytes` beyond the window, once. The same window update also restores the configured window, so
     /// that no further update has to wake the sender before `bytes` have arrived.
     fn reopen_and_grant_ahead(&mut self, stream: StreamKey, bytes: u32);
 
-    /// As [`consumed`](Session::consumed), and also resizes the stream's window to suit its reader's rate. See
-    /// [`Progress::least`] for `least`.
+    /// As [`consumed`](Session::consumed), and also resizes the stream's window to suit its reader's rate. `least` is a
+    /// minimum window size, which applies under the conditions in [`Progress::least`].
     ///
     /// `circumstances` returns the current time and the limit on [`promised_bytes`](Self::promised_bytes). It is called
     /// about once for every 16 KiB, so most small reads need no clock.
@@ -112,7 +112,8 @@ pub trait GrowthExt {
     /// Returns the credit that all streams together have granted beyond their initial windows.
     fn promised_bytes(&self) -> usize;
 
-    /// Pings the peer once, if the round trip is needed and unknown. A side that opens streams learns it from ACKs.
+    /// Pings the peer once, if window sizing needs the round-trip time and it is unknown. A side that opens streams
+    /// measures it from their ACKs instead.
     fn probe_round_trip(&mut self, now: impl FnOnce() -> Instant);
 }
 

@@ -1,4 +1,5 @@
-//! Lets an embedder read the payload of a large frame into its message's own buffer, instead of copying it there from a read buffer.
+//! Lets the connection's owner read the payload of a large frame into its message's own buffer, instead of copying it
+//! there from a read buffer.
 //!
 //! Such a read also takes the header of the next frame, so a series of large frames needs only one read for each. That
 //! header and the payload's last byte go through [`Session::receive`] as usual. The end of a frame and its events are
@@ -8,19 +9,21 @@ use std::time::Instant;
 use super::{Session, StreamKey};
 use crate::frame::HEADER_BYTES;
 
-/// Length from which a frame is worth a read of its own.
+/// The minimum length of a frame whose payload is read directly into its message's buffer, with a system call of its
+/// own.
 pub(super) const LARGE_FRAME_BYTES: u32 = 128 * 1024;
 
 /// What the next read should take, within or after a large frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NextRead {
-    /// Only a header, because another large frame is likely.
+    /// Read only the next frame's header, because the previous frame was large and the next one probably is too.
     Header,
     /// The given number of bytes, which are the rest of this stream's frame and the next header.
     Payload(StreamKey, usize),
 }
 
-/// The methods of a [`Session`] for reading large frames in place.
+/// Extra methods of a [`Session`] for reading the payload of a large frame directly into its message's buffer, without
+/// a copy.
 pub trait InPlaceExt {
     /// Returns what to read next, or `None` if the next read should take whatever is available.
     fn next_read(&self) -> Option<NextRead>;

@@ -1,4 +1,4 @@
-//! Starts streams, for either side.
+//! Opens streams and allocates their IDs, and sends the first frame of a stream that either side has started.
 
 use super::{Session, StreamKey, waits_for_ack};
 use crate::error::{OpenError, SessionError};

@@ -195,7 +195,8 @@ impl<T> Session<T> {
             | Event::Writable(key)
             | Event::Finished(key)
             | Event::Reset(key) => {
-                // The embedder has released the stream since the frame began: its events are dropped.
+                // The session's owner has released the stream since the frame began, so the stream's events are
+                // dropped.
                 let Some(stream) = live(&self.streams, key) else {
                     self.pending = Pending::default();
                     return None;
@@ -223,7 +224,7 @@ impl<T> Session<T> {
         Some(Event::Data { stream, bytes, more })
     }
 
-    /// Ends a data frame after the embedder has handled its last part.
+    /// Ends a data frame after its last part has been handled, and sends the stream's window update if one is due.
     #[inline]
     fn end_body(&mut self) {
         if let Some(stream) = self.body.stream.take() {
@@ -422,7 +423,8 @@ impl<T> Session<T> {
         let had_window = stream.send.available() > 0;
         stream.send.grant(delta);
         if defers && stream.backlog.is_some() {
-            // A backlog that already had window is in the queue of deferred streams, and must not be added twice.
+            // A stream whose backlog already had send window is queued for its round-robin turn, and must not be queued
+            // twice.
             if !had_window && delta > 0 {
                 self.defer(key);
             }

@@ -7,7 +7,8 @@ use crate::stream::{StreamId, StreamState};
 use crate::window::INITIAL_WINDOW_BYTES;
 use bytes::Bytes;
 
-/// Length up to which the queue of deferred streams may keep entries of streams that are gone.
+/// The round-robin queue of sending streams may have this many entries beyond twice the number of streams, before the
+/// entries of removed streams are swept out.
 const FORGET_FROM: usize = 64;
 
 /// Outcome of a write.
@@ -237,29 +238,30 @@ impl<T> Session<T> {
     }
 }
 
-/// The methods of a [`Session`] with which streams take turns in its output.
+/// Extra methods of a [`Session`] that interleave large writes, so that the streams send one frame each in round-robin
+/// order.
 pub trait BatchingExt {
     /// From now on, a write puts at most [one frame](Self::frame_bytes_max) into the output, however much the peer has
     /// granted. The rest waits in the stream's backlog for [`send_deferred`](Self::send_deferred).
     fn defer_large_writes(&mut self);
 
-    /// Returns the number of bytes that a stream may send in one turn. It adapts to the speed of the connection's
-    /// [writes](super::writes::WritesExt::after_write).
+    /// Returns the number of bytes that a stream may send in one round-robin turn. It adapts to the speed of the
+    /// connection's [writes](super::writes::WritesExt::after_write).
     fn frame_bytes_max(&self) -> usize;
 
-    /// Returns true if more data may be added to the current batch. `unwritten` is the number of bytes that the
-    /// embedder has taken from the output and not yet written.
+    /// Returns true if more data may be added to the output for the next write to the connection. `unwritten` is the
+    /// number of bytes that the caller has taken from the output and not yet written.
     fn has_room(&self, unwritten: usize) -> bool;
 
     /// Returns false if [`send_deferred`](Self::send_deferred) certainly has nothing to send.
     fn has_deferred(&self) -> bool;
 
-    /// Queues a stream for a turn in [`send_deferred`](Self::send_deferred). An embedder that buffers a stream's output
-    /// itself calls this once to get a turn for that output.
+    /// Adds a stream to the round-robin queue of [`send_deferred`](Self::send_deferred). A caller that buffers a
+    /// stream's output itself calls this once, to be told when that stream may send.
     fn defer(&mut self, stream: StreamKey);
 
-    /// Sends one frame from the backlog of the next deferred stream, and returns that stream. The stream may have had
-    /// no backlog, or may no longer exist.
+    /// Sends one frame from the backlog of the next stream in the round-robin queue, and returns that stream. The
+    /// stream may have had no backlog, or may no longer exist.
     ///
     /// If `payload` is given, a large shared payload is stored there instead of being copied into the output. The
     /// embedder must send it directly after the output, before the session adds any further output.

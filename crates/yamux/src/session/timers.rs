@@ -1,4 +1,5 @@
-//! Timeouts: keepalive, open timeout and close timeout.
+//! The session's timers. They ping a silent peer, end the session if it stays silent, and reset streams that wait too
+//! long for the peer's ACK or FIN.
 
 use super::{PingId, Session, StreamKey, earliest, rtt, waits_for_ack, waits_for_fin};
 use crate::error::SessionError;
@@ -12,7 +13,7 @@ const PING_GRACE_PART: u32 = 10;
 /// State of the keepalive.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Keepalive {
-    /// Time of the next check.
+    /// The time at which the keepalive next checks whether to send a ping, or whether its ping has timed out.
     at: Instant,
     phase: Phase,
 }
@@ -20,7 +21,8 @@ pub(super) struct Keepalive {
 #[derive(Clone, Copy, Debug)]
 enum Phase {
     Idle {
-        /// The time of the next check includes the grace for the peer's next ping.
+        /// True if the next keepalive check has been postponed by a grace period, so that the peer's own ping can
+        /// arrive first.
         has_grace: bool,
     },
     Pinged {
@@ -204,7 +206,8 @@ impl<T> Session<T> {
             }
             _ if now < next_ping => Keepalive::idle_until(next_ping),
             phase => {
-                // The grace counts towards the wait for the pong, so that a dead peer is detected no later.
+                // If this ping was postponed to wait for the peer's ping, that delay is taken off the wait for the
+                // pong, so that a dead peer is detected no later.
                 let used = match phase {
                     Phase::Idle { has_grace: true } => self.ping_grace().min(now - next_ping),
                     _ => Duration::ZERO,

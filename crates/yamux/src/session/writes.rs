@@ -1,4 +1,5 @@
-//! Tracks the writes to a session's connection. They decide the batch size, and show that the peer is still reading.
+//! Tracks the writes to a session's connection. Their progress decides how much data goes into the next write, and
+//! shows that the peer is still reading.
 
 use super::{Session, StreamKey};
 use crate::config::WRITE_TIMEOUT;
@@ -27,8 +28,10 @@ impl<T> Session<T> {
         last_progress.map_or(self.last_input, |progress| progress.max(self.last_input))
     }
 
-    /// Returns the batch size. A session that interleaves its streams' frames starts with small batches. In any other
-    /// session, a stream's first write may fill its whole window.
+    /// Returns the amount of data to put into one write to the connection.
+    ///
+    /// A session that interleaves its streams' frames starts with a small amount. In any other session, a stream's
+    /// first write may fill its whole window.
     #[inline]
     pub(super) fn batch(&self) -> BatchSize {
         match &self.transfers {

@@ -1,4 +1,5 @@
-//! Operations of the driver on the shared state: input, timeouts, end.
+//! What the connection's task (the driver) does to the state that it shares with the stream handles. It takes output,
+//! delivers input, handles timeouts, wakes waiting tasks and ends the session.
 
 use super::{Cell, CellId, Inner, LARGE_WRITE_BYTES, Phase, Status, wake};
 use crate::error::{OpenError, SessionError};
@@ -28,8 +29,8 @@ impl Inner {
             can_frame: self.writing == 0 && (begins_exchange || self.can_continue()),
             request_bytes: self.request_bytes,
             next_read: self.session.next_read(),
-            // A drained peer counts as closed, because EOF may never follow its last frame. A standard output, for
-            // example, stays open.
+            // A peer that has announced the end of its graceful shutdown counts as closed, because EOF may never follow
+            // its last frame. A transport over standard output, for example, stays open.
             is_closing: self.is_closing() || self.session.is_remote_drained(),
             begins_exchange,
             timeout: earliest(self.session.poll_timeout(), earliest(self.exchanges.timeout(), self.blocked.next())),
@@ -41,7 +42,7 @@ impl Inner {
         self.writing + self.output_len()
     }
 
-    /// Returns the number of bytes in the batch that the driver takes next.
+    /// Returns the number of bytes of output that the driver has not yet taken for writing.
     pub(super) fn output_len(&self) -> usize {
         self.parts.len() + self.session.output_len()
     }

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 /// Time after its ACK by which a peer is assumed to have read a stream's first byte.
 const FIRST_READ_MAX: Duration = Duration::from_secs(1);
 
-/// State of a connection's exchanges.
+/// The connection-wide state for its exchanges, each of which is one request and its response on a stream.
 #[derive(Debug, Default)]
 pub(super) struct Exchanges {
     /// The stream that the peer has accepted last, and the time from which it may be reset.
@@ -30,20 +30,20 @@ pub(super) struct Exchanges {
     /// Cancelled streams whose RST is delayed. All but one of them are unacknowledged, so the accept backlog limits
     /// their number.
     cancelled: Vec<StreamKey>,
-    /// Time of the ping that checks, after a pause, whether the peer still has the session. No exchange begins until
-    /// the pong arrives.
+    /// The time of the ping that checks, after a pause of this process, whether the peer still has the session. No new
+    /// request is sent until the pong arrives.
     doubted_at: Option<Instant>,
 }
 
-/// State of a stream's latest exchange.
+/// The state of a stream's latest exchange, which is one request and its response.
 #[derive(Debug, Default)]
 pub(super) struct Exchange {
-    /// See [`ExchangeId`].
+    /// The number that distinguishes this request from all others on the connection. See [`ExchangeId`].
     pub(super) number: u64,
     pub(super) progress: Progress,
-    /// The bytes that are not framed yet.
+    /// The bytes of the request that have not been put into data frames yet.
     pub(super) request: Request,
-    /// The request is queued for its next frame.
+    /// True while the request is in the round-robin queue of requests that wait to send their next frame.
     pub(super) awaits_turn: bool,
     /// See [`ControlExt::unopened_stream`](crate::internal::ControlExt::unopened_stream).
     pub(super) is_unary: bool,
@@ -54,11 +54,12 @@ pub(super) enum Progress {
     /// The stream has had no request, or the peer has begun to respond to it.
     #[default]
     Idle,
-    /// No byte of the request is framed.
+    /// The request is queued, and none of its bytes has been put into a frame.
     Queued,
     /// The request has opened the stream, and the peer has sent nothing on it.
     Unaccepted,
-    /// The request has begun on a stream that the peer has accepted.
+    /// The request's first frame is in the output or sent, the peer has acknowledged the stream, and no response data
+    /// has arrived.
     Accepted,
     /// The peer has certainly not read the request, for this reason.
     Unread(OpenError),
@@ -75,7 +76,7 @@ impl Exchanges {
     }
 }
 
-/// Operations of handles.
+/// The operations on requests that stream handles call, such as cancellation.
 impl Inner {
     pub(in crate::driver) fn is_reusable(&self, id: CellId) -> bool {
         self.cells.get(id).is_some_and(|cell| {
@@ -113,7 +114,7 @@ impl Inner {
         }
     }
 
-    /// Ends an exchange whose request will never reach the peer's application.
+    /// Fails a stream's request, and records that the peer's application will never read it, so that a retry is safe.
     pub(super) fn fail_unread(&mut self, id: CellId, cause: OpenError) {
         self.cells[id].exchange.progress = Progress::Unread(cause);
         self.abort(id, crate::driver::now());
@@ -142,7 +143,7 @@ impl Inner {
     }
 }
 
-/// Operations of the driver.
+/// The operations on requests that the connection's task calls when frames arrive or timers fire.
 impl Inner {
     pub(super) fn on_accepted(&mut self, key: StreamKey, now: Instant) {
         self.exchanges.accepted_last = Some((key, now + FIRST_READ_MAX));
@@ -151,7 +152,8 @@ impl Inner {
         }
     }
 
-    /// Clears the doubt about the session, unless the pong is for a ping that was sent before the pause was noticed.
+    /// Handles a pong, which shows that the session has survived a pause of this process, so that new requests may be
+    /// sent again. A pong for a ping from before the pause was noticed does not count.
     pub(super) fn on_pong(&mut self, round_trip: Duration, now: Instant) {
         self.exchanges.doubted_at.take_if(|at| *at + round_trip <= now);
     }
@@ -173,7 +175,7 @@ impl Inner {
         }
     }
 
-    /// Sends the RSTs that have become safe.
+    /// Sends the delayed RSTs of cancelled streams, if they cannot make a Consul server close the session any more.
     #[inline]
     pub(super) fn reset_cancelled(&mut self, now: Instant) {
         if self.exchanges.cancelled.is_empty() {
@@ -190,7 +192,8 @@ impl Inner {
         self.exchanges.cancelled = cancelled;
     }
 
-    /// Fails the exchanges that have no response as unread. A drained peer has promised that it never began them.
+    /// Fails all requests that have no response, and marks them as unread and thus safe to retry. The peer has finished
+    /// a graceful shutdown, and has promised that it never began to handle them.
     pub(super) fn on_drained(&mut self) {
         for (_, cell) in self.cells.iter_mut().filter(|(_, cell)| !cell.is_reset && !cell.is_finished) {
             if matches!(cell.exchange.progress, Progress::Unaccepted | Progress::Accepted) {

@@ -28,7 +28,8 @@ pub type ReplyBuffer = fn(&mut BytesMut, usize) -> Option<u32>;
 /// Length from which a complete frame may be the start of a large reply. Shorter ones skip the [`ReplyBuffer`].
 const FIRST_FRAME_BYTES_MIN: usize = 16 * 1024;
 
-/// Number of bytes of a new frame that a [`ReplyBuffer`] sees, in addition to the bytes of earlier frames.
+/// The maximum number of bytes of a new frame that are appended to a reply before the [`ReplyBuffer`] callback is asked
+/// for the reply's length.
 const SHOWN_BYTES: usize = 512;
 
 /// The reply that a stream's reader waits for. The stream's input starts with the unread part of that reply.
@@ -37,9 +38,10 @@ pub(super) struct Reply {
     /// Maximum number of bytes that the driver receives without waiting for the reader. 0 if no reply is awaited.
     bytes_max: u32,
     buffer: Option<ReplyBuffer>,
-    /// The length that `buffer` has found, or 0.
+    /// The reply's length in bytes, as the `buffer` callback has reported it, or 0 while it is unknown.
     length: u32,
-    /// Bytes at the start of the input that have been credited to the stream's window.
+    /// The number of bytes at the start of the stream's unread input that have already been returned to its
+    /// flow-control window.
     credited: u32,
 }
 

@@ -1,4 +1,4 @@
-//! Requests that the driver sends by itself.
+//! Queues whole requests, which the connection's task (the driver) then sends without any help from their callers.
 //!
 //! A caller hands over its whole request, and is not woken again until the response arrives. So a call makes progress
 //! while its future is not polled, and a burst of calls costs no wake-ups while it waits for acknowledgements, for room
@@ -21,10 +21,12 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Instant;
 
-/// Length up to which a queue may keep entries of cancelled requests, and capacity that an empty queue keeps.
+/// A request queue may have this many entries beyond twice the number of streams before cancelled requests are swept
+/// out. It is also the capacity that an empty queue keeps.
 const QUEUE_SLACK: usize = 64;
 
-/// Identifies one exchange. A connection never reuses a number, so a stale ID cannot refer to a later exchange.
+/// Identifies one exchange, which is a request and its response on a stream. A connection never reuses a number, so a
+/// stale ID cannot refer to a later exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::driver) struct ExchangeId {
     pub(in crate::driver) cell: CellId,
@@ -37,17 +39,20 @@ pub(super) struct Requests {
     last_number: u64,
     /// Queued requests that need a new stream. The sequence number orders them relative to the requests in `reusing`.
     opening: VecDeque<(u64, ExchangeId)>,
-    /// Queued requests on idle streams. They overtake the `opening` requests while the accept backlog is full.
+    /// Queued requests that reuse an idle stream. They overtake the requests that need a new stream while the limit of
+    /// unacknowledged streams is reached.
     reusing: VecDeque<(u64, ExchangeId)>,
     /// Requests that have begun and have send window, in round-robin order.
     continuing: VecDeque<ExchangeId>,
-    /// The requests that begin in the driver's current batch, each with the byte range of its frames in that batch.
+    /// The requests whose first frames are in the output that the driver is writing, each with the byte range of those
+    /// frames in that output.
     begun: Vec<(ExchangeId, Range<usize>)>,
-    /// Length of the driver's current batch, including the bytes that are already written.
+    /// The total length of the output that the driver has taken for its current write, including the bytes that are
+    /// already written.
     batch_bytes: usize,
 }
 
-/// Operations of handles.
+/// The operations with which stream handles queue and withdraw requests.
 impl Inner {
     pub(in crate::driver) fn next_exchange_number(&mut self) -> u64 {
         self.requests.last_number += 1;
@@ -109,7 +114,8 @@ impl Inner {
         matches!(self.cells[id.cell].exchange.progress, Progress::Unread(_))
     }
 
-    /// Returns the request's position in [`Requests::begun`], if it begins in the unwritten rest of the driver's batch.
+    /// Returns the request's position in [`Requests::begun`], if its first frame is in the output that the driver is
+    /// writing and the connection has accepted no byte of that frame.
     fn unwritten_beginning(&self, id: ExchangeId) -> Option<usize> {
         // Without vectored writes, the connection may be an OpenSSL stream. Such a stream encrypts, and later sends,
         // bytes of a write that it has reported as pending, so those bytes cannot count as unsent.
@@ -120,7 +126,10 @@ impl Inner {
         self.requests.begun.iter().position(|(begun, frames)| *begun == id && frames.start >= written)
     }
 
-    /// Cuts a request's frames out of the batch that waits for the connection. Fails while the driver is writing that batch.
+    /// Removes an unsent request's frames from the output that the driver has taken and that waits for the connection
+    /// to become writable.
+    ///
+    /// Returns false if the frames are not there, or if the driver is writing that output at this moment.
     fn remove_from_blocked_batch(&mut self, id: ExchangeId) -> bool {
         let Some(position) = self.unwritten_beginning(id).filter(|_| !self.blocked_batch.is_empty()) else {
             return false;
@@ -143,9 +152,9 @@ impl Inner {
     }
 }
 
-/// Operations of the driver.
+/// The operations with which the connection's task puts queued requests into frames.
 impl Inner {
-    /// Returns true if a queued request may begin in the next batch.
+    /// Returns true if a queued request may send its first frame with the next write to the connection.
     pub(super) fn can_begin(&self) -> bool {
         let Requests { opening, reusing, .. } = &self.requests;
         (!reusing.is_empty() || !opening.is_empty() && self.session.opens_left() > 0)
@@ -159,8 +168,8 @@ impl Inner {
 
     /// Appends the frames of requests to the output that the driver is about to take.
     pub(super) fn frame_requests(&mut self) {
-        // Count before new requests join the queue, so that they get no second frame in this batch. A new request's
-        // frames must be contiguous, so that they can be withdrawn as one range.
+        // Count the unfinished requests before new ones join their queue, so that a new request gets no second frame in
+        // this write. Its frames must be contiguous, so that they can be removed as one range if it is cancelled.
         let turns = self.requests.continuing.len();
         self.requests.begun.clear();
         if self.can_begin() {

@@ -1,4 +1,5 @@
-//! Operations of a stream's handle on the shared state: read, write, close.
+//! Implements reading, writing and closing for a stream's handle, on the state that the handle shares with the
+//! connection's task.
 
 use super::exchanges::Progress;
 use super::{Cell, CellId, Inner, over, was_reset};
@@ -14,13 +15,16 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::io::ReadBuf;
 
-/// Delay before a dropped stream with a blocked peer is reset. The peer can read the reply in that time; after the
-/// reset, Go's yamux discards it. Go's HTTP server delays the reset of a socket by the same time.
+/// The delay before a stream is reset whose handle was dropped and whose peer has exhausted its send window.
+///
+/// The peer can read the reply in that time; after the reset, Go's yamux discards it. Go's HTTP server delays the reset
+/// of a socket by the same time.
 const RESET_DELAY: Duration = Duration::from_millis(500);
 
 const OVERDUE: &str = "the yamux stream was reset, because the peer did not acknowledge or close it in time";
 
-/// The number of bytes that a stream has written into one batch. It limits the stream's share of that batch.
+/// The number of bytes that a stream has added to one batch, which is the output for one write to the connection. It is
+/// counted so that no stream takes more than its share of a batch.
 #[derive(Debug, Default)]
 pub(super) struct BatchShare {
     batch_number: u64,

@@ -1,4 +1,4 @@
-//! Tasks that wait for the same resource.
+//! A FIFO queue of the wakers of tasks that wait for the same resource, such as permission to open a stream.
 
 use std::collections::{HashSet, VecDeque};
 use std::task::Waker;
