@@ -57,7 +57,7 @@ impl Outcome for Answer {
     }
 }
 
-/// What the connection needs to end a streaming response: its deadline, and the callbacks that report the result to the
+/// What the connection needs to end a streaming response: its deadline, and the callback that reports the result to the
 /// layers.
 pub(crate) struct StreamEnd {
     finish: Option<Finish>,

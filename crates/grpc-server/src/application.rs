@@ -1,4 +1,4 @@
-//! The parts from which the server of an application is built.
+//! Defines what an application passes to this crate to build its gRPC server: services, settings and limits.
 //!
 //! In this crate, an application is a program that serves its own gRPC services through `proconsul-rpc`, as opposed to
 //! a Consul server.
@@ -13,11 +13,12 @@ use crate::{GrpcServerSettings, Handler};
 /// task, and no task is spawned for them.
 pub type IsInline = Arc<dyn Fn(&str, &str) -> bool + Send + Sync>;
 
-/// The argument of [`for_application`](crate::surface::SurfaceExt::for_application).
+/// The services and settings of a gRPC server that is not Consul's. It is the argument of
+/// [`for_application`](crate::surface::SurfaceExt::for_application).
 #[derive(Default)]
 #[allow(missing_debug_implementations, reason = "handlers have nothing to show")]
 pub struct Application {
-    /// Services by their names. They need no method table.
+    /// The gRPC services, each with its full name. Their methods need not be declared in advance.
     pub services: Vec<(&'static str, Arc<dyn Handler>)>,
     /// The fallback handler for calls to a service that is not in `services`.
     pub unknown: Option<Arc<dyn Handler>>,

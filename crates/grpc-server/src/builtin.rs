@@ -1,4 +1,4 @@
-//! The method table's rows for the standard health and reflection services, which Consul's own table lacks.
+//! Declares the methods of the standard gRPC health and reflection services, which Consul's own method table lacks.
 use proconsul_types::{
     Category, GrpcDuty, GrpcFacts,
     GrpcListener::{External, Internal},

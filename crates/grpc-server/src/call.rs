@@ -27,11 +27,11 @@ pub struct Peer {
     pub deadline: Option<std::time::Instant>,
 }
 
-/// Call of a known method.
+/// A call whose method has been found, on its way through the tower layers to its handler.
 pub(crate) struct GrpcCall {
     pub(crate) info: CallInfo,
     pub(crate) row: &'static GrpcRow,
-    /// Boxed, because each layer moves the call.
+    /// The HTTP request. It is boxed, because each layer moves the call by value.
     pub(crate) request: Box<Request<Body>>,
     pub(crate) handler: std::sync::Arc<dyn Handler>,
     pub(crate) rules: &'static Rules,

@@ -1,4 +1,4 @@
-//! The shared handle of a connection.
+//! The handle through which one HTTP/2 connection is served, asked to stop, and inspected for its calls in progress.
 use std::{
     fmt,
     future::poll_fn,
@@ -21,10 +21,10 @@ use crate::{
     unfinished::UnfinishedMessages,
 };
 
-/// How long the server port waits for the reply to a keepalive ping. This is Consul's value.
+/// How long a connection on Consul's server RPC port waits for the reply to a keepalive ping. This is Consul's value.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the gRPC ports wait for the reply to a keepalive ping. This is the default of Consul's
-/// `grpc_keepalive_timeout`.
+/// How long a connection on Consul's external gRPC ports waits for the reply to a keepalive ping. This is the default
+/// of Consul's `grpc_keepalive_timeout`.
 pub const EXTERNAL_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A shared handle through which one connection is served, stopped and inspected.
@@ -55,7 +55,7 @@ struct CallRecord {
 /// Call in progress.
 #[derive(Clone, Copy, Debug)]
 pub struct CallDescription {
-    /// Called method.
+    /// The entry of the called method in the method table.
     pub row: &'static GrpcRow,
     /// The time since the call arrived.
     pub age: Duration,

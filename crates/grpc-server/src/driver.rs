@@ -46,26 +46,29 @@ pub(crate) use {http1::read_in_task, request_body::BodyReader, wakeups::Wakeups}
 /// The connection stops reading while this many bytes of output are unwritten. If the client does not read them, the
 /// keepalive eventually closes the connection.
 const BACKLOG_BYTES_STOP_READING: usize = 1024 * 1024;
-/// The most bytes that are read while a new request waits to start. Without this limit, a client that sends
-/// continuously would never be served.
+/// The maximum number of bytes that are read from the socket while a new request waits to start. Without this limit, a
+/// client that sends continuously would never be served.
 const READ_AHEAD_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Each read counts as at least this many bytes towards [`READ_AHEAD_BYTES_MAX`], which limits the number of tiny
 /// reads.
 const READ_BYTES_MIN: usize = 4 * 1024;
-/// The most rounds in one turn. After them, the task yields to the runtime.
+/// The maximum number of rounds of reading, polling calls and writing in one poll of a connection's task. After them,
+/// the task yields to the runtime.
 const ROUNDS_MAX: usize = 16;
-/// The most calls of `Calls::step` in one turn.
+/// The maximum number of times that one poll of a connection's task runs `Calls::step`, which polls the calls that are
+/// ready.
 const STEPS_MAX: usize = 1024;
-/// Time that a client has to read the last frames and close its side.
+/// The time for which a closing connection waits for the client to read the last frames and close its side.
 const LINGERING_CLOSE_MAX: Duration = Duration::from_secs(1);
 
-/// Byte stream of a connection. The driver is compiled once for all kinds.
+/// The byte stream of a connection, such as TCP or TLS. It is used as a trait object, so that the connection's code is
+/// compiled only once.
 pub(crate) trait ConnectionIo: AsyncRead + AsyncWrite + Unpin {}
 
 impl<IO: AsyncRead + AsyncWrite + Unpin> ConnectionIo for IO {}
 
 thread_local! {
-    /// The thread's output buffer, which a connection borrows for the length of its turn.
+    /// The thread's output buffer, which a connection borrows while its task is being polled.
     static OUTPUT: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
@@ -75,7 +78,7 @@ pub(crate) struct Driver {
     calls: Calls,
     account: Account,
     /// Bytes that were read from the socket, but that the session has not processed because it reached its limit on
-    /// work. They are passed to it again in the next turn.
+    /// work. They are passed to it again in the task's next poll.
     unprocessed: Vec<u8>,
     /// The bytes read since the arrival of the oldest request that has not started.
     read_ahead: usize,
@@ -135,7 +138,8 @@ impl Driver {
         }
     }
 
-    /// Runs one turn. `begun` returns true once the client has sent its preface.
+    /// Serves the connection for one poll of its task. `begun` returns true once the client has sent its HTTP/2
+    /// preface.
     pub(crate) fn poll(
         &mut self,
         io: &mut dyn ConnectionIo,
@@ -204,7 +208,8 @@ impl Driver {
         Poll::Ready(self.closing.take().map_or(Ok(()), |closing| closing.result))
     }
 
-    /// Runs the rounds of one turn. Returns `Ready` when the connection should be closed.
+    /// Repeatedly reads, polls the calls and writes, until nothing is left to do or the task must yield. Returns
+    /// `Ready` when the connection should be closed.
     fn serve(
         &mut self,
         io: &mut dyn ConnectionIo,
@@ -257,7 +262,7 @@ impl Driver {
             if self.idle.as_mut().is_some_and(|idle| idle.poll(self.session.idle_after(), cx)) {
                 self.idle = None;
                 self.drain("max_idle", begun)?;
-                // The next round sets the timer for the final `GOAWAY`.
+                // The next iteration of this loop sets the timer for the final `GOAWAY`.
                 continue;
             }
             if self.poll_write(io, cx)?.is_ready() && self.session.is_finished() {
@@ -342,8 +347,8 @@ impl Driver {
     ) -> Poll<Result<usize, ConnectionError>> {
         let unprocessed = take(&mut self.unprocessed);
         let input = if unprocessed.is_empty() {
-            // Only an application's server reads into buffers that request bodies can share without a copy. A Consul
-            // agent rarely gets large requests, and would keep those buffers allocated for nothing.
+            // Only a server other than Consul's reads into buffers that request bodies can share without a copy. A
+            // Consul agent rarely gets large requests, and would keep those buffers allocated for nothing.
             let may_share = self.memory.is_some() && self.session.has_ample_memory();
             ready!(self.reader.poll_read(io, input, may_share, cx))?
         } else {

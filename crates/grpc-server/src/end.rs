@@ -1,4 +1,4 @@
-//! Reasons for the end of a connection.
+//! The error type that says why the server has closed a connection.
 use std::{error::Error, fmt, io};
 
 use crate::http2::Violation;

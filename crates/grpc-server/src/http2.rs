@@ -1,4 +1,5 @@
-//! The server's side of HTTP/2 as a pure core: bytes and an instant go in, events and bytes come out.
+//! The server's side of HTTP/2 as a state machine without I/O: received bytes and the current time go in, and events
+//! and bytes to send come out.
 //!
 //! Start at [`Session`]. This module knows nothing of sockets, clocks, tasks or gRPC. It implements RFC 9113 (HTTP/2)
 //! and RFC 7541 (HPACK).

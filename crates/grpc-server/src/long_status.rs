@@ -6,10 +6,10 @@ use http::{HeaderMap, HeaderValue};
 use proconsul_http2::fields;
 use tonic::Status;
 
-/// Longest text of a status that is sent whole, in bytes after percent-encoding.
+/// The maximum length of a `grpc-message` that is sent without truncation, in bytes after percent-encoding.
 const STATUS_TEXT_BYTES_MAX: usize = 64 * 1024;
 
-/// Cuts off the end of an overlong status text. The details go too, because they repeat the text.
+/// Truncates an overlong `grpc-message`, and then also removes the status details, because they repeat the message.
 pub(crate) fn shorten(headers: &mut HeaderMap) {
     let text = fields::find(headers, "grpc-message").map(HeaderValue::as_bytes).unwrap_or_default();
     if text.len() <= STATUS_TEXT_BYTES_MAX {

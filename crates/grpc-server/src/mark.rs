@@ -8,7 +8,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, header::USER_AGENT};
 const NOT_RUN: HeaderName = HeaderName::from_static("proconsul-not-run");
 const ABORTED: HeaderName = HeaderName::from_static("proconsul-aborted");
 
-/// Says that a status is not the handler's.
+/// Marks a response whose gRPC status was produced by the server itself, and not by a handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
     /// The call was refused before it reached a handler.
@@ -35,9 +35,10 @@ impl Mark {
         last.is_some_and(|last| last.starts_with(b"grpc-rust-proconsul/"))
     }
 
-    /// Removes all marks from the metadata of a head or of trailers, and then writes `mark`, if there is one.
+    /// Removes the `proconsul-not-run` and `proconsul-aborted` metadata, which a handler may have relayed, from headers
+    /// or trailers. Then adds the metadata for `mark`, if there is one.
     pub(crate) fn write(mark: Option<Self>, metadata: &mut HeaderMap) {
-        // Comparing the few keys costs less than hashing the two names.
+        // Scan the few keys of the map first, which costs less than hashing the two names in order to remove them.
         if metadata.keys().any(|key| key.as_str().starts_with("proconsul-")) {
             metadata.remove(NOT_RUN);
             metadata.remove(ABORTED);

@@ -45,7 +45,8 @@ enum LabelStage {
     Unlabelled(Box<Unlabelled>),
 }
 
-/// A call whose method is not known to exist. Its start is counted when its label is decided.
+/// A call whose method is not yet known to exist, so that its method label for metrics is undecided. The call is
+/// counted as started only once that label is decided.
 struct Unlabelled {
     methods: Arc<MetricsByMethod>,
     uri: Uri,
@@ -144,7 +145,7 @@ fn code_of_page(status: StatusCode) -> Option<Code> {
     })
 }
 
-/// A request body that notes its first poll.
+/// A request body that records whether it was ever polled, which shows that the service has the called method.
 struct NotingReads {
     body: Body,
     was_read: Arc<AtomicBool>,

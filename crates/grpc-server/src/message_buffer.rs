@@ -41,11 +41,12 @@ struct MessageBuffer {
     len: usize,
     /// How many bytes at the front of `pieces` the decoder may take.
     released: usize,
-    /// Bytes still to come of a message that the decoder gets in pieces.
+    /// The number of bytes still to come of the current message, if that message is passed to the decoder as it arrives
+    /// instead of being buffered.
     unbuffered: usize,
-    /// Length of that message with its prefix.
+    /// The total length, including the gRPC prefix, of the message that is being passed to the decoder as it arrives.
     unbuffered_whole: usize,
-    /// Number of messages that have been released completely.
+    /// The number of messages whose bytes have all been made available to the decoder.
     completed: usize,
     /// True for `grpc-web-text`. Such a request is in base64, so its length prefixes cannot be read here. It is passed
     /// to the decoder piece by piece, and is treated as one message of the maximum size.
@@ -92,7 +93,7 @@ impl MessageBuffer {
         self.release();
     }
 
-    /// Releases all remaining bytes, because the request has ended.
+    /// Makes all remaining bytes available to the decoder, because the request has ended.
     fn end(&mut self) {
         self.ended = true;
         self.released = self.len;
@@ -116,8 +117,10 @@ impl MessageBuffer {
         Some(taken)
     }
 
-    /// Releases every complete message. An incomplete message is released piece by piece if it is short, or if it
-    /// exceeds the decoder's limit, so that the decoder rejects it at once.
+    /// Makes every complete message available to the decoder.
+    ///
+    /// An incomplete message is made available as it arrives if it is short, or if it exceeds the decoder's limit, so
+    /// that the decoder rejects it at once.
     fn release(&mut self) {
         if self.is_text {
             self.released = if self.enforces_max { self.released } else { self.len };
@@ -173,7 +176,8 @@ impl MessageBuffer {
         (is_large && !self.ended).then(|| (arrived, whole.saturating_sub(arrived)))
     }
 
-    /// Reads the message length from the first prefix that is not released. `None`: the prefix is incomplete.
+    /// Reads the length from the gRPC prefix of the first message that is still held back from the decoder. Returns
+    /// `None` if that prefix is incomplete.
     fn declared(&self) -> Option<usize> {
         let mut prefix = [0; GRPC_PREFIX_BYTES];
         let (mut skip, mut got) = (self.released, 0);
@@ -193,12 +197,12 @@ impl MessageBuffer {
     }
 }
 
-/// Request body behind a [`MessageBuffer`].
+/// A request body that withholds each large message from the decoder until it is complete, using a [`MessageBuffer`].
 pub(crate) struct BufferedBody {
     inner: BodyReader,
     buffer: MessageBuffer,
-    /// This call's entry in the connection's limit on incomplete messages, on Consul's ports. It is `None` on an
-    /// application's server, whose connection buffers and paces the message itself.
+    /// This call's entry in the connection's limit on incomplete messages, on Consul's ports. It is `None` on any other
+    /// server, whose connection buffers the message itself, within the server's memory limit.
     unfinished: Option<UnfinishedMessage>,
     /// The error that has ended the body. Every later poll returns it again, so that a truncated body never looks
     /// complete.

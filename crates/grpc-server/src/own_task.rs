@@ -39,12 +39,14 @@ use tonic::{Status, body::Body, codegen::BoxFuture};
 
 use crate::Handler;
 
-/// The task stops polling the response's body while this many of its bytes are unsent.
+/// A call's task stops polling the response's body while this many of the body's bytes are unsent.
 const OUTBOX_BYTES: usize = 64 * 1024;
-/// Bytes that each frame counts at least, so that empty frames fill the outbox too.
+/// Each body frame counts as at least this many bytes towards [`OUTBOX_BYTES`], so that empty frames cannot be queued
+/// without limit.
 const FRAME_BYTES_MIN: usize = 64;
 
-/// What the task of a call gets from its server.
+/// The server's handles that a call's task needs: one delays a graceful shutdown, and the other keeps connections
+/// running if the handler blocks its thread.
 pub(crate) struct TaskTicket {
     /// A graceful shutdown waits until this receiver is dropped, which happens after the handler and the body are
     /// dropped.
@@ -57,7 +59,7 @@ type Panic = Box<dyn Any + Send>;
 /// What a call's task has produced for its connection.
 #[derive(Default)]
 struct Outbox {
-    /// The head, and whether it is the whole response.
+    /// The response's status and headers, and true if no body follows them.
     head: Option<(Parts, bool)>,
     /// The oldest data frame. A unary response has only one, and so never allocates the queue `later`.
     first: Option<Bytes>,
@@ -186,7 +188,7 @@ impl TaskStage {
     }
 }
 
-/// The task's end of the outbox.
+/// The handle through which a call's task passes its response to the connection's task.
 struct Sender {
     outbox: Arc<Mutex<Outbox>>,
     /// Stays false if the task is dropped early, as when its runtime shuts down.
@@ -227,7 +229,8 @@ impl Drop for Sender {
     }
 }
 
-/// The connection's end of the outbox, and the stand-in for the response's body.
+/// The handle through which the connection's task takes a response from the call's task. It acts as that response's
+/// body.
 struct Receiver {
     outbox: Arc<Mutex<Outbox>>,
     task: AbortHandle,

@@ -1,4 +1,5 @@
-//! The outermost handler of plain HTTP, for HTTP/1 and HTTP/2.
+//! Wraps the user's handler for requests that are not gRPC, over HTTP/1 and HTTP/2, so that failures are reported as
+//! HTTP errors.
 //!
 //! gRPC reports a failure with the HTTP status 200 and a `grpc-status`, which a REST client would mistake for a
 //! success. So this handler turns a failure before the response's head into an HTTP error status, and a later failure

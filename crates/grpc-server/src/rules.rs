@@ -1,6 +1,8 @@
-//! What differs between Consul's own ports and the server of an application.
+//! Lists the behaviours in which Consul's own gRPC ports differ from the gRPC server of any other program (an
+//! application).
 
-/// The behaviours that depend on whether a surface serves Consul or an application. No setting changes them.
+/// The behaviours that differ between Consul's gRPC ports and the server of any other program (an application). No
+/// setting changes them.
 #[derive(Debug)]
 pub(crate) struct Rules {
     /// A status that the server itself has produced carries a [`Mark`](crate::mark::Mark), and the server announces
@@ -13,7 +15,8 @@ pub(crate) struct Rules {
     /// Costly calls move to the process-wide thread pool. This is off for applications, whose handlers may block and
     /// would then delay the other calls in that pool.
     pub(crate) uses_pool: bool,
-    /// All streams end when a graceful stop begins. Otherwise only health and reflection streams do.
+    /// If true, all streaming responses end when a graceful shutdown begins. Otherwise only health and reflection
+    /// streams do.
     pub(crate) stop_ends_streams: bool,
     /// The body of a streaming response is polled within its call's span.
     pub(crate) traces_streams: bool,

@@ -1,4 +1,5 @@
-//! Settings of gRPC connections: Consul's, and the defaults for the services of other programs.
+//! The settings of a server's gRPC connections, such as keepalive, windows and limits. Consul's ports use fixed values,
+//! and other programs can change the defaults.
 use std::time::Duration;
 
 use proconsul_types::GrpcListener;

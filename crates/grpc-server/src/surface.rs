@@ -1,4 +1,5 @@
-//! The set of services on one kind of listener, and the routing of requests to them.
+//! Defines `Surface`, the set of gRPC services that one kind of listener offers, and routes each request to its
+//! service.
 use std::{collections::HashSet, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use foldhash::HashMap;
@@ -32,14 +33,14 @@ use crate::{
     whole_service,
 };
 
-/// The largest request message on the internal surface, in bytes. This is grpc-go's default.
+/// The maximum size of a request message on Consul's server RPC port, in bytes. This is grpc-go's default.
 pub const INTERNAL_MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The largest request message on the external surface, in bytes. This is Consul's limit.
+/// The maximum size of a request message on Consul's external gRPC ports, in bytes. This is Consul's limit.
 pub const EXTERNAL_MESSAGE_BYTES_MAX: usize = 50 * 1024 * 1024;
 
-/// The most concurrent calls of one connection on the external surface. This is Consul's limit.
+/// The maximum number of concurrent calls of one connection on Consul's external gRPC ports. This is Consul's limit.
 pub const EXTERNAL_STREAMS_MAX: u32 = 2048;
-/// The most concurrent calls of one connection on the surfaces other than the external one.
+/// The maximum number of concurrent calls of one connection on any listener other than the external gRPC ports.
 ///
 /// Consul has no limit there. This one is high because an agent has a subscription for each service that it watches,
 /// all on one connection.
@@ -64,7 +65,7 @@ pub struct Surface {
     pub(crate) counts: Counts,
 }
 
-/// What the surfaces of an application's server share. See [`Application`].
+/// The memory limit, task tracking and metrics of a server other than Consul's. See [`Application`].
 struct ApplicationServer {
     memory: Arc<RequestMemory>,
     is_inline: Option<IsInline>,
@@ -83,7 +84,7 @@ struct Method {
     handler: Arc<dyn Handler>,
 }
 
-/// Metrics of a surface, under Consul's names.
+/// The counters and gauges of one kind of listener's requests, connections and streams, under Consul's metric names.
 pub(crate) struct Counts {
     pub(crate) requests: Counter,
     pub(crate) connections: Counter,
@@ -161,7 +162,7 @@ impl Surface {
         self.server.as_ref().map(|server| &server.memory)
     }
 
-    /// Returns the listener whose connections it serves.
+    /// Returns the kind of listener whose connections these services are for.
     pub fn listener(&self) -> GrpcListener {
         self.listener
     }
@@ -384,7 +385,8 @@ impl SurfaceExt for Surface {
                 standby: Standby::default(),
                 metrics: Arc::new(MetricsByMethod::of_server()),
             }),
-            // The trace layer creates no spans here. `Measured` creates them, because it sees the call's final status.
+            // The trace layer creates no spans on this server. `Measured` creates them, because it sees the call's
+            // final status.
             ..Self::traced_by(TraceLayer::without_spans(), rows, listener, Arc::default(), no_rate_limits())
         };
         services.into_iter().fold(surface, |surface, (name, handler)| surface.with_named(name, handler))

@@ -1,4 +1,4 @@
-//! Header `grpc-timeout`.
+//! Parses the `grpc-timeout` header, with the same error messages as grpc-go.
 use std::time::Duration;
 
 use proconsul_types::internal::GoQuoted;

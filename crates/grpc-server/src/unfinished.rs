@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use slab::Slab;
 use tonic::Status;
 
-/// The most bytes of incomplete messages that one connection to Consul's ports may have buffered.
+/// The maximum total size of the incomplete messages that one connection to Consul's ports may have buffered, in bytes.
 ///
 /// Beyond this limit, calls fail with `RESOURCE_EXHAUSTED`. The server considers the messages that have at least half
 /// of the average size, and first fails the one that has received no data for the longest time.

@@ -1,4 +1,4 @@
-//! Rows for services whose methods are not known in advance.
+//! Creates a single method-table entry that stands for all methods of a service whose methods are not known in advance.
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-//! The limits on the age and on the idle time of a connection. Source: gRFC A9.
+//! Limits how long a connection may live and how long it may be idle, as gRFC A9 describes.
 use std::{
     hash::{BuildHasher, RandomState},
     pin::Pin,

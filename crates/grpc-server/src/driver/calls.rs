@@ -38,23 +38,23 @@ use crate::{
 /// once. The bytes of a longer request are returned as the handler reads them.
 const WHOLE_BODY_BYTES_MAX: usize = 4 * 1024;
 
-/// How soon after spawning several handler tasks the connection still expects more of their responses. See
-/// [`Calls::expects_more_responses`].
+/// For this long after it has spawned several handler tasks, a connection yields before it writes, so that their
+/// responses can share one write. See [`Calls::expects_more_responses`].
 const SHORT_CALL_TIME: Duration = Duration::from_micros(250);
 
 /// Calls of one connection.
 pub(super) struct Calls {
     shared: Shared,
-    /// The connection's clone of the surface's layers.
+    /// The connection's own clone of the stack of tower layers through which its calls pass.
     layers: Layers,
     /// The calls that have been polled and are not finished, by stream ID.
     pending: HashMap<u32, Box<ActiveCall>>,
     /// The stream IDs of the calls that are ready to be polled, in polling order.
     runnable: VecDeque<u32>,
-    /// How many handler tasks the last turn spawned, and when it spawned the last one.
+    /// How many handler tasks the connection's last poll spawned, and when it spawned the last one.
     started_tasks: Option<(usize, Instant)>,
-    /// The streams that [`Calls::pace_messages`] has to look at, because the message that their handler waits for has
-    /// changed.
+    /// The streams whose flow-control window [`Calls::pace_messages`] has to reconsider, because the large message that
+    /// their handler waits for has changed.
     unpaced: Vec<u32>,
     /// The accounting for the server's memory limit. It is `None` on Consul's ports, which have no such limit.
     memory: Option<Box<CallMemory>>,
@@ -79,7 +79,7 @@ struct ActiveCall {
     row: &'static GrpcRow,
     received: Instant,
     stage: CallStage,
-    /// `Some` while the client may send more of the request.
+    /// The writing end of the request's body. It is `Some` while the client may send more of the request.
     request: Option<BodyWriter>,
     /// True if the handler is waiting for a large message that was still incomplete when `pace_messages` last looked at
     /// it.
@@ -199,8 +199,8 @@ impl Calls {
         }
     }
 
-    /// Returns true, once, if the last turn has just spawned several handler tasks. The connection then yields before
-    /// it writes.
+    /// Returns true, once, if the connection's last poll has just spawned several handler tasks. The connection then
+    /// yields before it writes.
     ///
     /// tokio runs a woken task directly after the task that woke it (the LIFO slot). The connection would therefore run
     /// after each handler, and make one write for each response. Yielding lets the other handlers finish first, so that

@@ -22,9 +22,9 @@ use super::{
 };
 use crate::http2::NARROW_WINDOW_BYTES;
 
-/// The stream ID that stands for the single request in the interfaces shared with HTTP/2.
+/// The stream ID that an HTTP/1 request uses in the code that it shares with HTTP/2, although HTTP/1 has no streams.
 const STREAM: u32 = 1;
-/// Frames after which the task yields to others.
+/// The task that reads an HTTP/1 body yields to the runtime after this many body frames.
 const FRAMES_PER_POLL: usize = 16;
 
 /// Spawns a task that reads `body`, and returns the reader for the handler. The task ends at the end of the body, or
@@ -42,7 +42,8 @@ struct Pump {
     writer: BodyWriter,
     wakeups: Arc<Wakeups>,
     messages: PartialMessages<u32>,
-    /// The bytes that were read from the client and count against the emulated window.
+    /// The memory charge for the bytes that were read from the client and count against the flow-control window that is
+    /// emulated for HTTP/1.
     unread: MemoryCharge,
 }
 

@@ -50,7 +50,8 @@ struct Pipe {
     credited: usize,
     state: State,
     asked: Option<AskedMessage>,
-    /// How many messages the reader has asked for. It tells one message from the next when they are paced.
+    /// How many large messages the reader has waited for. The server's memory accounting uses this number to tell one
+    /// message from the next.
     asked_count: u32,
     reader: Option<Waker>,
     has_reader: bool,

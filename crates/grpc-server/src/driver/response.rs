@@ -16,7 +16,8 @@ use crate::{
     measured::Measured,
 };
 
-/// A response yields to the connection's other calls after it has taken this many bytes from its body.
+/// A response that is being sent yields to the connection's other calls after it has taken this many bytes from its
+/// body.
 const STEP_BYTES: usize = 16 * 1024;
 /// Each chunk of a body counts as at least this many bytes, so that an endless body of empty chunks yields too.
 const PIECE_BYTES_MIN: usize = 64;

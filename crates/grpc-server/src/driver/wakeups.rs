@@ -16,8 +16,8 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// Handlers may read this many request bytes before the connection's task is woken to send window updates. It is much
-/// smaller than a window, so the delay never blocks a client.
+/// Handlers may normally read up to this many request bytes before the connection's task is woken to send window
+/// updates. It is much smaller than a window, so the delay never blocks a client.
 const UNREPORTED_BYTES_MAX: usize = 16 * 1024;
 
 /// The work that calls and other tasks have queued for one connection's task.
@@ -33,8 +33,8 @@ struct State {
     read_bytes: usize,
     /// The streams whose handlers have started or stopped waiting for a whole message.
     asked: Vec<u32>,
-    /// If true, even the smallest read wakes the task. This is set while the windows are closed, when a stream gets
-    /// window only after its handler has begun to read.
+    /// If true, a handler's smallest read of its request wakes the connection's task. This is set while memory is so
+    /// short that a stream gets no flow-control window until its handler has begun to read.
     wakes_at_each_read: bool,
     is_interrupted: bool,
     /// The waker of the connection's task. It is `None` while the task is running, and once it has been woken.
@@ -42,7 +42,7 @@ struct State {
 }
 
 impl Wakeups {
-    /// Makes the task run another round, for a reason other than a call.
+    /// Makes the connection's task run again although no call was woken, for example to notice a request to stop.
     pub(crate) fn interrupt(&self) {
         let mut state = self.0.lock();
         state.is_interrupted = true;
@@ -66,12 +66,13 @@ impl Wakeups {
         wake_task(state);
     }
 
-    /// Sets whether every read wakes the task, however small.
+    /// Sets whether the connection's task is woken whenever a handler reads request bytes, however few.
     pub(super) fn wake_at_each_read(&self, wakes: bool) {
         self.0.lock().wakes_at_each_read = wakes;
     }
 
-    /// Begins a turn. Until [`park`](Self::park), nothing wakes the task.
+    /// Records that the connection's task is running. Until [`park`](Self::park), new work is only queued and does not
+    /// wake the task.
     pub(super) fn begin_turn(&self) {
         self.0.lock().task = None;
     }
@@ -87,8 +88,8 @@ impl Wakeups {
         state.read_bytes = 0;
     }
 
-    /// Ends the turn and registers `task` for later wake-ups. If more work has arrived in the meantime, it returns
-    /// false instead, and the turn must continue.
+    /// Registers `task` for later wake-ups, before the connection's task returns `Pending`. If more work has arrived in
+    /// the meantime, it returns false instead, and the task must keep running.
     pub(super) fn park(&self, task: &Waker) -> bool {
         let mut state = self.0.lock();
         let is_interrupted = std::mem::take(&mut state.is_interrupted);

@@ -10,16 +10,18 @@ use http::{
 };
 use proconsul_http2::fields;
 
-/// Most regular fields that are cached.
+/// The maximum number of regular header fields, as opposed to pseudo-headers, that a connection caches. Only a
+/// request's first fields are cached.
 const FIELDS_MAX: usize = 16;
-/// Most bytes of all cached values.
+/// The maximum total size of the header values that one connection caches, in bytes.
 const VALUES_BYTES_MAX: usize = 8 * 1024;
-/// Longest name, authority or path that is cached.
+/// The maximum length of a header name, `:authority` or `:path` that is cached, in bytes.
 const NAME_BYTES_MAX: usize = 128;
-/// Shortest value that is cached. A shorter one is cheap to parse, and often differs in each call, as a timeout does.
+/// The minimum length of a header value that is cached, in bytes. A shorter value is cheap to parse, and often differs
+/// in each call, as `grpc-timeout` does.
 const VALUE_BYTES_MIN: usize = 24;
 
-/// Parses the fields of one connection's requests.
+/// Parses the header fields of one connection's requests, and reuses the results for fields that repeat.
 #[derive(Default)]
 pub(super) struct FieldCache {
     authority: Option<Authority>,
@@ -31,7 +33,7 @@ pub(super) struct FieldCache {
 struct CachedField {
     name: HeaderName,
     value: Option<HeaderValue>,
-    /// The number of consecutive requests that had a different value. The count wraps around.
+    /// The number of consecutive requests whose header value differed from the cached value. The count wraps around.
     misses: u8,
 }
 
@@ -83,7 +85,7 @@ impl FieldCache {
     }
 }
 
-/// The values are left out, because they include tokens.
+/// Omits the cached header values, because they include tokens.
 impl std::fmt::Debug for FieldCache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("FieldCache").finish_non_exhaustive()

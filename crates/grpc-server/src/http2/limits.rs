@@ -7,7 +7,7 @@ use super::frame::{ErrorCode, Violation};
 
 /// The maximum size of a request's headers in bytes, including its metadata.
 pub const HEADER_LIST_BYTES_MAX: u32 = 1024 * 1024;
-/// The most streams that a client of Consul's ports may open and reset before their calls start.
+/// The maximum number of streams that a client of Consul's ports may open and reset before their calls start.
 ///
 /// One more closes the connection with `ENHANCE_YOUR_CALM`. This guards against the HTTP/2 rapid reset attack.
 pub const PENDING_RESETS_MAX: usize = 1024;
@@ -18,32 +18,38 @@ pub(super) const HEADER_BLOCK_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// The estimated memory of a header field in addition to its name and value. It covers the field's entries in the
 /// request's header map and in the call's context, which both have spare capacity, and up to four allocations.
 pub(super) const FIELD_MEMORY_BYTES: usize = 256;
-/// Memory of each request's headers that does not count towards [`LARGE_HEADERS_BYTES_MAX`].
+/// The memory that a request's headers may use without counting towards the connection's limit of
+/// [`LARGE_HEADERS_BYTES_MAX`], in bytes.
 pub(crate) const SMALL_HEADERS_BYTES: usize = 8 * 1024;
-/// The most memory that the headers of all open streams of a connection may use. HPACK can expand one byte to 4 KiB, so
-/// a limit on received bytes would not be enough.
+/// The maximum memory for the headers of all open streams of a connection, not counting a small allowance for each
+/// request.
+///
+/// HPACK can expand one byte to 4 KiB, so a limit on received bytes would not be enough.
 pub(super) const LARGE_HEADERS_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// `Session::receive` returns after decoding this many header bytes, so that other connections can run.
 pub(super) const DECODED_BYTES_PER_RECEIVE: usize = 512 * 1024;
 
-/// The window of an application's stream while memory is short.
+/// The reduced receive window of each stream while memory is short, on a server other than Consul's.
 ///
 /// Streams commonly send chunks of 64 KiB. Such a chunk and its framing fit into this window, whereas HTTP/2's default
 /// of 65,535 bytes would cost each of them an extra round trip.
 pub(crate) const NARROW_WINDOW_BYTES: u32 = 65 * 1024;
-/// When an application's connection has this many unread bytes, its streams get narrow windows. The bytes by which its
-/// windows have grown are added to this threshold.
+/// When a connection to a server other than Consul's has this many unread request bytes, its streams' receive windows
+/// are reduced. The bytes by which its windows have grown are added to this threshold.
 pub(super) const NARROW_FROM_UNREAD_BYTES: u32 = 16 * 1024 * 1024;
 /// Largest receive window that can be set.
 pub(crate) const WINDOW_BYTES_MAX: u32 = 64 * 1024 * 1024;
-/// Default receive window of an application's connection. It limits only the bytes in flight, because it reopens as they arrive.
+/// The default connection-level receive window of a server other than Consul's. It limits only the bytes in flight,
+/// because it reopens as they arrive.
 pub(crate) const APPLICATION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 /// The default receive window of each stream. On Consul's ports it is also the connection's window.
 pub(crate) const RECEIVE_WINDOW_BYTES: u32 = 1024 * 1024;
-/// The most request bytes that a connection to Consul's ports buffers for handlers that have not read them. It is
-/// several stream windows, so that one call that does not read cannot stall the others.
+/// The maximum number of request bytes that a connection to Consul's ports buffers for handlers that have not read
+/// them.
+///
+/// It is several stream windows, so that one call that does not read cannot stall the others.
 pub(super) const UNREAD_BYTES_MAX: u32 = 8 * 1024 * 1024;
-/// The limit on unread request bytes for an application's connection, whose layers may queue many calls.
+/// The limit on a connection's unread request bytes on a server other than Consul's, whose layers may queue many calls.
 ///
 /// Beyond it, a call gets no window until its handler begins to read. A large memory limit of the server raises it.
 pub(crate) const APPLICATION_UNREAD_BYTES_MAX: u32 = 256 * 1024 * 1024;
@@ -55,10 +61,11 @@ pub(crate) const APPLICATION_UNREAD_BYTES_MAX: u32 = 256 * 1024 * 1024;
 /// need, and would miss its deadline.
 pub(crate) const BACKLOG_BYTES_STOP_SERVING: usize = 128 * 1024;
 
-/// The most frames a second that may do nothing for any call: `SETTINGS`, `PRIORITY`, empty and unknown frames, and
-/// frames that cause a stream error.
+/// The maximum number of frames per second that a client may send without advancing any call: `SETTINGS`, `PRIORITY`,
+/// empty and unknown frames, and frames that cause a stream error.
 pub(super) const WASTED_FRAMES_MAX: usize = 10_000;
-/// A ping counts as this many wasted frames, unless the server has sent a response frame since the previous ping.
+/// A client's ping counts as this many frames towards the flood limit [`WASTED_FRAMES_MAX`], unless the server has sent
+/// a response frame since the previous ping.
 pub(super) const WASTED_FRAMES_PER_PING: usize = 10;
 /// How many streams the server remembers after resetting them. Frames that were already in flight for these streams are
 /// ignored (RFC 9113, 5.1).

@@ -21,8 +21,8 @@ pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Payload of grpc-go's BDP pings. Its keepalive pings have another payload, and are acknowledged at once like all others.
 pub(super) const BDP_PING: [u8; 8] = [2, 4, 16, 16, 9, 14, 7, 7];
-/// Once this many data bytes have been sent since the last BDP acknowledgement, the next acknowledgement is no longer
-/// delayed.
+/// Once this many data bytes have been sent since the last acknowledgement of a client's bandwidth-delay product (BDP)
+/// ping, the next such acknowledgement is not delayed.
 pub(super) const BDP_SAMPLE_BYTES: usize = 16 * 1024;
 
 const KEEPALIVE_PING: [u8; 8] = [0; 8];
@@ -41,7 +41,8 @@ pub(super) struct Liveness {
     due: Instant,
     is_pinged: bool,
     strikes: Pings,
-    /// The time by which the delayed BDP acknowledgement must be sent, if there is one.
+    /// The time by which the delayed acknowledgement of the client's bandwidth-delay product (BDP) ping must be sent,
+    /// if there is one.
     held_until: Option<Instant>,
     /// Data bytes sent since the last acknowledgement of a BDP ping.
     sample_bytes: usize,
@@ -114,7 +115,7 @@ impl Liveness {
         Ok(())
     }
 
-    /// Sends the delayed BDP acknowledgement, if there is one.
+    /// Sends the delayed acknowledgement of the client's bandwidth-delay product (BDP) ping, if there is one.
     fn release(&mut self, output: &mut Vec<u8>) {
         if self.held_until.take().is_some() {
             frame::put(output, kind::PING, flag::ACK, 0, &BDP_PING);

@@ -14,7 +14,7 @@ pub const CLIENT_PING_MIN_AT_REST: Duration = Duration::from_secs(2 * 60 * 60);
 /// How many early pings are tolerated. The next one closes the connection, as in grpc-go.
 pub const CLIENT_PING_STRIKES_MAX: u8 = 2;
 
-/// Ping strikes of one client.
+/// Counts a client's strikes, which are pings that came too soon after the previous ping (gRFC A8).
 #[derive(Debug, Default)]
 pub(crate) struct Pings {
     last: Option<Instant>,

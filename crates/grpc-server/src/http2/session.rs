@@ -1,4 +1,5 @@
-//! State of one connection: its streams, its windows, and its shutdown.
+//! The HTTP/2 state machine of one server connection, which tracks its streams, its flow-control windows and its
+//! graceful shutdown.
 mod flow; // flow control of the client's data
 mod growth; // growth of the receive windows on fast links
 mod receive; // frames of the client
@@ -43,7 +44,7 @@ pub struct Session {
     output: Output,
     /// No `DATA` frame is added while the unwritten output has at least this many bytes.
     data_limit: usize,
-    /// Part of the preface that is still to come.
+    /// The part of the client's HTTP/2 connection preface that has not arrived yet.
     preface: &'static [u8],
     has_settings: bool,
     /// The client's `SETTINGS_MAX_HEADER_LIST_SIZE`.
@@ -51,16 +52,17 @@ pub struct Session {
     reader: frame::Reader,
     partial_block: Option<Box<PartialBlock>>,
     decoder: hpack::Decoder,
-    /// The cache of parsed header fields. It is dropped after the first request and whenever the timer fires, so a
-    /// connection with few requests does not pay for it.
+    /// The cache of parsed header fields. It is dropped after the first request and whenever the session handles a
+    /// timeout, so a connection with few requests does not pay for it.
     field_cache: Option<Box<FieldCache>>,
-    /// See [`share_input`](Self::share_input).
+    /// The buffer that holds the bytes being received, if request bodies may refer to it instead of copying. See
+    /// [`share_input`](Self::share_input).
     shared_input: Option<Bytes>,
     encoder_table: hpack::EncoderTable,
     /// The streams that are open, or half-closed by the client. The end of a response closes its stream in both
     /// directions, unless `Rules::reads_after_response` is set.
     streams: HashMap<u32, Stream>,
-    /// Highest stream identifier of the client.
+    /// The highest stream ID that the client has used so far.
     last_stream: u32,
     /// Value of `last_stream` when the current call of `receive` began.
     last_earlier_stream: u32,
@@ -77,13 +79,15 @@ pub struct Session {
     narrow_until: Instant,
     /// The server's `SETTINGS` frames that the client has not acknowledged.
     unacknowledged_settings: u32,
-    /// The bytes that the client has sent in excess of its windows since it acknowledged that they are closed.
+    /// The bytes that the client has sent in excess of its stream windows, since it acknowledged the setting that
+    /// reduced the initial window to zero.
     overrun_bytes: usize,
     pressure: Pressure,
     refusals: flow::MemoryRefusals,
     /// The memory of the headers of the requests that `next_request` has not yet returned.
     new_header_bytes: usize,
-    /// Sum of [`Stream::large_header_bytes`].
+    /// The memory that the open streams' request headers use beyond each request's allowance: the sum of
+    /// [`Stream::large_header_bytes`].
     large_header_bytes: usize,
     /// Header bytes that the current call of `receive` has decoded.
     decoded_bytes: usize,
@@ -107,7 +111,7 @@ pub struct NewRequest {
     pub body: Chunks,
     /// The client has ended its half of the stream, so `body` is the whole body.
     pub is_complete: bool,
-    /// Memory of the head.
+    /// The estimated memory that the request's headers use, in bytes.
     pub(crate) header_bytes: usize,
 }
 

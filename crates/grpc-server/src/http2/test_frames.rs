@@ -14,7 +14,7 @@ pub(crate) fn settings(settings: &[(u16, u32)]) -> Vec<u8> {
     bytes
 }
 
-/// Preface and settings.
+/// Returns a client's connection preface, followed by a `SETTINGS` frame with these settings.
 pub(crate) fn hello(of: &[(u16, u32)]) -> Vec<u8> {
     [PREFACE, &settings(of)].concat()
 }

@@ -17,11 +17,11 @@ use tokio::time::Instant;
 use super::HttpRoute;
 use crate::traced;
 
-/// Once there are this many series, new ones get no route label. This limits the number of series if a program reports
-/// raw paths as routes.
+/// Once the HTTP request metric has this many series, new series get no route label. This limits the number of series
+/// if a program reports raw paths as routes.
 const ROUTED_SERIES_MAX: usize = 4096;
 
-/// An extension with the facts of a request's connection, for its span.
+/// A request extension that describes the connection on which a plain HTTP request arrived, for the request's span.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpOrigin {
     /// The remote address.
@@ -41,7 +41,7 @@ pub(super) struct RequestMetrics {
 struct SeriesKey {
     method: &'static str,
     route: Option<Arc<str>>,
-    /// `None`: the request has ended before its response began.
+    /// The response's HTTP status, or `None` if the request ended before its response began.
     status: Option<StatusCode>,
     error_type: Option<&'static str>,
 }
@@ -86,7 +86,7 @@ impl RequestMetrics {
 
 /// A request that is still to be recorded. Dropping it records the request as cancelled.
 pub(super) struct RequestTimer {
-    /// `None` once the request is recorded.
+    /// The metrics in which to record the request, or `None` once it has been recorded.
     metrics: Option<Arc<RequestMetrics>>,
     method: &'static str,
     route: HttpRoute,

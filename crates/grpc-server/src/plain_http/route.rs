@@ -1,4 +1,4 @@
-//! The route of a plain HTTP request, which only the user's router knows.
+//! Lets the user's HTTP router report the route template that a request has matched, for the request's metric and span.
 use std::sync::{Arc, OnceLock};
 
 /// An extension of each plain HTTP request, through which a router reports the route that it has matched.

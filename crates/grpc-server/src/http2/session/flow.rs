@@ -29,14 +29,15 @@ use crate::http2::{
     limits::{NARROW_FROM_UNREAD_BYTES, NARROW_WINDOW_BYTES, UNREAD_BYTES_MAX},
 };
 
-/// Least time for which windows stay narrow or closed, so that the client gets few `SETTINGS` frames.
+/// The minimum time for which stream windows stay reduced to save memory, so that the client gets few `SETTINGS`
+/// frames.
 const NARROW_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// How short the server is of request memory, from the point of view of one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pressure {
     None,
-    /// Half of the server's limit is in use, so the streams get narrow windows.
+    /// At least half of the server's memory limit is in use, so the streams get smaller receive windows.
     Tight,
     /// The server is at its limit, and this connection holds more than its allowance, so its new calls are refused.
     Full,
@@ -83,7 +84,8 @@ impl Session {
         self.streams.get(&id).map_or(0, |stream| stream.receive_window.available.saturating_sub(self.withheld) as usize)
     }
 
-    /// Returns true while the streams that nobody has read have no window.
+    /// Returns true while the initial stream window is reduced to zero, so that a stream has no window until its
+    /// handler begins to read.
     pub(crate) fn has_closed_windows(&self) -> bool {
         self.withheld == self.settings.stream_window
     }

@@ -1,5 +1,5 @@
-//! Grows the receive windows of an application's streams to suit the link's bandwidth and delay. `proconsul-flow`
-//! calculates the sizes.
+//! Grows the receive windows of a server's streams, except on Consul's ports, to suit the link's bandwidth and delay.
+//! `proconsul-flow` calculates the sizes.
 //!
 //! A stream gets more than the initial window only once its handler reads it, so queued calls and idle streams take
 //! nothing of the connection's budget or of the server's memory.
@@ -15,12 +15,13 @@ pub(super) struct Growth {
     sizes: ReceiveWindows,
     memory: WindowGrowth,
     clock: fn() -> Instant,
-    /// Time of the server's first `SETTINGS`.
+    /// The time at which the server queued its first `SETTINGS` frame, whose acknowledgement gives the round-trip time.
     began: Instant,
 }
 
 impl Session {
-    /// Lets the windows of a new connection grow, unless their size is set. `clock` is read only during large requests.
+    /// Lets the windows of a new connection grow, unless the user has configured a fixed size. `clock` is read only
+    /// during large requests.
     pub(crate) fn adapt_windows(&mut self, memory: WindowGrowth, clock: fn() -> Instant) {
         if self.settings.adapts_windows {
             self.growth = Some(Box::new(Growth { sizes: ReceiveWindows::default(), memory, clock, began: clock() }));

@@ -1,4 +1,4 @@
-//! Frames of the client, and what each does to the connection.
+//! Handles each frame that the client sends, and applies it to the state of the connection and its streams.
 //!
 //! Source: RFC 9113, 3.4, 5 and 6.
 use std::{mem::take, time::Instant};
@@ -21,7 +21,7 @@ use crate::http2::{
 type Events<'a> = dyn FnMut(Event<'_>) + 'a;
 
 /// A new initial window size makes the server adjust every open stream. Each group of this many streams counts as one
-/// wasted frame.
+/// frame towards the client's flood limit.
 const STREAMS_PER_WASTED_FRAME: usize = 64;
 
 impl Session {
@@ -155,7 +155,8 @@ impl Session {
         let cache = self.field_cache.get_or_insert_default();
         self.decoder.decode(block, &mut |name, value| list.push(name, value, cache))?;
         if self.last_stream == 0 {
-            // Many connections only ever have one call, such as a subscription, so the first request is not cached.
+            // Many connections only ever have one call, such as a subscription, so the header fields of the first
+            // request are not cached.
             self.field_cache = None;
         }
         self.decoded_bytes += list.bytes();
@@ -189,9 +190,9 @@ impl Session {
         }
         let is_full = self.pressure == Pressure::Full;
         if is_full || self.large_header_bytes + large_header_bytes > LARGE_HEADERS_BYTES_MAX {
-            // This refusal does not count as a wasted frame. The client cannot know the state of the server's memory,
-            // and may retry a refused call (RFC 9113, 8.7). If it does not read the refusals, the limit on unwritten
-            // output stops it.
+            // This refusal does not count towards the client's flood limit. The client cannot know the state of the
+            // server's memory, and may retry a refused call (RFC 9113, 8.7). If it does not read the refusals, the
+            // limit on unwritten output stops it.
             let count = if is_full { &mut self.refusals.full } else { &mut self.refusals.headers };
             *count = count.saturating_add(1);
             self.put_reset(id, ErrorCode::RefusedStream);
@@ -275,8 +276,8 @@ impl Session {
                 Err(code) => self.stream_error(id, code, events)?,
             },
             None if self.recent_resets.contains(&id) => {}
-            // This does not count as a wasted frame. The server may have refused more calls than `recent_resets` holds,
-            // and their data may still be in flight.
+            // This does not count towards the client's flood limit. The server may have refused more calls than
+            // `recent_resets` holds, and their data may still be in flight.
             None => self.put_reset(id, ErrorCode::StreamClosed),
         }
         self.release_connection(0);

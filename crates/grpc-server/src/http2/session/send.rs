@@ -1,4 +1,5 @@
-//! Responses: headers, data within the client's windows, and the end of a stream.
+//! Encodes responses as HTTP/2 frames: their headers, their data as far as the client's windows allow, and their
+//! trailers or resets.
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
