@@ -6,9 +6,10 @@
 //! The batch size controls neither the sending rate nor the bytes in flight, which are left to TCP.
 use std::time::{Duration, Instant};
 
-/// Size of the first batch by default, and of each batch after a slow one: one frame of HTTP/2.
+/// The default size of a connection's first batch of output, and the size after a batch that the socket was slow to
+/// accept. It is one HTTP/2 frame.
 const BATCH_BYTES_MIN: usize = 16 << 10;
-/// Size up to which batches grow.
+/// The maximum size of a batch, which is the data that a connection hands to its socket at once.
 const BATCH_BYTES_MAX: u32 = 512 << 10;
 /// Time that a batch may wait for the socket without counting as slow.
 const WAIT_MAX: Duration = Duration::from_millis(10);

@@ -36,7 +36,7 @@ impl FirstFlight {
     /// restarts with slow start after an idle time. If the link really is that slow, the ordinary resizing shrinks the
     /// window.
     pub(crate) fn sufficient_window(self, initial: u32, round_trip: Duration) -> Option<u32> {
-        // Extrapolate to a whole round trip: the flight ends early if the sender runs out of window.
+        // Extrapolate to a whole round trip, because the data stops arriving early if the sender runs out of window.
         let carried = per_round_trip(self.bytes, self.last_read.saturating_duration_since(self.began), round_trip);
         // Add one initial window, because the reader consumes up to that much before it sends its first window update.
         (self.bytes > initial).then(|| u32::try_from(carried).unwrap_or(u32::MAX).saturating_add(initial))

@@ -1,4 +1,5 @@
-//! The windows of one connection, and their budget.
+//! Tracks how fast each stream of a connection is read, and sizes the streams' receive windows accordingly, within one
+//! memory budget.
 use std::time::{Duration, Instant};
 
 use crate::{BUDGET_BYTES, REMEMBERED_BYTES_MAX, WINDOW_BYTES_MAX, flight::FirstFlight, rule::resized};
@@ -13,13 +14,15 @@ const ROUND_TRIP_MICROS_MIN: u32 = 250;
 /// windows would only lengthen that queue.
 const ROUND_TRIP_MICROS_MAX: u32 = 1_000_000;
 const UNKNOWN: u32 = u32::MAX;
-/// Number of round trips after which the sample of a slow reader ends, but no sooner than [`SAMPLE_TIME_MIN`].
+/// A measurement of a slow reader's rate ends after this many round trips, but no sooner than [`SAMPLE_TIME_MIN`].
 const SAMPLE_ROUND_TRIPS: u32 = 4;
 const SAMPLE_TIME_MIN: Duration = Duration::from_millis(500);
-/// Memory that is reserved for streams whose measured rates need growth. [`Progress::least`] applies only while this
-/// much is left of both the budget and the allowance.
+/// The memory that is reserved for streams whose measured rates need larger windows.
+///
+/// The minimum window [`Progress::least`] applies only while this much is left of both the connection's budget and
+/// [`Progress::allowance`].
 const RESERVED_BYTES: usize = BUDGET_BYTES / 2;
-/// Streams for which a connection without transfers keeps room.
+/// The capacity, in streams, that a connection's list of measured streams keeps while it is empty.
 const IDLE_CAPACITY: usize = 4;
 
 /// The sizes of the receive windows of one connection's streams.
@@ -83,11 +86,13 @@ pub struct Progress {
 struct Transfers {
     /// Sorted by stream ID. The connection's limit on streams also limits this list.
     streams: Vec<Transfer>,
-    /// The largest window that a stream has needed. Later streams jump to it, and slow replies lower it.
+    /// The largest receive window that a stream of this connection has needed. Later streams grow to it in one step,
+    /// and slow replies lower it.
     learnt: u32,
     /// The window that suffices for the first round trip of a reply. `None` until a reply has been measured.
     sufficient: Option<u32>,
-    /// The sums of `growth` and `promised` over all streams.
+    /// The total bytes by which the streams' windows exceed their initial size. `promised` is the corresponding total
+    /// of the credit that the peer holds.
     growth: usize,
     promised: usize,
 }
@@ -274,7 +279,8 @@ impl Transfers {
         BUDGET_BYTES.saturating_sub(progress.unread).saturating_sub(self.growth)
     }
 
-    /// Takes the growth away from idle streams and returns it to the budget. Their unread bytes still count against it.
+    /// Shrinks the windows of idle streams to their initial size, which returns their growth to the connection's memory
+    /// budget. Their unread bytes still count against that budget.
     fn reclaim_idle(&mut self, now: Instant, idle_time: Duration) {
         for transfer in self.streams.iter_mut().filter(|transfer| transfer.growth > 0) {
             if now.saturating_duration_since(transfer.sample_began) >= idle_time {

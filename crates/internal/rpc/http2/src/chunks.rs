@@ -3,7 +3,8 @@ use std::{collections::VecDeque, mem::take};
 
 use bytes::Bytes;
 
-/// A chunk that has reached this length takes no more data.
+/// Once the last chunk of the queue has this many bytes, further data starts a new chunk. A frame of at least this size
+/// may also be queued without a copy.
 const FULL_BYTES: usize = 8 * 1024;
 
 /// A queue of received bytes, stored in chunks.

@@ -1,4 +1,5 @@
-//! The client's side of one connection as a pure core: bytes go in, and bytes and wakers come out.
+//! The client's side of one HTTP/2 connection, as a state machine without I/O. It takes received bytes, and produces
+//! bytes to send and wakers to wake.
 //!
 //! Whatever a hostile server sends, the client's resources are limited as follows:
 //!
@@ -43,7 +44,7 @@ use crate::{
 pub const BACKLOG_BYTES_STOP_DATA: usize = 128 * 1024;
 /// No new stream is started while this many bytes of output are unwritten.
 pub const BACKLOG_BYTES_STOP_OPENING: usize = 512 * 1024;
-/// The most unwritten bytes of acknowledgements and window updates.
+/// The maximum size of the acknowledgements and window updates that may be waiting to be written, in bytes.
 ///
 /// The client closes the connection if a server provokes more of them without reading.
 pub const REPLY_BYTES_MAX: usize = 1024 * 1024;
@@ -106,10 +107,12 @@ pub struct Session {
     streams: HashMap<u32, Box<Stream>>,
     /// The streams whose headers have not been sent, oldest first.
     queued: VecDeque<u32>,
-    /// The streams that have [`Stream::pools_turns`] set, oldest first. Some of them may have finished or closed since.
+    /// The medium-sized requests that give their round-robin turns to the oldest of them ([`Stream::pools_turns`]),
+    /// oldest first. Some of them may have finished or closed since.
     pooled: VecDeque<u32>,
     next_stream: u32,
-    /// Highest stream whose headers the driver has taken. The server cannot know of a later stream.
+    /// The highest ID of a stream whose headers have been handed out for writing. The server cannot know of a later
+    /// stream.
     last_taken: u32,
     /// Streams that count towards the server's limit.
     open_streams: u32,
@@ -135,12 +138,14 @@ pub struct Session {
 struct Stream {
     state: State,
     send_window: SendWindow,
-    /// Rest of the request's latest piece.
+    /// The part of the request body's latest chunk that has not been put into frames yet.
     unsent: Bytes,
     request: Sending,
     request_trailers: Option<Box<HeaderMap>>,
-    /// True if the writer has finished and the unsent data is of medium size. Such a stream gives its sending turns to
-    /// the oldest stream of this kind; see the module `send`.
+    /// True if the writer has finished and the unsent data needs more than one frame, but only a few.
+    ///
+    /// Such a stream gives its round-robin turns to the oldest stream of this kind, so that they complete one after
+    /// another; see the module `send`.
     pools_turns: bool,
     /// True once the server has sent a window update for the stream, which shows that it is reading the request.
     is_being_read: bool,
@@ -255,7 +260,8 @@ impl Session {
         self.has_settings
     }
 
-    /// Returns true if the server has announced [`setting::MARKS_REFUSALS`].
+    /// Returns true if the server has announced [`setting::MARKS_REFUSALS`], so that the client can trust the metadata
+    /// which says that a call has not run.
     pub fn marks_refusals(&self) -> bool {
         self.marks_refusals
     }
@@ -356,7 +362,8 @@ impl Session {
         self.reset(id, ErrorCode::Cancel, Failure::Cancelled);
     }
 
-    /// Returns true if the driver has not taken a stream's headers.
+    /// Returns true if the stream's headers have not been handed out for writing, so that the server cannot know of the
+    /// stream.
     pub fn is_unsent(&self, id: u32) -> bool {
         id > self.last_taken
     }

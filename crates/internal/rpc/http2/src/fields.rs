@@ -7,7 +7,7 @@ use base64::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
-/// The most distinct field names in a head or in trailers.
+/// The maximum number of distinct header names in a message's headers or in its trailers.
 ///
 /// A `HeaderMap` panics when it outgrows 32,768 slots, and tonic merges a message's trailers into its head. Two maps of
 /// this size stay below that limit, even if hash collisions make them grow early.

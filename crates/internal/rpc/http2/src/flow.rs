@@ -91,7 +91,7 @@ impl SendWindow {
         self.bytes > 0
     }
 
-    /// Notes that the stream has left the queue of senders.
+    /// Records that the stream was taken from the round-robin queue of senders, so that it can be queued again.
     pub fn begin_turn(&mut self) {
         self.sender = SendState::Idle;
     }

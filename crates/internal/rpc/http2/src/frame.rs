@@ -1,8 +1,8 @@
-//! Frames: the checks that need no connection state, and their encoding.
+//! Decodes and encodes HTTP/2 frames, and makes the validity checks that need no connection state.
 //!
 //! Source: RFC 9113, 4.1, 6 and 7.
 
-/// First bytes of a client.
+/// The connection preface, which every HTTP/2 client sends first.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Length of a frame's header.
@@ -114,7 +114,7 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// grpc-go's clients match on this reason, and ping less often after it.
+    /// The client has sent too many pings. grpc-go's clients match on this reason, and ping less often after it.
     pub const TOO_MANY_PINGS: Self = Self::new(ErrorCode::EnhanceYourCalm, "too_many_pings");
     /// An encoded header block exceeds the limit on its buffer.
     pub const BLOCK_TOO_LARGE: Self = Self::new(ErrorCode::EnhanceYourCalm, "a header block is too large");
@@ -150,7 +150,7 @@ pub enum Frame<'a> {
     },
     /// The beginning of a header block.
     Headers {
-        /// The facts that hold for the whole block.
+        /// The stream ID and the flags that apply to the whole header block.
         start: BlockStart,
         /// The block's first bytes, in HPACK.
         fragment: &'a [u8],
@@ -177,7 +177,7 @@ pub enum Frame<'a> {
     Reset {
         /// The stream's identifier, never 0.
         stream: u32,
-        /// An [`ErrorCode`], or a number that is unknown here.
+        /// The error code: an [`ErrorCode`], or a number for which that enum has no variant.
         code: u32,
     },
     /// The peer's settings, each an identifier of two bytes and a value of four.
@@ -190,9 +190,9 @@ pub enum Frame<'a> {
     GoAway {
         /// The highest stream that the peer may have processed.
         last_stream: u32,
-        /// An [`ErrorCode`], or a number that is unknown here.
+        /// The error code: an [`ErrorCode`], or a number for which that enum has no variant.
         code: u32,
-        /// The peer's reason, in any bytes.
+        /// The frame's debug data, which may be any bytes.
         debug: &'a [u8],
     },
     /// More credit for sending.

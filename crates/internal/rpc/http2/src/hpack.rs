@@ -12,7 +12,8 @@ use super::frame::{ErrorCode, Violation};
 pub use huffman::decode as decode_huffman;
 use table::Table;
 
-/// Size of the peer's dynamic table at most, and initial size of both tables: the protocol's default.
+/// The protocol's default size of an HPACK dynamic table, in bytes. Both directions start with it, and the peer's
+/// encoder may not exceed it.
 pub const TABLE_BYTES: usize = 4096;
 /// Bytes that a field counts in addition to its name and value, in a table and in a header list.
 pub const FIELD_OVERHEAD_BYTES: usize = 32;
@@ -30,7 +31,7 @@ pub enum EncoderTable {
     Initial,
     /// The peer has lowered its limit, so the next block begins with a size update to 0.
     MustShrink,
-    /// That update is sent, and satisfies every later limit.
+    /// A size update to 0 has been sent, which satisfies every limit that the peer may set later.
     Zero,
 }
 
@@ -69,7 +70,8 @@ impl Decoder {
         self.decode_within(TABLE_BYTES, block, sink)
     }
 
-    /// As [`decode`](Self::decode), for a captured connection, whose receiver may have allowed a table of up to 64 KiB.
+    /// As [`decode`](Self::decode), for a connection from a packet capture, whose receiver may have allowed a dynamic
+    /// table of up to 64 KiB.
     pub fn decode_captured(
         &mut self,
         block: &[u8],
@@ -110,7 +112,7 @@ impl Decoder {
             let value = string(&mut block, &mut value_buffer).ok_or(INVALID)?;
             sink(name, value)?;
             if is_added {
-                // The insertion may evict the entry that has the name.
+                // Copy the name first, because it may be borrowed from a table entry that the insertion evicts.
                 let name = name.to_vec();
                 self.table.insert(&name, value);
             }

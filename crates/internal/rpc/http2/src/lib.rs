@@ -1,4 +1,5 @@
-//! The parts of HTTP/2 that the gRPC server and client share, and the client's pure core. This crate is internal.
+//! The parts of HTTP/2 that the gRPC server and client share, and the client's state machine, which does no I/O. This
+//! crate is internal.
 //!
 //! Start at [`client::Session`]. The server's session is in `proconsul-grpc-server`. The sessions know nothing of
 //! clocks, tasks or gRPC. They implement RFC 9113 (HTTP/2) and RFC 7541 (HPACK).

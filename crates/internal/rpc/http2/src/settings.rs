@@ -7,7 +7,7 @@ use crate::{
     hpack::EncoderTable,
 };
 
-/// The values of one frame that a session has to act on.
+/// The values of one `SETTINGS` frame from the peer that a session has to act on.
 #[derive(Debug, Default)]
 pub struct PeerSettings {
     /// `SETTINGS_INITIAL_WINDOW_SIZE`, if the frame has it.

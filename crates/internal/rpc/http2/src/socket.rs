@@ -17,7 +17,7 @@ use crate::Output;
 
 /// Size of a thread's read buffer.
 pub const READ_BYTES: usize = 128 * 1024;
-/// Slices of one vectored write at most.
+/// The maximum number of slices in one vectored write.
 const SLICES_MAX: usize = 64;
 /// If a stream does not support vectored writes, up to this many bytes are copied together for one write. A TLS stream
 /// accepts about this much at once.

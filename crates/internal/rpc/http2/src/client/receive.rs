@@ -1,4 +1,4 @@
-//! Frames of the server, and what each does to the connection.
+//! Handles each frame that the server sends, and applies it to the state of the connection and its streams.
 //!
 //! Frames of a closed stream are ignored, because they may have been under way when its call was cancelled.
 //! Source: RFC 9113, 5, 6 and 8.1.
@@ -17,7 +17,7 @@ use crate::{
     hpack::FIELD_OVERHEAD_BYTES,
 };
 
-/// Bytes of a `GOAWAY`'s debug data that an error repeats.
+/// The maximum number of bytes of a `GOAWAY`'s debug data that are quoted in an error message.
 const DEBUG_BYTES_MAX: usize = 256;
 /// A frame that makes the client visit every stream counts as this much work for each stream, towards
 /// [`WORK_BYTES_PER_RECEIVE`].
@@ -51,7 +51,8 @@ impl Session {
         if self.is_closed { bytes.len() } else { bytes.len() - rest.len() }
     }
 
-    /// Handles a frame, and counts the replies that it causes.
+    /// Handles a frame, and counts the bytes of the acknowledgements and window updates that it causes towards
+    /// [`REPLY_BYTES_MAX`].
     fn metered(&mut self, frame: Frame<'_>, buffer: Option<&Bytes>) -> Result<(), Violation> {
         let before = self.output.frames.len();
         self.frame(frame, buffer)?;

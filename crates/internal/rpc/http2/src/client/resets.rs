@@ -9,7 +9,8 @@
 use super::Session;
 use crate::frame::{self, ErrorCode, kind};
 
-/// The most resets that are sent for streams that the server is not known to have accepted.
+/// The maximum number of `RST_STREAM` frames that are sent for streams that the server is not known to have accepted.
+/// Further resets are delayed.
 const EARLY_RESETS_MAX: usize = 16;
 
 #[derive(Debug, Default)]
@@ -17,14 +18,16 @@ pub(super) struct Resets {
     is_paced: bool,
     /// Highest stream that the server is known to have accepted.
     accepted: u32,
-    /// The streams above `accepted` whose resets have been sent.
+    /// The streams whose `RST_STREAM` has been sent although the server is not known to have accepted them.
     early: Vec<u32>,
-    /// The streams above `accepted` whose resets are held back. They still count towards the server's limit on streams.
+    /// The streams whose `RST_STREAM` is delayed until the server is known to have accepted them. They still count
+    /// towards the server's limit on streams.
     held: Vec<(u32, ErrorCode)>,
 }
 
 impl Resets {
-    /// Appends a reset to `frames`, or holds it.
+    /// Appends a `RST_STREAM` to `frames`. The frame is delayed instead if pacing is on, the server may not have
+    /// accepted the stream yet, and too many such streams have been reset already.
     pub(super) fn put(&mut self, id: u32, code: ErrorCode, frames: &mut Vec<u8>) {
         if self.is_paced && id > self.accepted {
             if self.early.len() >= EARLY_RESETS_MAX {
@@ -41,7 +44,8 @@ impl Resets {
 }
 
 impl Session {
-    /// Turns on the pacing of resets. The driver must then check [`unaccepted`](Self::unaccepted).
+    /// Turns on the pacing of `RST_STREAM` frames, which avoids triggering a server's defence against the rapid reset
+    /// attack. The connection's task must then check [`unaccepted`](Self::unaccepted).
     pub fn pace_resets(&mut self) {
         self.resets.is_paced = true;
     }

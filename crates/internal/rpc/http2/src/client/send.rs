@@ -26,10 +26,11 @@ use crate::{
 
 /// Room that a new request reserves in the output beside its headers, so that a small call allocates once.
 const SMALL_REQUEST_BYTES: usize = 512;
-/// The size of the largest medium request: the common chunk size of 64 KiB, plus room for the rest of its message.
+/// The maximum size of a medium request, whose few frames are sent together where possible instead of being
+/// interleaved. It is the common chunk size of 64 KiB, plus room for the rest of its message.
 const MEDIUM_BYTES_MAX: usize = 65 * 1024;
-/// While less output than this is unwritten, a medium request is sent in full right after its headers, unless another
-/// stream is waiting for its turn.
+/// While less output than this is unwritten, a request of up to [`MEDIUM_BYTES_MAX`] may be sent in full right after
+/// its headers, unless another stream is waiting to send.
 const BACKLOG_BYTES_STOP_WHOLE: usize = BACKLOG_BYTES_STOP_OPENING / 2;
 /// Size of the largest batch of output: as many full frames as one vectored write takes, with room for other frames.
 const LARGE_BATCH_BYTES: usize = 30 * PAYLOAD_BYTES_MAX;
@@ -247,7 +248,8 @@ impl Session {
                 let lends_turn = stream.pools_turns && is_medium(&stream.unsent);
                 let sender = if lends_turn { self.oldest_pooled().unwrap_or(id) } else { id };
                 self.send_frame(sender, true);
-                // The stream has given its turn away, so this only puts it back into the queue.
+                // This stream has given its round-robin turn to an older stream, so this call sends nothing and only
+                // puts it back into the queue.
                 if sender != id {
                     self.send_frame(id, false);
                 }
@@ -255,8 +257,10 @@ impl Session {
         }
     }
 
-    /// Returns the stream that gets the pooled turns. Returns `None` if that stream cannot send now, in which case each
-    /// stream uses its own turn.
+    /// Returns the oldest unfinished medium-sized request, to which the other such requests give their round-robin
+    /// turns.
+    ///
+    /// Returns `None` if that stream cannot send now, in which case each stream uses its own turn.
     fn oldest_pooled(&mut self) -> Option<u32> {
         loop {
             let id = *self.pooled.front()?;

@@ -17,16 +17,18 @@ use crate::{
     frame::{self, setting},
 };
 
-/// The window that every stream keeps when the budget is used up.
+/// The receive window that every stream keeps when unread data has used up the connection's memory budget.
 const GUARANTEED_BYTES: u32 = 256 * 1024;
 /// The size of the connection's window. It is reopened whenever half of it has arrived, whether or not that data was
 /// read, so a stream that is not read cannot block the others.
 const IN_FLIGHT_BYTES_MAX: u32 = 2 * WINDOW_BYTES_MAX;
-/// Narrowed windows are widened again when the unread bytes fall below this. The gap between this and the budget is a
-/// hysteresis, which keeps `SETTINGS` frames rare.
+/// Receive windows that were reduced to save memory are restored when the connection's unread bytes fall below this.
+///
+/// The gap between this and the memory budget is a hysteresis, which keeps `SETTINGS` frames rare.
 const WIDEN_AT_UNREAD_BYTES: usize = BUDGET_BYTES / 4 * 3;
-/// The most bytes that are accepted in excess of narrowed windows. It covers the data that was in flight and the data
-/// that the server had queued when the windows were narrowed.
+/// The maximum number of bytes that are accepted in excess of stream windows that the client has reduced.
+///
+/// It covers the data that was in flight, and the data that the server had queued, at the time of the reduction.
 const OVERRUN_BYTES_MAX: u32 = 2 * IN_FLIGHT_BYTES_MAX;
 
 type Clock = fn() -> Instant;
@@ -34,11 +36,13 @@ type Clock = fn() -> Instant;
 #[derive(Debug)]
 pub(super) struct Windows {
     pub(super) sizes: ReceiveWindows,
-    /// The clock, and the time of the preface. `None`: the windows are fixed.
+    /// The clock for measuring the link, and the time at which the connection preface was queued. It is `None` if the
+    /// windows have a fixed size.
     clock: Option<(Clock, Instant)>,
     /// The largest initial window that has been announced.
     pub(super) widest: u32,
-    /// The bytes by which the current initial window is smaller than `widest`.
+    /// The bytes by which the current `SETTINGS_INITIAL_WINDOW_SIZE` is smaller than the largest value that was
+    /// announced.
     withheld: u32,
     /// See [`OVERRUN_BYTES_MAX`].
     overrun: u32,

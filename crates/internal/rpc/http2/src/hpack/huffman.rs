@@ -4,7 +4,7 @@
 //! its own length. So the lengths define it, and with all codes aligned to the left, the codes of one length form one range.
 //! Source: RFC 7541, 5.2 and appendix B.
 
-/// Length in bits of each byte's code, and at last of the end-of-string symbol.
+/// The length in bits of the Huffman code of each byte value. The last entry is for the end-of-string symbol.
 const CODE_BITS: [u8; 257] = [
     13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28,
     28, 28, 28, 6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6, 5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 7, 8, 15, 6, 12,
@@ -20,12 +20,12 @@ const CODE_BITS: [u8; 257] = [
 const SHORTEST_BITS: usize = 5;
 const LONGEST_BITS: usize = 30;
 
-/// Codes of one length.
+/// The range of the Huffman codes that have the same length in bits.
 #[derive(Clone, Copy)]
 struct CodeRange {
     /// First code, aligned to the left of 32 bits.
     start: u64,
-    /// End of the range, aligned likewise.
+    /// The exclusive end of the range of codes, aligned to the left of 32 bits.
     end: u64,
     /// Position of the first code's symbol in [`Code::symbols`].
     first_symbol: usize,

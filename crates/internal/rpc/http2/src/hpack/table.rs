@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 
 use super::{FIELD_OVERHEAD_BYTES, TABLE_BYTES};
 
-/// Largest size of a table. Its text is shorter by at least one entry's overhead, so positions and lengths fit 16 bits.
+/// The maximum size of an HPACK dynamic table. Its names and values take less than this, because each entry also counts
+/// an overhead, so positions and lengths fit into 16 bits.
 pub(super) const BYTES_MAX: usize = 1 << 16;
 
 /// Dynamic table. All names and values share one buffer, so the table takes no more memory than about its nominal size.

@@ -13,9 +13,10 @@ use std::{
 use bytes::Bytes;
 use tokio::io::{AsyncRead, ReadBuf};
 
-/// Size of a shared buffer.
+/// The size of a pooled read buffer, to which bodies can refer without a copy.
 const SHARED_BYTES: usize = 256 * 1024;
-/// Most shared buffers of the process. Each is allocated when it is first needed, and is then reused.
+/// The maximum number of pooled read buffers in the process. Each is allocated when it is first needed, and is then
+/// reused.
 const SHARED_BUFFERS_MAX: usize = 32;
 /// A read of at least this size is taken as a sign that the peer is sending bulk data.
 const LARGE_READ_BYTES: usize = 64 * 1024;
