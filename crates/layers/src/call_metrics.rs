@@ -17,7 +17,7 @@ const LABELLED_METHODS_MAX: usize = 1024;
 /// Maximum length of a method name that is used as a label.
 const METHOD_NAME_BYTES_MAX: usize = 256;
 
-/// The label for unknown methods, and for methods beyond these limits.
+/// The method label for unknown methods, and for methods beyond the limits on the number and the length of labels.
 const OTHER: &str = "other";
 
 /// The values of the label `grpc.status`, by the number of the status.
@@ -48,9 +48,9 @@ pub fn status_name(status: usize) -> &'static str {
     STATUS_NAMES.get(status).unwrap_or(&STATUS_NAMES[UNKNOWN])
 }
 
-/// The series of one method, on a server or on a client.
+/// The metric series of one RPC method, on a server or on a client.
 pub struct MethodMetrics {
-    /// The method, and on a client also the target.
+    /// The labels of these series: `grpc.method`, and on a client also `grpc.target`.
     labels: Vec<Label>,
     started: (&'static Metric, OnceLock<Counter>),
     calls: Durations,
@@ -64,7 +64,8 @@ struct Durations {
 }
 
 impl MethodMetrics {
-    /// Returns the series of a server's method, or with `None` of its unknown methods.
+    /// Creates the metric series of a server's method. With `None`, it creates the series that all unknown methods
+    /// share.
     pub fn of_server(method: Option<&str>) -> Arc<Self> {
         Arc::new(Self::new(method, None))
     }
@@ -126,13 +127,13 @@ impl Durations {
     }
 }
 
-/// The series of methods that are not known in advance.
+/// A table of metric series by RPC method, for methods that are not known in advance.
 ///
 /// A peer can invent any number of method names, and each would create new series. So a method is [added](Self::add)
 /// only once it is known to exist, and the table has a size limit. `T` is the caller's wrapper around a method's
 /// series.
 pub struct MetricsByMethod<T = MethodMetrics> {
-    /// `None` on a server.
+    /// The value of a client's label `grpc.target`. It is `None` on a server.
     target: Option<String>,
     known: RwLock<BTreeMap<Box<str>, Arc<T>>>,
     other: Arc<T>,
@@ -187,7 +188,7 @@ fn label_of(method: &str) -> &str {
 /// A server's call whose duration is still to be recorded. Dropping it records the call as `CANCELLED`.
 #[derive(Debug)]
 pub struct CallTimer {
-    /// `None` once it is recorded.
+    /// The method's metric series, or `None` once the call has been recorded or discarded.
     method: Option<Arc<MethodMetrics>>,
     received: Instant,
 }

@@ -29,7 +29,7 @@ pub const CALLER_BUCKETS_MAX: usize = SHARDS * SHARD_BUCKETS_MAX;
 const SHARDS: usize = 16;
 const SHARD_BUCKETS_MAX: usize = 7 * 1024;
 
-/// Minimum time between two sweeps of a shard for full buckets.
+/// The minimum time between two sweeps that remove a shard's completely refilled rate-limit buckets.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Rate limits that apply to each caller separately. By default no caller is limited.
@@ -65,7 +65,8 @@ impl CallerRates {
     }
 }
 
-/// A call that [`CallerLimits::take`] has counted.
+/// The receipt for a call that [`CallerLimits::take`] has counted against a rate limit, with which the call can be
+/// refunded.
 #[derive(Clone, Copy, Debug)]
 pub struct Charge(u64);
 
@@ -124,7 +125,8 @@ impl CallerLimits {
         self.rates.load().overrides.contains_key(caller)
     }
 
-    /// Counts a call. The charge is `None` if no rate applies to it.
+    /// Counts a call against its caller's rate limit, and returns a receipt with which it can be refunded. Returns
+    /// `None` if no rate applies to the call.
     ///
     /// # Errors
     /// The caller has exceeded its rate. The error is the limit's mode, and the call should be rejected only if that is

@@ -15,11 +15,14 @@ use tokio::{
 use tower_layer::Layer;
 use tower_service::Service;
 
-/// Longest time for which a call relies on the shared alarm.
+/// The maximum time for which a waiting call relies on a timer that it shares with other calls, before it gets a tokio
+/// timer of its own.
 const ALARM_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Fails a call with [`Rejected::Late`] when its deadline passes, and does not start a call that is already late. A
-/// call without a deadline costs nothing here. A parked call, such as a blocking query, enforces its deadline itself.
+/// Fails a call with [`Rejected::Late`] when its deadline passes, and does not start a call that is already late.
+///
+/// A call without a deadline costs nothing here. A call that keeps waiting after its handler has returned, such as a
+/// blocking query, enforces its deadline itself.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DeadlineLayer;
 
@@ -77,7 +80,7 @@ enum State<F> {
 /// The timer of a call's deadline, which is set up lazily. A call that completes at its first poll needs none. A call
 /// that waits first uses an alarm that many calls share, and gets a tokio timer only if it outlasts that alarm.
 enum Timer {
-    /// The call began at this time.
+    /// No timer has been set up yet. The value is the time at which the call began.
     Unset(Instant),
     Shared(SharedAlarm),
     Own(Pin<Box<Sleep>>),

@@ -1,4 +1,5 @@
-//! Tower layers in front of every RPC handler: trace, panic, metrics, limits, deadline.
+//! The tower layers in front of every RPC handler. They trace calls, catch panics, record metrics, and enforce rate
+//! limits and deadlines.
 //!
 //! The layers read a call's metadata ([`proconsul_types::Call`]) and reject it with a [`proconsul_types::Rejected`]. So
 //! net/rpc and gRPC share them, and each server converts a rejection into its protocol's error. ACL tokens are not

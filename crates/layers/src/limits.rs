@@ -39,7 +39,8 @@ impl<S> Layer<S> for LimitsLayer {
 struct Shared {
     rpc_type: RpcType,
     limits: Arc<RequestLimits>,
-    /// Counters of each method, for the permissive and the enforcing mode: looked up by name once and then never again.
+    /// Each method's counters of calls beyond the rate limit, for the permissive and the enforcing mode. They are
+    /// cached, so that each is looked up by name only once.
     exceeded: Vec<OnceLock<[Counter; 2]>>,
 }
 

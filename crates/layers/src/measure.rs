@@ -1,4 +1,4 @@
-//! Metrics of calls, under Consul's names.
+//! The layer that counts calls and records their durations, under Consul's metric names.
 use std::{
     future::Future,
     net::SocketAddr,
@@ -139,20 +139,22 @@ struct Sample {
 }
 
 impl Sample {
-    /// Records a call that is over, at once or after it was parked.
+    /// Records the duration and the result of a finished call, including any time that it spent waiting as a blocking
+    /// query or a stream.
     fn record(self, ok: bool) {
         self.handles.record(self.index, self.method, self.since.elapsed(), ok);
     }
 
-    /// As [`record`](Self::record), and also offers the call to the list of slow calls. For a call that was not parked.
+    /// As [`record`](Self::record), and also offers the call to the list of slow calls. It is for a call that was
+    /// complete when its handler returned.
     fn record_and_note(self, peer: SocketAddr, ok: bool) {
         let took = self.since.elapsed();
         self.handles.slow.note(self.method, peer, self.since, took, !ok);
         self.handles.record(self.index, self.method, took, ok);
     }
 
-    /// Offers a call that is being parked to the list of slow calls. Only the time so far counts, because a blocking
-    /// query is meant to wait.
+    /// Offers a call to the list of slow calls when its handler has returned but its response is still pending. Only
+    /// the time so far counts, because a blocking query is meant to wait.
     fn note(&self, peer: SocketAddr) {
         self.handles.slow.note(self.method, peer, self.since, self.since.elapsed(), false);
     }
@@ -161,8 +163,8 @@ impl Sample {
 /// The future of [`Measure`].
 pub struct MeasureFuture<F> {
     sample: Option<Sample>,
-    /// The caller's address. It is kept outside `Sample` to keep that small, because a parked call holds its sample for
-    /// as long as it waits.
+    /// The caller's address. It is kept outside `Sample` to keep that small, because a blocking query holds its sample
+    /// for as long as it waits.
     peer: SocketAddr,
     inner: F,
 }

@@ -55,14 +55,16 @@ impl LimitMode {
     }
 }
 
-/// `limits.request_limits`.
+/// The mode and the rates of a rate limit for reads and writes, as in Consul's setting `limits.request_limits`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RequestRates {
     /// Treatment of calls beyond the rates.
     pub mode: LimitMode,
-    /// Reads per second, for all clients together. A negative rate means no limit.
+    /// The permitted reads per second, for all clients together or, within `CallerRates`, for one caller. A negative
+    /// rate means no limit.
     pub read_rate: f64,
-    /// Writes per second, for all clients together. A negative rate means no limit.
+    /// The permitted writes per second, for all clients together or, within `CallerRates`, for one caller. A negative
+    /// rate means no limit.
     pub write_rate: f64,
 }
 
@@ -255,7 +257,7 @@ impl<C: Clock + Clone> Bucket<C> {
             return Self::Closed;
         }
         let period = Duration::try_from_secs_f64(rate.recip()).unwrap_or(PERIOD_MAX).min(PERIOD_MAX);
-        // A period below the clock's resolution is no limit.
+        // A period that rounds to zero nanoseconds means a rate so high that it is treated as unlimited.
         let Some(quota) = Quota::with_period(period) else { return Self::Any };
         let burst = burst(rate);
         let limiter = RateLimiter::direct_with_clock(quota.allow_burst(burst), clock.clone());

@@ -42,13 +42,13 @@ pub use self::{
 pub struct RequestMemory {
     bytes_max: usize,
     charged: AtomicUsize,
-    /// The sum of all [`WindowGrowth`].
+    /// The total bytes by which the receive windows of all connections have grown: the sum of all [`WindowGrowth`].
     growth: AtomicUsize,
     reserve: Mutex<Reserve>,
 }
 
 impl RequestMemory {
-    /// Default of the limit.
+    /// The default limit on the request bytes that a server holds in memory.
     pub const DEFAULT_BYTES_MAX: usize = 512 * 1024 * 1024;
     /// Bytes that a connection may hold even while the server is full, so that small calls are served.
     pub const CONNECTION_ALLOWANCE_BYTES: usize = 256 * 1024;
@@ -71,12 +71,13 @@ impl RequestMemory {
         }
     }
 
-    /// Opens the account of a connection.
+    /// Creates the account in which one connection's request bytes are counted towards this limit.
     pub fn connection(self: &Arc<Self>) -> ConnectionMemory {
         ConnectionMemory(Arc::new(Account { server: Arc::clone(self), charged: AtomicUsize::new(0) }))
     }
 
-    /// Returns an empty charge on a new account, which belongs to no connection.
+    /// Returns a [`MemoryCharge`] of zero bytes that counts towards the server's limit, but not towards any existing
+    /// connection.
     pub fn charge(self: &Arc<Self>) -> MemoryCharge {
         self.connection().charge(0)
     }
@@ -86,7 +87,7 @@ impl RequestMemory {
         self.bytes_max
     }
 
-    /// Returns the sum of all charges.
+    /// Returns the request bytes that currently count towards the limit, over all connections.
     pub fn charged(&self) -> usize {
         self.charged.load(Relaxed)
     }
@@ -96,7 +97,7 @@ impl RequestMemory {
         self.charged() >= self.bytes_max / 2
     }
 
-    /// Returns true at the limit.
+    /// Returns true if the request bytes that the server holds have reached the limit.
     pub fn is_full(&self) -> bool {
         self.charged() >= self.bytes_max
     }
@@ -156,7 +157,7 @@ struct Account {
 }
 
 impl ConnectionMemory {
-    /// Returns the server's limit.
+    /// Returns the server-wide memory accounting to which this connection belongs.
     pub fn server(&self) -> &Arc<RequestMemory> {
         &self.0.server
     }
@@ -219,8 +220,8 @@ impl Drop for MemoryCharge {
     }
 }
 
-/// Updates the gauge, but only when the sum of all charges crosses a multiple of 1 MiB. Small requests thus rarely pay
-/// for it.
+/// Updates the gauge of the server's request memory, but only when that memory crosses a multiple of 1 MiB. Small
+/// requests thus rarely pay for the update.
 fn report(before: usize, after: usize) {
     if before >> 20 != after >> 20 {
         metrics::gauge!(metric::RPC_REQUEST_MEMORY.name).set((after >> 20 << 20) as f64);

@@ -8,10 +8,10 @@ use std::{
 use parking_lot::Mutex;
 use proconsul_types::MethodRow;
 
-/// Number of calls that are kept.
+/// The maximum number of calls in the list of the slowest calls.
 pub const SLOW_CALLS_MAX: usize = 64;
 
-/// Time for which a call is kept after its end.
+/// The time for which a finished call stays in the list of the slowest calls, unless slower calls displace it.
 pub const SLOW_CALLS_WINDOW: Duration = Duration::from_secs(5 * 60);
 
 /// Interval at which to call [`SlowCalls::remove_expired`]. Until that call, expired entries keep the threshold high,
@@ -21,15 +21,16 @@ pub const SLOW_CALLS_CLEANUP_INTERVAL: Duration = Duration::from_secs(5);
 /// One slow call. It holds no data from the request, so it is safe to show.
 #[derive(Clone, Copy, Debug)]
 pub struct SlowCall {
-    /// The method's row.
+    /// The entry of the called method in the method table.
     pub method: &'static MethodRow,
     /// The caller's address.
     pub peer: SocketAddr,
-    /// Time from the request's first byte until the response, or until the call was parked to wait for a change.
+    /// Time from the request's first byte until the response, or until a blocking query began to wait for a change.
     pub took: Duration,
-    /// Time at which the call got its response or was parked.
+    /// The time at which the call got its response or, for a blocking query, began to wait for a change.
     pub ended: Instant,
-    /// True if it was answered with an error; false for a call that was parked.
+    /// True if the call's response was an error. It is false for a call that was listed when it began to wait as a
+    /// blocking query.
     pub errored: bool,
 }
 
@@ -40,7 +41,7 @@ pub struct SlowCall {
 pub struct SlowCalls {
     /// Threshold: calls that took no longer than this are not kept.
     threshold_ns: AtomicU64,
-    /// The slowest call is the first.
+    /// The listed calls, sorted with the slowest first.
     kept: Mutex<Vec<SlowCall>>,
 }
 

@@ -1,4 +1,4 @@
-//! The order of the layers.
+//! Combines the panic, metrics, rate limit and deadline layers in the order in which a call passes through them.
 use std::sync::Arc;
 
 use tower_layer::Layer;

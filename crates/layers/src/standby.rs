@@ -13,7 +13,9 @@ use proconsul_types::internal::metric;
 pub struct Standby(PollFlag);
 
 impl Standby {
-    /// Starts the standby thread of the process, unless it runs already or the current runtime has only one worker.
+    /// Starts the process's standby thread, which keeps connections running while a handler blocks a worker thread.
+    ///
+    /// It does nothing if that thread runs already, or if the current runtime has only one worker.
     pub fn start_thread() {
         if let Err(error) = standby::start(report_takeover) {
             tracing::warn!(
@@ -23,7 +25,8 @@ impl Standby {
         }
     }
 
-    /// Wraps the future of a task that runs the user's code. That usually costs one atomic load for each poll.
+    /// Wraps the future of a task that runs the user's code, so that an idle worker thread is woken if a poll blocks.
+    /// That usually costs one atomic load for each poll.
     #[inline]
     pub fn around<F: Future>(&self, call: F) -> impl Future<Output = F::Output> + use<F> {
         WithStandby { call, polled: self.0.clone() }

@@ -46,7 +46,8 @@ impl<S> Layer<S> for TraceLayer {
 #[derive(Clone, Debug)]
 pub struct Trace<S> {
     inner: S,
-    /// `None`: the layer begins no spans.
+    /// The RPC system that the spans name, or `None` if the layer only enters each call's trace context and begins no
+    /// spans.
     rpc_type: Option<RpcType>,
 }
 

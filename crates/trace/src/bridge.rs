@@ -1,4 +1,4 @@
-//! Keeps the current span in step with that of another tracing library.
+//! Keeps this crate's current span in step with the current span of another tracing library, such as OpenTelemetry.
 use std::{any::Any, sync::OnceLock};
 
 use crate::Context;
@@ -16,7 +16,7 @@ pub struct Bridge {
 }
 
 impl Bridge {
-    /// Makes this the bridge of the process, unless it has one.
+    /// Installs this bridge for the whole process, unless a bridge is installed already.
     pub fn install(self) {
         INSTALLED.get_or_init(|| self);
     }

@@ -25,7 +25,8 @@ pub struct Context {
     pub(crate) state: Option<Arc<str>>,
     pub(crate) baggage: Option<Baggage>,
     pub(crate) hops: Option<Arc<Hops>>,
-    /// `None`: this process only propagates the trace.
+    /// The state that the recorded spans of the current call share. It is `None` if this process records nothing, and
+    /// only propagates the trace.
     pub(crate) call: Option<Arc<RecordedCall>>,
 }
 
@@ -46,7 +47,7 @@ pub(crate) struct RecordedCall {
     pub(crate) spans_left: AtomicU32,
     /// True if the spans go to the tracer. Otherwise they are recorded only to be returned to the caller as [`Hops`].
     pub(crate) is_exported: bool,
-    /// The arguments of [`ContextExt::set_call_status`].
+    /// The call's final status code, and whether it is an error, as set by [`ContextExt::set_call_status`].
     pub(crate) status: OnceLock<(&'static str, bool)>,
 }
 
@@ -129,13 +130,15 @@ impl Context {
 
 /// The methods of a [`Context`] for proconsul's own listeners and clients.
 pub trait ContextExt: Sized {
-    /// Begins a trace at a client that wants the [`Hops`] of its calls.
+    /// Begins a sampled trace at a client that asks servers to return their spans with each response (see [`Hops`]).
     fn collecting_hops() -> Self;
 
-    /// Returns the collector of the current call, if its caller wants the hops.
+    /// Returns the [`Hops`] that collect the current call's spans for its response, or `None` if the caller has not
+    /// asked to get those spans back.
     fn current_hops() -> Option<Arc<Hops>>;
 
-    /// Returns the collector, if the caller wants the hops.
+    /// Returns the [`Hops`] that collect the spans of this context's call for its response, or `None` if the caller has
+    /// not asked to get those spans back.
     fn hops(&self) -> Option<&Arc<Hops>>;
 
     /// Sets the status of this call's server span, as [`Span::set_status`](crate::Span::set_status) does. Only the
@@ -169,7 +172,7 @@ pub trait Carrier {
     /// Returns the caller's context, if the request has a valid one.
     fn trace_context(&self) -> Option<Context>;
 
-    /// Returns the full name of the method, if the method table does not have it.
+    /// Returns the full name of the called method, if the server's static method table does not list that name.
     fn method_name(&self) -> Option<&str> {
         None
     }

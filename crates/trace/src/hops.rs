@@ -11,45 +11,52 @@ use std::{
 
 use crate::{Kind, Record, Value};
 
-/// Metadata key with which a gRPC request asks for its hops, and under which the response has them.
+/// The gRPC metadata key with which a request asks the servers to return their spans (its hops), and under which the
+/// response carries them.
 pub const HOPS_KEY: &str = "x-proconsul-hops";
 
-/// Largest text of hops in a response. Spans beyond it are left out.
+/// The maximum size of the encoded spans that are returned with a response, in bytes. Spans that do not fit are
+/// omitted.
 pub(crate) const HOPS_BYTES_MAX: usize = 12 * 1024;
 
-/// Collects the spans of one call, from this process and from downstream processes.
+/// Collects the spans of one call, from this process and from downstream processes, so that they can be returned to the
+/// caller with the response. Such spans are called hops.
 #[derive(Debug, Default)]
 pub struct Hops(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     own: Vec<Record>,
-    /// The hops from downstream processes. `None` if no response has contained any.
+    /// The encoded spans that downstream processes have returned with their responses. `None` if no response has
+    /// contained any.
     received: Option<String>,
     is_claimed: bool,
-    /// Name of this node, once the caller is permitted to see the hops.
+    /// The name of this node, which is set once the caller is permitted to see the collected spans.
     node: Option<String>,
 }
 
 impl Hops {
-    /// Returns a collector whose [`encode`](Self::encode) gives this text again, for a response that is written later.
+    /// Wraps spans that are already encoded, so that [`encode`](Self::encode) returns `text` again. It is for a
+    /// response that is written later.
     pub fn encoded(text: String) -> Self {
         Self(Mutex::new(State { received: Some(text), node: Some(String::new()), ..State::default() }))
     }
 
-    /// Claims the decision whether to [`permit`](Self::permit) the hops. Only the first call returns true.
+    /// Claims the right to decide whether the caller is [permitted](Self::permit) to see the collected spans. Only the
+    /// first call returns true.
     ///
     /// This keeps a nested call with a more privileged token from deciding for the original caller.
     pub fn claim(&self) -> bool {
         !std::mem::replace(&mut self.state().is_claimed, true)
     }
 
-    /// Lets the caller see the hops, with `node` as the name of this process.
+    /// Permits the caller to see the collected spans, with `node` as the name of this process.
     pub fn permit(&self, node: &str) {
         self.state().node = Some(node.to_owned());
     }
 
-    /// Adds the hops from the response of another process.
+    /// Adds the encoded spans that another process has returned with its response. They are dropped if they exceed the
+    /// size limit or are not printable ASCII.
     pub fn receive(&self, text: &[u8]) {
         let mut state = self.state();
         let received = state.received.get_or_insert_default();
@@ -58,13 +65,13 @@ impl Hops {
         }
     }
 
-    /// Returns the hops that other processes have sent. It is `None` if no response had [`HOPS_KEY`], as when the
-    /// server is Consul.
+    /// Returns the encoded spans that other processes have returned. It is `None` if no response had [`HOPS_KEY`], as
+    /// when the server is Consul.
     pub fn received(&self) -> Option<String> {
         self.state().received.clone()
     }
 
-    /// Returns the text for the response: empty, unless the caller is permitted.
+    /// Encodes the collected spans for the response. The text is empty unless the caller is permitted to see them.
     pub fn encode(&self) -> String {
         let state = self.state();
         let mut text = String::new();

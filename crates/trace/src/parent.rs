@@ -59,7 +59,7 @@ impl TraceParent {
         text
     }
 
-    /// Begins a trace that is not sampled.
+    /// Creates random IDs for a new trace, which is not sampled.
     pub(crate) fn random() -> Self {
         Self {
             trace_id: u128::from(random_id()) << 64 | u128::from(random_id()),

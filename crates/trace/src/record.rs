@@ -1,4 +1,4 @@
-//! Finished spans.
+//! The data of a finished span, in the form in which an exporter receives it.
 use std::{
     borrow::Cow,
     sync::Arc,
@@ -53,7 +53,7 @@ impl From<i64> for Value {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Record {
-    /// Its trace and its own ID.
+    /// The span's trace ID and span ID.
     pub id: TraceParent,
     /// The `tracestate` of its parent.
     pub state: Option<Arc<str>>,
@@ -67,11 +67,11 @@ pub struct Record {
     pub kind: Kind,
     /// Its beginning, by this machine's clock.
     pub start: SystemTime,
-    /// Its length, by the monotonic clock.
+    /// The span's duration, measured with the monotonic clock.
     pub duration: Duration,
     /// Attributes, under the names of OpenTelemetry's conventions where those have one.
     pub attributes: Vec<(&'static str, Value)>,
-    /// Class of its error; `None` for success.
+    /// The span's `error.type`, or `None` for success.
     pub error_type: Option<&'static str>,
 }
 

@@ -1,4 +1,5 @@
-//! Spans in progress.
+//! Defines `Span`, which times one operation of a trace and is recorded when it is dropped, and the futures that run
+//! within a span.
 use std::{
     borrow::Cow,
     net::SocketAddr,
@@ -31,7 +32,7 @@ pub struct Span(Option<Box<Active>>);
 #[derive(Debug)]
 struct Active {
     context: Context,
-    /// `None`: the span only carries its context.
+    /// The unfinished record of the span, or `None` if the span records nothing and only propagates its trace context.
     open: Option<Box<Open>>,
 }
 
@@ -237,8 +238,8 @@ impl Context {
         let take_one =
             |call: &Arc<RecordedCall>| call.spans_left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok();
         if !self.call.as_ref().is_some_and(take_one) {
-            // The call has no spans left, so only propagate the trace. The next process attaches its spans to the
-            // innermost span that was recorded.
+            // The call has reached its limit on recorded spans, so only propagate the trace. The next process attaches
+            // its spans to the innermost span that was recorded.
             return Span::carrying(Self { hops: None, call: None, ..self });
         }
         let parent_id = self.parent.span_id;

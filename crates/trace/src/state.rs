@@ -2,7 +2,7 @@
 //! 3.3, and W3C Baggage, section 3.3.
 use std::sync::Arc;
 
-/// Name of the header in HTTP and gRPC.
+/// The name of the W3C header for vendor-specific trace data, in HTTP and in gRPC metadata.
 pub const STATE_KEY: &str = "tracestate";
 
 /// Length of the longest `tracestate` that is forwarded. Members that do not fit are left out.

@@ -1,4 +1,4 @@
-//! Sampling, and the destination of spans.
+//! Decides which calls are sampled, and passes their finished spans to the process's exporter.
 use std::{
     fmt,
     sync::{Mutex, OnceLock, PoisonError},
@@ -20,7 +20,7 @@ pub trait Sink: Send + Sync + 'static {
     /// Takes a span of a sampled trace.
     fn record(&self, span: Record);
 
-    /// Counts a call that was not sampled because of the limit.
+    /// Counts a call that the sampler chose, but that was not recorded because of the limit on traces per second.
     fn sampling_limited(&self) {}
 }
 
@@ -58,7 +58,7 @@ impl Sampler {
 pub(crate) enum Decision {
     Sampled,
     NotSampled,
-    /// The sampler has chosen the call, but the process is at its limit.
+    /// The sampler has chosen the call, but the process has reached its limit on traces per second.
     Limited,
 }
 

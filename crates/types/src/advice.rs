@@ -1,4 +1,4 @@
-//! Advice for a caller whose call failed.
+//! Says whether a failed call may be retried, and whether on another server or after a backoff.
 
 /// Whether and how a failed call can safely be retried, judging by its error alone.
 ///

@@ -9,9 +9,9 @@ use crate::MethodRow;
 /// The layers in front of a handler (metrics, limits, deadline) need nothing else. It is small and cheap to copy.
 #[derive(Clone, Copy, Debug)]
 pub struct CallInfo {
-    /// The row of the method that is called.
+    /// The entry of the called method in the method table.
     pub method: &'static MethodRow,
-    /// Position of that row in its table, for arrays with one entry per method (handlers, metric handles).
+    /// The method's index in the method table, for arrays with one entry per method (handlers, metric handles).
     pub method_index: u16,
     /// Address of the caller. For a call that a proconsul server forwarded, it is the original caller's address; for a call that any
     /// other server forwarded, it is that server's address.

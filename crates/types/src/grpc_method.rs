@@ -1,4 +1,5 @@
-//! One row of the method table for a gRPC method, and the parts that it is put together from.
+//! Describes a gRPC method as an entry (a row) of the method table. A row combines facts from the protobuf descriptor
+//! with facts about where the method is served and which ACLs it checks.
 
 use crate::{AnsweredBy, Category, Listener, MethodRow, Operation, Options, const_text::same_text};
 
@@ -8,12 +9,14 @@ pub const GRPC_PREFIX_BYTES: usize = 5;
 /// A gRPC server that a method is offered on. A method may be on more than one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum GrpcListener {
-    /// The server port, type byte 8 or ALPN `consul/rpc-grpc`: servers and agents of the cluster.
+    /// Consul's server RPC port, selected by the first byte 8 or by ALPN `consul/rpc-grpc`. The cluster's servers and
+    /// agents call it.
     Internal,
-    /// The gRPC ports, 8502 and 8503 by default: data planes, peers, anybody with a token.
+    /// Consul's external gRPC ports, 8502 and 8503 by default. Data planes, peered clusters and any client with a token
+    /// call them.
     External,
-    /// The server port, type byte 9 or ALPN `consul/raft-forwarding`: followers forward resource storage operations to
-    /// the leader.
+    /// Consul's server RPC port, selected by the first byte 9 or by ALPN `consul/raft-forwarding`. Followers use it to
+    /// forward resource storage operations to the leader.
     RaftForwarding,
 }
 
@@ -42,7 +45,7 @@ pub struct GrpcRow {
     pub client_streaming: bool,
     /// True if the server sends any number of replies rather than one.
     pub server_streaming: bool,
-    /// Servers that it is offered on.
+    /// The listeners on which the method is offered.
     pub listeners: &'static [GrpcListener],
     /// Description of the method, in a sentence or a few.
     pub meaning: &'static str,
@@ -54,7 +57,7 @@ pub trait GrpcMethod {
     type Request;
     /// The reply message. A streaming server sends any number of them.
     type Reply;
-    /// The method's row.
+    /// The method's entry in the method table.
     const ROW: &'static GrpcRow;
 }
 
@@ -65,9 +68,9 @@ pub struct GrpcFacts {
     pub name: &'static str,
     /// `/package.Service/Method`.
     pub path: &'static str,
-    /// From the rate limit annotation.
+    /// Whether the method is a read, a write or exempt, according to its rate limit annotation in the protobuf file.
     pub operation: Operation,
-    /// From the rate limit annotation.
+    /// The method's subsystem, according to its rate limit annotation in the protobuf file.
     pub category: Category,
     /// As [`GrpcRow::client_streaming`].
     pub client_streaming: bool,
@@ -77,7 +80,7 @@ pub struct GrpcFacts {
     pub request: &'static str,
     /// Full name of the reply message.
     pub reply: &'static str,
-    /// The first paragraph of its comment.
+    /// The first paragraph of the method's comment in the protobuf file.
     pub meaning: &'static str,
 }
 
@@ -87,9 +90,9 @@ pub struct GrpcFacts {
 pub struct GrpcDuty {
     /// As in [`GrpcFacts::name`].
     pub name: &'static str,
-    /// Servers that it is offered on.
+    /// The listeners on which the method is offered.
     pub listeners: &'static [GrpcListener],
-    /// Servers that answer it.
+    /// The servers that finally handle a call of the method.
     pub answered_by: AnsweredBy,
     /// As [`MethodRow::forwarded_as`].
     pub forwarded_as: Option<Operation>,
@@ -181,7 +184,7 @@ impl GrpcRow {
         }
     }
 
-    /// True if it is offered there.
+    /// Returns true if the method is offered on `listener`.
     pub fn is_on(&self, listener: GrpcListener) -> bool {
         self.listeners.contains(&listener)
     }

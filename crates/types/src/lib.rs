@@ -1,4 +1,4 @@
-//! The vocabulary of a call, and the error texts that Consul peers match on.
+//! The basic types that describe RPC methods and calls, and the error texts that Consul peers match on.
 //!
 //! The other proconsul crates share these types, so this crate depends only on the standard library. Start at
 //! [`MethodRow`], which describes a method, [`CallInfo`], which describes one call, and [`WireText`], which has every

@@ -1,4 +1,5 @@
-//! One row of the method table, and the enums that its fields use.
+//! Describes an RPC method as an entry (a row) of the method table, from which dispatch, forwarding, rate limits and
+//! metrics are derived.
 
 use std::fmt;
 
@@ -92,7 +93,7 @@ categories! {
     ServerDiscovery = "ServerDiscovery",
     /// Sessions.
     Session = "Session",
-    /// Leader and peers.
+    /// Queries for the Raft leader and the Raft peers.
     Status = "Status",
     /// Subscriptions to events.
     Subscribe = "Subscribe",
@@ -113,16 +114,17 @@ pub enum Options {
     Query,
     /// Options of a write: a token.
     Write,
-    /// None.
+    /// The request carries neither query options nor write options.
     None,
 }
 
 /// Part of the server port on which a method is offered. No net/rpc method is on more than one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Listener {
-    /// The net/rpc routes: type bytes 0 and 4, and their ALPN names.
+    /// The regular net/rpc connections, which a client selects with the first byte 0 or 4, or with the corresponding
+    /// ALPN names.
     Rpc,
-    /// The route for callers that have no client certificate yet: type byte 7.
+    /// The net/rpc connections of callers that have no client certificate yet, which they select with the first byte 7.
     Insecure,
     /// gRPC, on the servers that [`crate::GrpcRow::listeners`] names; nowhere in net/rpc.
     Grpc,
@@ -170,7 +172,7 @@ pub struct MethodRow {
     pub stale: bool,
     /// True if it supports the consistency mode `consistent`.
     pub consistent: bool,
-    /// Servers that answer it.
+    /// The servers that finally handle a call of the method.
     pub answered_by: AnsweredBy,
     /// Whether the call is forwarded as a read or as a write. A follower may serve a read, and a read may be retried
     /// after a lost connection. `None` if the request is never forwarded by datacenter.

@@ -1,4 +1,5 @@
-//! The end of a call, for layers in front of its handler.
+//! Lets the layers in front of a handler learn when a call really ends, which may be long after the handler has
+//! returned.
 
 /// A handler's response, which may still be in progress. A layer uses this trait to learn when the call really ends.
 ///

@@ -1,4 +1,4 @@
-//! The number of a request.
+//! The sequence number that matches a net/rpc response to its request.
 
 use std::fmt;
 

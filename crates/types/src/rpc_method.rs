@@ -1,4 +1,4 @@
-//! A net/rpc method as a type.
+//! The trait that ties a net/rpc method's name to the types of its request and its reply.
 
 /// A marker type that ties the name of a net/rpc method to its request and reply, so that the compiler checks handlers
 /// and calls. `proconsul-structs` has one for each of Consul's methods, such as `methods::kvs::Get`.

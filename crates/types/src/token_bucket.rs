@@ -1,4 +1,4 @@
-//! The limiter of `limits.rpc_rate`.
+//! A token bucket rate limiter, which enforces limits such as the setting `limits.rpc_rate`.
 use std::time::Instant;
 
 /// A token bucket like Go's `x/time/rate`: it gains `rate` tokens a second, and holds at most `burst`.

@@ -25,7 +25,7 @@ pub struct Phrase {
     pub name: &'static str,
     /// The text; `{...}` marks what is filled in.
     pub template: &'static str,
-    /// Advice for a peer that gets it.
+    /// Whether and how a caller that receives this error may retry.
     pub advice: Advice,
 }
 
@@ -113,14 +113,14 @@ wire_texts! {
         INVALID_SERVICE_ADDRESS = "Invalid service address" => Report;
         /// A registration on behalf of a peered cluster, which only peering itself may make.
         PEER_NAME_IN_REGISTRATION = "cannot register requests with PeerName in them" => Report;
-        /// The checks of a service were asked for by tag.
+        /// A query for a service's health checks has a tag filter, which that query does not support.
         NO_TAG_FILTER = "Tag filtering is not supported" => Report;
         /// A query names a sameness group, which only Consul Enterprise supports.
         NO_SAMENESS_GROUPS = "sameness groups are not supported in consul CE" => Report;
         /// A registration in the Raft log mixes services or checks from several peered clusters.
         SEVERAL_PEERS_IN_REGISTRATION =
             "Cannot register services and checks for multiple peer names in one registration request" => Report;
-        /// A list of service names was asked for a peered cluster.
+        /// A request lists the service names of a peered cluster, which is not supported.
         PEERED_SERVICE_NAMES = "listing service names imported from a peer is not supported" => Report;
         /// A lock or unlock that names no session.
         MISSING_SESSION = "missing session" => Report;
@@ -149,9 +149,9 @@ wire_texts! {
         /// behind.
         SUBSCRIPTION_RESET =
             "subscription closed by server, client must reset state and resubscribe" => TryLater;
-        /// A subscription whose token was changed.
+        /// The server has closed a subscription, because the permissions of its ACL token may have changed.
         SUBSCRIPTION_RIGHTS_CHANGED = "subscription closed by server, ACL change occurred" => TryLater;
-        /// A subscription to a server that stops.
+        /// The server has closed a subscription, because it is shutting down.
         SUBSCRIPTION_STOPPED = "subscription closed by server, server is shutting down" => AskAnother;
         /// A subscription that names no subject.
         NO_SUBJECT = "either WildcardSubject or NamedSubject.Key is required" => Report;
@@ -162,7 +162,7 @@ wire_texts! {
         MUST_PROVIDE_SESSION_ID = "Must provide ID" => Report;
         /// A Raft log entry creates a session without an ID.
         MISSING_SESSION_ID = "Missing session ID" => Report;
-        /// A session, a service or a check of a node that does not exist.
+        /// A session, a service or a check refers to a node that is not registered.
         MISSING_NODE_REGISTRATION = "Missing node registration" => Report;
         /// A session that names a check without an id.
         SESSION_CHECK_WITHOUT_ID =
@@ -286,15 +286,16 @@ wire_texts! {
         txn_unknown_verb(kind: &str, verb: GoQuoted<'_>) = "unknown {kind} verb {verb}" => Report;
         /// A transaction has an intention operation that transactions do not support.
         txn_intention_not_supported(verb: GoQuoted<'_>) = "Intention op not supported {verb}" => Report;
-        /// A key cannot be stored, since the transaction only reads.
+        /// A read-only transaction tries to store a key.
         txn_failed_inserting_key(cause: &str) = "failed inserting kvs entry: {cause}" => Report;
-        /// A key cannot be deleted, since the transaction only reads.
+        /// A read-only transaction tries to delete a key.
         txn_failed_burying(cause: &str) = "failed adding to graveyard: failed inserting tombstone: {cause}" => Report;
-        /// Keys cannot be deleted, since the transaction only reads.
+        /// A read-only transaction tries to delete all keys under a prefix.
         txn_failed_deleting_tree(cause: &str) = "failed recursive deleting kvs entry: {cause}" => Report;
-        /// A check cannot be stored, since the transaction only reads.
+        /// A read-only transaction tries to store a health check.
         txn_failed_inserting_check(cause: &str) = "failed inserting check: {cause}" => Report;
-        /// Something cannot be removed, since the transaction only reads. `what` is `deleting node` and so on.
+        /// A read-only transaction tries to delete an object, such as a node. `what` names the step, for example
+        /// `deleting node`.
         txn_failed_deleting(what: &str, cause: &str) = "failed {what}: {cause}" => Report;
         /// A transaction has too many operations. This text is proconsul's own.
         txn_too_many_operations(most: usize) = "transaction has more than {most} operations" => Report;
@@ -347,7 +348,7 @@ wire_texts! {
 
         /// A node's id that is not a UUID; `cause` says how.
         bad_node_id(cause: &str) = "Bad node ID: {cause}" => Report;
-        /// A check that belongs to another node than the registration.
+        /// A registration contains a check that belongs to a different node than the one being registered.
         check_of_other_node(check_node: &str, check: &str, node: &str) =
             "Node '{check_node}' for check '{check}' doesn't match register request node '{node}'" => Report;
         /// A check of a service that the node does not have.
@@ -428,8 +429,8 @@ impl WireText {
     /// Returns the retry advice for this error. Like Go peers, it searches the whole text for a known phrase, because
     /// each server that forwards an error adds a prefix.
     pub fn advice(&self) -> Advice {
-        // Never retry a token's own rate limit. A retry would only keep the connection busy, which callers with other
-        // tokens may need.
+        // Never retry a call that has exceeded its ACL token's own rate limit. A retry would only keep the connection
+        // busy, which callers with other tokens may need.
         if self.0.ends_with(token_limit::SUFFIX) {
             return Advice::Report;
         }

@@ -1,4 +1,5 @@
-//! The large messages that are arriving on one connection: which of them get window, and which have stalled.
+//! Tracks the large messages that are still arriving on one connection. It decides which of their senders get more
+//! flow-control window while memory is short, and detects senders that have stalled.
 use std::{
     collections::HashMap,
     fmt,
@@ -51,7 +52,7 @@ pub struct MessageProgress {
 pub enum Pace {
     /// Memory is plentiful, so the connection grants window as the message arrives.
     Free,
-    /// The message has a reservation, so the connection grants window for all of it.
+    /// Memory is reserved for the rest of the message, so the connection grants window for all of it.
     Reserved,
     /// Memory is tight, so the connection grants no window until that changes or the message gets a reservation.
     Held,
@@ -68,7 +69,7 @@ pub struct PartialMessages<K> {
     messages: HashMap<K, Message>,
     grants: Option<Arc<Mutex<Grants<K>>>>,
     timer: Option<Pin<Box<Sleep>>>,
-    /// Number of checks since any message last made progress.
+    /// The number of periodic stall checks since any message on the connection last made progress.
     idle_checks: u32,
 }
 
@@ -77,13 +78,18 @@ struct Message {
     number: u32,
     /// The message's size when it last made progress.
     moved_at_bytes: usize,
-    /// Checks since then at which memory was tight and the sender had window.
+    /// The number of consecutive stall checks without progress of this message, at which memory was tight and the
+    /// sender had window.
     idle_checks: u32,
     reservation: Option<Reservation>,
-    /// The granted reservation of a request that has outgrown its size class. It is kept until the next reservation is
-    /// granted, or else any number of requests could grow through the smaller classes.
+    /// The granted memory reservation of a request that has since outgrown its size class, which is its size rounded up
+    /// to a power of two.
+    ///
+    /// It is kept until the next reservation is granted, or else any number of requests could grow through the smaller
+    /// classes.
     outgrown: Option<Reservation>,
-    /// The reservation is known to be granted, so the server's lock is not needed again.
+    /// True once the memory reservation is known to be granted, so that the server-wide lock need not be taken to check
+    /// it again.
     is_reserved: bool,
 }
 
@@ -100,6 +106,10 @@ impl<K: Copy + Eq + Hash + Send + 'static> PartialMessages<K> {
     }
 
     /// Records the progress of a stream's message, and decides whether its sender gets more window.
+    ///
+    /// While memory is tight, a message queues for a reservation in its size class, which is its known size rounded up
+    /// to a power of two. A long MessagePack list does not announce its size in bytes. Such a net/rpc request therefore
+    /// grows through the size classes, and can delay smaller requests of its method meanwhile.
     pub fn pace(&mut self, stream: K, progress: MessageProgress) -> Pace {
         let MessageProgress { number, arrived, missing, has_window, method } = progress;
         let new = || Message { number, moved_at_bytes: arrived, ..Message::default() };

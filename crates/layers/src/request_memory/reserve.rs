@@ -1,4 +1,5 @@
-//! The part of the limit from which whole messages reserve their missing bytes, oldest first.
+//! Manages the reserve, a part of the server's request memory. While memory is tight, an incomplete message reserves
+//! all its missing bytes from it at once, oldest message first.
 //!
 //! Messages wait in FIFO queues, called lanes. The oldest message of a lane gets its reservation if the reserve has
 //! room for it, or if no other message of that lane holds one. So one message in each lane can always complete,
@@ -17,7 +18,8 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use super::RequestMemory;
 
-/// The smallest size class. It is about twice the smallest stream window.
+/// The smallest of the power-of-two size classes by which messages queue for memory. It is about twice the smallest
+/// stream window.
 const CLASS_BYTES_MIN: usize = 128 * 1024;
 /// Each size class may always hold this fraction of the reserve. There are 16 classes up to 4 GiB, so together their
 /// shares exceed the reserve by at most half.
@@ -28,7 +30,8 @@ pub(super) fn size_class(bytes: usize) -> usize {
     bytes.max(CLASS_BYTES_MIN).checked_next_power_of_two().unwrap_or(usize::MAX)
 }
 
-/// Identifies a lane. The number of lanes is limited by the method table and the size classes.
+/// Identifies a lane, which is one FIFO queue of messages that wait for a memory reservation. The number of lanes is
+/// limited by the method table and the size classes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LaneKey {
     /// See [`MessageProgress::method`](super::MessageProgress::method).
@@ -50,7 +53,8 @@ pub(super) struct Reserve {
 
 #[derive(Default)]
 struct Lane {
-    /// The missing bytes of each waiting message, by its ticket.
+    /// The messages that wait for a reservation, by their ticket numbers and thus oldest first. Each has the bytes that
+    /// it needs, and the callback for the grant.
     waiting: BTreeMap<u64, (usize, OnGrant)>,
     /// Number of reservations that are granted and not returned.
     granted: usize,
@@ -88,7 +92,8 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Joins the queue of a lane.
+    /// Queues a request to reserve `bytes` of memory in the FIFO queue `lane`. `on_grant` runs when it is granted,
+    /// which may be at once.
     pub(super) fn request(memory: &Arc<RequestMemory>, lane: LaneKey, bytes: usize, on_grant: OnGrant) -> Self {
         // Cap the request at the size of the reserve. A larger one would have the same effect, and could overflow the
         // sum.
@@ -138,7 +143,8 @@ impl fmt::Debug for Reservation {
     }
 }
 
-/// Changes the reserve, and then grants all that can be granted.
+/// Applies `change` to the server's memory reserve under its lock, and then grants every waiting reservation that has
+/// become possible.
 fn update<T>(memory: &RequestMemory, change: impl FnOnce(&mut Reserve) -> T) -> T {
     let mut reserve = memory.reserve.lock();
     let result = change(&mut reserve);

@@ -1,4 +1,4 @@
-//! Letter case of names: names of nodes, services and checks that differ only in case are equal.
+//! Compares the names of nodes, services and checks without regard to letter case, as Consul does.
 
 use std::borrow::Cow;
 

@@ -5,7 +5,7 @@
 /// covers the caller applies.
 #[derive(Clone, Copy, Debug)]
 pub struct Source<'a> {
-    /// The peer that has the service, or empty for this cluster.
+    /// The name of the peered cluster in which the source service runs, or empty for the local cluster.
     pub peer: &'a [u8],
     /// A namespace, or `*`.
     pub namespace: &'a [u8],
@@ -36,7 +36,8 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// Returns the effect of an intention, by its action, its number of permissions and its entry's `JWT`.
+    /// Returns the effect of an intention, given its action, its number of layer 7 permissions, and whether its config
+    /// entry requires a JWT.
     pub fn of(is_allow: bool, permissions: usize, needs_token: bool) -> Self {
         match permissions {
             0 if !is_allow => Self::Deny,

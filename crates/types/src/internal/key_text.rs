@@ -10,7 +10,7 @@ const PEM_BEGIN: &str = "-----BEGIN";
 const PEM_END: &str = "-----END";
 const LABEL_END: &str = "PRIVATE KEY-----";
 
-/// Length of a full line of a PEM block. No key is shorter.
+/// The length of a full line of a PEM block. No private key in base64 is shorter than this.
 const LINE_LETTERS: usize = 64;
 
 /// Length from which a word inside a PEM block is assumed to be base64. The check keeps advice that merely quotes the
@@ -38,7 +38,7 @@ pub fn is_file_content(path: &Path) -> bool {
     text.contains(PEM_BEGIN) || bare_key(&text).is_some()
 }
 
-/// Returns a path as it may be printed.
+/// Returns a path for printing, with a placeholder for any private key that was given in place of a file name.
 pub fn shown_path(path: &Path) -> String {
     hide_keys(&path.to_string_lossy()).into_owned()
 }

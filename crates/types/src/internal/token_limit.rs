@@ -1,4 +1,4 @@
-//! The error of a call whose token has exceeded its rate.
+//! Builds and recognizes the error for a call whose ACL token has exceeded its own rate limit.
 use crate::{Rejected, WireText};
 
 /// Appended to Consul's rate limit error if the exceeded limit is the token's, and not the server's.

@@ -1,4 +1,4 @@
-//! The rows of the table, by name.
+//! Declares every metric that proconsul emits, with its type, unit, labels and help text, sorted by name.
 use super::{Kind, Metric, Unit};
 
 /// Declares the rows and their list, so that the list omits no row.
