@@ -1,4 +1,5 @@
-//! Finds out whether an instance that is bound to `0.0.0.0` is registered with an IPv6 address, on which it then has to listen too.
+//! Finds out whether a service instance that binds `0.0.0.0` is registered in Consul with an IPv6 address. If so, it has to listen on IPv6
+//! too.
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use serde::Deserialize;
@@ -11,7 +12,7 @@ struct Member {
     address: IpAddr,
 }
 
-/// Returns true if callers reach `host` only over IPv6. An empty host is the agent's node.
+/// Returns true if callers reach `host` only over IPv6. An empty `host` stands for the address of the local Consul agent's node.
 pub(crate) async fn is_ipv6(agent: &Agent, host: &str) -> bool {
     if !host.is_empty() {
         let found = tokio::net::lookup_host((host.trim_matches(['[', ']']), 0)).await;
@@ -23,8 +24,10 @@ pub(crate) async fn is_ipv6(agent: &Agent, host: &str) -> bool {
     })
 }
 
-/// The agent reports its own address only to a token with `agent:read`, which a service does not have. But the node is the member of the
-/// gossip pool whose address belongs to this host.
+/// Returns true if the local agent's node has an IPv6 address.
+///
+/// The agent reports its own address only to a token with `agent:read`, which a service does not have. So this lists the gossip members,
+/// and tests whether any of their IPv6 addresses can be bound on this host.
 async fn node_is_ipv6(agent: &Agent) -> Result<bool, Error> {
     let list = |route| Request::new(route, "").by_reader("list", route);
     let members: Option<Vec<Member>> = agent.send(&list("agent/members")).await?.json()?;
@@ -33,7 +36,8 @@ async fn node_is_ipv6(agent: &Agent) -> Result<bool, Error> {
             .iter()
             .any(|member| member.address.is_ipv6() && UdpSocket::bind((member.address, 0)).is_ok()));
     }
-    // The token may read no node. The servers' addresses need no permission, and the node gossips with the servers.
+    // The list is empty if the ACL token may not read any node. Fall back to the addresses of Consul's servers, which need no permission.
+    // The node gossips with the servers, so it has the same address family.
     let servers: Vec<SocketAddr> = agent.send(&list("status/peers").stale()).await?.json()?;
     Ok(are_all_ipv6(&servers))
 }

@@ -1,4 +1,4 @@
-//! The local agent's HTTP API.
+//! A client for the HTTP API of the Consul agent on this host, through which services are registered and looked up.
 mod http2; // HTTP/2 connections to the agent
 mod pool; // the connections and watches that all users of an agent share
 mod request; // one request, and the meaning of its errors
@@ -96,7 +96,7 @@ impl Agent {
         Box::pin(Mesh::through(self.clone(), service.into())).await
     }
 
-    /// Returns the token of the next request, which changes with the token file.
+    /// Returns the ACL token that the next request will carry. It changes when the token file is rewritten.
     pub(crate) fn token(&self) -> Option<hyper::header::HeaderValue> {
         self.0.token()
     }

@@ -1,4 +1,5 @@
-//! A service's discovery chain, which the servers compile from its config entries.
+//! Reads a service's discovery chain: the graph of routes, traffic splits and failover targets that Consul's servers compile from the
+//! service's config entries.
 pub(crate) mod headers; // the header changes of a split or a route
 mod routes; // the routes of a router, and the requests that they match
 
@@ -16,7 +17,8 @@ use crate::{
     identity::ServiceName,
 };
 
-/// Time limit of a connection with its handshake, unless the resolver has a `ConnectTimeout`.
+/// The timeout for connecting to an instance, including the TLS handshake, unless the `service-resolver` config entry sets
+/// `ConnectTimeout`.
 pub(crate) const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
@@ -25,31 +27,33 @@ pub(crate) struct Chain {
     compiled: Value,
 }
 
-/// The instances of one service or subset, in one datacenter.
+/// A destination in a discovery chain: the instances of one service, or of a subset of it, in one datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Target {
     pub(crate) service: ServiceName,
-    /// The name by which a terminating gateway knows the service and its subset.
+    /// The TLS server name (SNI) that selects this service and subset at a terminating gateway, which is a proxy for services outside the
+    /// mesh.
     pub(crate) sni: Arc<str>,
-    /// The subset's filter, or empty.
+    /// The filter expression that selects the subset's instances. It is empty if there is no filter.
     pub(crate) filter: String,
-    /// A warning takes an instance out of the subset.
+    /// If true, instances with a health check in the `warning` state are excluded too, and not only critical instances.
     pub(crate) only_passing: bool,
-    /// The resolver's `ConnectTimeout`, unless that is the default.
+    /// The `ConnectTimeout` of the `service-resolver` config entry, or `None` if it is unset or equals the default.
     pub(crate) connect_timeout: Option<Duration>,
 }
 
-/// One branch of a splitter, or all calls.
+/// One weighted branch of a traffic split. A destination without a `service-splitter` config entry has a single branch that gets all calls.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct ChainSplit {
     /// The share of the calls, in hundredths of a percent.
     pub(crate) weight: u32,
-    /// The target of the branch's resolver, followed by its failover targets. Targets in peers are left out.
+    /// The branch's primary target, followed by its failover targets in order. Targets in peered clusters are omitted.
     pub(crate) targets: Vec<Target>,
-    /// The peer that has the resolver's own target.
+    /// The name of the peered cluster, if the branch's primary target is in one.
     pub(crate) peer: Option<String>,
     pub(crate) headers: Option<Arc<SplitHeaders>>,
-    /// `None`: the chain has neither routes nor a timeout.
+    /// The route destination that this branch belongs to, with the route table. It is `None` if the discovery chain has neither routes nor
+    /// a request timeout.
     pub(crate) group: Option<SplitGroup>,
 }
 
@@ -62,8 +66,9 @@ impl Chain {
         reply.json()
     }
 
-    /// Returns the name of an Envoy extension by which a sidecar could keep callers out. `Required` plays no part: it only says what
-    /// happens if the extension cannot be applied.
+    /// Returns the name of a configured Envoy extension with which a sidecar proxy could deny inbound calls, if there is one.
+    ///
+    /// The extension's `Required` flag is ignored, because it only says what happens if the extension cannot be applied.
     pub(crate) fn deciding_extension(&self) -> Option<String> {
         items(&self.compiled["EnvoyExtensions"]).find_map(|extension| {
             let argument = |name: &str| {
@@ -78,7 +83,8 @@ impl Chain {
             let name = extension["Name"].as_str()?;
             let decides = match name {
                 "builtin/wasm" => is_inbound("ListenerType"),
-                // A script may load other files, so its text does not show whether it can stop a request.
+                // Every inbound Lua script counts. A script may load other files, so its text does not show whether it can reject a
+                // request.
                 "builtin/lua" => is_inbound("Listener"),
                 _ => is_inbound_callout(name.as_bytes(), "connect-proxy", argument),
             };
@@ -86,7 +92,8 @@ impl Chain {
         })
     }
 
-    /// Returns the branches that get calls. Each destination of a router has a group of them, which its routes share.
+    /// Returns the branches of all traffic splits that can receive calls. If the service has routes, the branches are grouped by route
+    /// destination, and routes with the same destination share a group.
     pub(crate) fn splits(&self) -> Result<Vec<ChainSplit>, Error> {
         let start = self.node(&self.compiled["StartNode"]);
         let (mut routes, mut destinations) = (Vec::new(), Vec::<&Value>::new());
@@ -94,12 +101,14 @@ impl Chain {
             let group = destinations.iter().position(|name| **name == route["NextNode"]).unwrap_or(destinations.len());
             destinations.extend((group == destinations.len()).then_some(&route["NextNode"]));
             routes.push(Route::read(&route["Definition"], group)?);
-            // The servers append a route for everything, even after the operator's own.
+            // Routes after a catch-all route are unreachable. Consul's servers append a catch-all route even if the operator has already
+            // written one.
             if routes.last().is_some_and(|route| route.matches_everything) {
                 break;
             }
         }
-        // As in a sidecar, a resolver's timeout applies only if no router or splitter comes before it.
+        // As in a sidecar proxy, the `service-resolver`'s request timeout applies only if the chain starts at that resolver, and not at a
+        // router or a splitter.
         let fallback = match (routes.last(), duration(&start["Resolver"]["RequestTimeout"])) {
             (Some(last), _) => Arc::clone(&last.destination),
             (None, None) => return self.splits_at(start),
@@ -121,7 +130,8 @@ impl Chain {
         &self.compiled["Nodes"][text(name)]
     }
 
-    /// Returns the branches of a splitter, or the only branch of a resolver.
+    /// Returns the weighted branches of the chain node `start`: one for each split with a nonzero weight if it is a splitter node, or a
+    /// single branch if it is a resolver node.
     ///
     /// The servers have already followed redirects and default subsets, and have flattened nested splitters.
     fn splits_at(&self, start: &Value) -> Result<Vec<ChainSplit>, Error> {
@@ -137,7 +147,7 @@ impl Chain {
         items(&start["Splits"]).filter(|split| weight_of(split) > 0).map(read).collect()
     }
 
-    /// Returns a split that gives all calls to the resolver in `node`.
+    /// Returns a branch with a weight of 100%, whose targets are the primary and failover targets of the resolver node `node`.
     fn split_at(&self, node: &Value) -> Result<ChainSplit, Error> {
         let resolver = &node["Resolver"];
         let ids = [&resolver["Target"]].into_iter().chain(items(&resolver["Failover"]["Targets"]));
@@ -169,13 +179,14 @@ impl Chain {
         matches!(text(&self.compiled["Protocol"]), "http2" | "grpc")
     }
 
-    /// Returns the settings that a sidecar follows, and a client of this crate does not.
+    /// Returns the names of the settings in this discovery chain that an Envoy sidecar would apply, but this crate's clients ignore.
     pub(crate) fn ignored_by_clients(&self) -> BTreeSet<String> {
         crate::ignored::in_chain(&self.compiled)
     }
 }
 
-/// Reads a timeout, which the agent writes in nanoseconds or as Go prints it, such as `1m0.5s`. Only a positive one applies.
+/// Parses a timeout, which the agent writes as a number of nanoseconds or as a Go duration such as `1m0.5s`. Returns `None` unless it is
+/// valid and positive.
 fn duration(value: &Value) -> Option<Duration> {
     const UNITS: [(&str, f64); 6] = [("ns", 1e-9), ("µs", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)];
     let (mut sum, mut rest) = (Duration::from_nanos(value.as_u64().unwrap_or(0)), text(value));

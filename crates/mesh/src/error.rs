@@ -16,7 +16,7 @@ pub enum Error {
     #[error("no agent responds at {address}: {cause}; {}", remedy_without_agent(cause))]
     #[non_exhaustive]
     NoAgent {
-        /// The address of the HTTP API.
+        /// The address at which the agent's HTTP API was expected.
         address: String,
         /// Why the connection has failed.
         cause: String,
@@ -25,11 +25,11 @@ pub enum Error {
     #[error("the token may not {action}: {cause}; set CONSUL_HTTP_TOKEN to a token with {rules}")]
     #[non_exhaustive]
     Permission {
-        /// What was denied.
+        /// The operation that was denied.
         action: String,
         /// The agent's message.
         cause: String,
-        /// The ACL rules that would allow it.
+        /// The ACL rules that would allow the operation.
         rules: String,
     },
     /// The service mesh is disabled in the cluster's configuration.
@@ -42,7 +42,7 @@ pub enum Error {
     #[error("the agent cannot {action}: {cause} (HTTP status {status})")]
     #[non_exhaustive]
     Agent {
-        /// What has failed.
+        /// The operation that failed.
         action: String,
         /// The HTTP status.
         status: u16,
@@ -71,7 +71,7 @@ pub enum Error {
         service: String,
         /// The instance's address, and the failure.
         cause: String,
-        /// The client's timeout, or a timeout in the service's config entries, has ended the request.
+        /// True if the request failed because of a timeout, either the client's or one from the service's config entries.
         is_timeout: bool,
     },
     /// The server or the client cannot be built.
@@ -80,7 +80,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns the error for a builder whose own certificates the mesh would replace.
+    /// Returns the error for a client or server builder on which the user has set TLS, although the mesh supplies its own certificates.
     pub(crate) fn own_certificates(method_of_agent: &str) -> Self {
         Self::Setting(format!(
             "the mesh has its own certificates: remove `tls` from the builder, or use `Agent::{method_of_agent}`, which keeps yours"

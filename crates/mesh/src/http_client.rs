@@ -1,4 +1,4 @@
-//! An HTTP client that picks an instance for each request.
+//! An HTTP client that calls services in the mesh by name over mTLS, and picks a service instance for each request.
 mod bodies; // the bodies of requests and responses
 mod http1; // one HTTP/1 connection
 mod measured; // the metric and the span of a request
@@ -26,7 +26,7 @@ pub use self::bodies::ResponseBody;
 use self::{bodies::RequestBody, measured::Measurement};
 use crate::{Error, Mesh, lookup::Routing, upstreams::service_of};
 
-/// The cause of an error for a service without instances.
+/// The error text for a service that has no healthy instance in Consul's catalog.
 const NONE_LISTED: &str = "none is listed as healthy";
 
 /// A load-balancing HTTP client for services in the mesh, created by [`Mesh::http_client`]. It is a tower service, and its clones share
@@ -78,10 +78,11 @@ impl HttpClient {
     /// - the time for which the instance reads nothing of the request's body;
     /// - the wait for the response's headers, from the end of the request.
     ///
-    /// So it cuts neither a steady upload nor a download. By default, only the timeouts in the service's config entries apply.
+    /// So it interrupts neither an upload that makes progress nor a download. By default, only the timeouts in the service's config entries
+    /// apply.
     ///
-    /// Prefer this to a timeout layer around the client. It counts against the instance in outlier detection, so an instance that hangs
-    /// soon gets few requests.
+    /// Prefer this method to a timeout layer around the client. A timeout that is set here counts against the instance in outlier
+    /// detection, so an instance that hangs soon gets few requests.
     ///
     /// ```
     /// # fn example(mesh: proconsul_mesh::Mesh) {
@@ -147,7 +148,10 @@ impl HttpClient {
     }
 }
 
-/// Puts the host where the version of HTTP has it. The request's own `Host` header overrides its URL.
+/// Sets the request's HTTP version, and puts the host where that version expects it: in the URI's authority for HTTP/2, and in the `Host`
+/// header for HTTP/1.1.
+///
+/// A `Host` header that the caller has set overrides the host in the URL.
 fn set_target(request: &mut Request<AnyBody>, is_http2: bool) -> Result<(), http::Error> {
     let url = request.uri().clone();
     let without_user = url.authority().and_then(|it| it.as_str().rsplit('@').next()).unwrap_or_default();
@@ -163,8 +167,9 @@ fn set_target(request: &mut Request<AnyBody>, is_http2: bool) -> Result<(), http
     Ok(())
 }
 
-/// Announces the length of a body that knows it (RFC 9110, 8.6). Any other body is chunked in HTTP/1, where hyper would
-/// otherwise drop it from a GET.
+/// Sets `Content-Length` if the body's length is known (RFC 9110, 8.6), unless the caller has set a framing header.
+///
+/// In HTTP/1.1, a body of unknown length gets `Transfer-Encoding: chunked`, because hyper would otherwise omit the body of a GET request.
 fn set_framing(request: &mut Request<AnyBody>) {
     if [CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|name| request.headers().contains_key(name)) {
         return;

@@ -1,4 +1,5 @@
-//! The leaf certificate of a service and the roots of the mesh, as the agent renews them.
+//! Holds a service's own (leaf) certificate and the mesh's root certificates, and keeps both current by watching the Consul agent, which
+//! renews them.
 mod tls; // rustls configurations that use the current leaf and roots
 
 use std::{
@@ -24,15 +25,18 @@ use crate::{
     agent::{Reply, Request, or_default},
 };
 
-/// Longest time by which a CA dates a leaf back, for clocks that differ. Consul's own CA takes a minute, and Vault 30 s.
+/// The maximum time by which a CA backdates a leaf certificate to allow for clock skew. Consul's built-in CA backdates by a minute, and
+/// Vault by 30 s.
 const BACKDATING_MAX: Duration = Duration::from_secs(60);
 
-/// The credentials of one service. Their watches end when this is dropped.
+/// A service's mTLS credentials: its certificate with its key, and the trusted roots. Background tasks keep them current until this is
+/// dropped.
 pub(crate) struct Identity {
     pub(crate) service: String,
     leaf: watch::Receiver<Leaf>,
     roots: watch::Receiver<Roots>,
-    /// Warns of ignored settings, for as long as the service is in the mesh.
+    /// The task that logs warnings about config entry settings that only a sidecar proxy would apply. It is aborted when this field is
+    /// dropped.
     _warnings: JoinSet<()>,
 }
 
@@ -41,7 +45,7 @@ impl Identity {
         let roots = Request::new("agent/connect/ca/roots", "").by_owner("read the mesh's roots for", &service);
         let leaf = Request::new("agent/connect/ca/leaf/", &service).by_owner("get the certificate of", &service);
         let span = tracing::info_span!("identity", service);
-        // The leaf comes first: once it is signed, there is a root.
+        // Fetch the leaf certificate first. Once the CA has signed it, the list of roots cannot be empty.
         let leaf = follow(agent, &leaf, Leaf::read).instrument(span.clone()).await?;
         let roots = follow(agent, &roots, Roots::read).instrument(span).await?;
         let mut warnings = JoinSet::new();
@@ -49,7 +53,7 @@ impl Identity {
         Ok(Arc::new(Self { service, leaf, roots, _warnings: warnings }))
     }
 
-    /// Returns the datacenter of the agent.
+    /// Returns the local datacenter, as the service's own certificate names it.
     pub(crate) fn datacenter(&self) -> String {
         self.leaf.borrow().datacenter.clone()
     }
@@ -61,7 +65,8 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// Reads a value, and keeps it current for as long as the receiver exists.
+/// Reads a resource from the agent, and decodes it with `read`. A background task keeps the value current for as long as the returned
+/// receiver exists.
 async fn follow<T: Send + Sync + 'static>(
     agent: &Agent,
     request: &Request,
@@ -107,7 +112,8 @@ impl Leaf {
         let datacenter = ServiceId::of(chain.first()?)?.datacenter;
         let (_, certificate) = X509Certificate::from_der(chain.first()?).ok()?;
         let valid_from = Duration::from_secs(certificate.validity().not_before.timestamp().try_into().unwrap_or(0));
-        // No leaf is issued after it has arrived.
+        // Estimate the time of issue by undoing the CA's backdating. Cap it at the present, because the certificate has already been
+        // issued.
         let issued = SystemTime::UNIX_EPOCH.checked_add(valid_from + BACKDATING_MAX)?.min(SystemTime::now());
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).ok()?;
         Some(Self { pair: Arc::new(CertifiedKey::from_der(chain, key, provider()).ok()?), datacenter, issued })
@@ -149,7 +155,10 @@ pub(crate) struct ServiceId {
 }
 
 impl ServiceId {
-    /// Reads the only URI of a certificate. Its subject and its DNS names prove nothing, because their holder chooses them.
+    /// Parses the SPIFFE ID in a certificate. Returns `None` unless the certificate has exactly one URI name, which identifies a service in
+    /// the default namespace and partition.
+    ///
+    /// The subject and the DNS names are ignored, because whoever requests the certificate can choose them.
     pub(crate) fn of(certificate: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
         let names = &certificate.subject_alternative_name().ok()??.value.general_names;

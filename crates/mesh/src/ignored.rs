@@ -1,4 +1,5 @@
-//! Finds the settings that a sidecar would apply and this crate does not, and warns of them. The guide has the same list.
+//! Finds settings in Consul's config entries that an Envoy sidecar would apply but this crate does not, and logs warnings about them. The
+//! crate's guide lists the same settings.
 use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::Value;
@@ -11,13 +12,15 @@ use crate::{
     intentions::permission::{PROXY_HEADER_PREFIXES, PROXY_HEADERS, Pattern},
 };
 
-/// Interval at which `proxy-defaults` and `mesh` are read again. A watch of each would cost a connection to the agent.
+/// How often the `proxy-defaults` and `mesh` config entries are polled. Watching them instead would occupy one more connection to the agent
+/// for each.
 const READ_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Fields of a route's destination.
+/// The fields of a `service-router` route's destination that this crate ignores, and warns about.
 const OF_ROUTES: [&str; 4] = ["NumRetries", "RetryOn", "RetryOnConnectFailure", "RetryOnStatusCodes"];
 
-/// Fields of `UpstreamConfig.Defaults`, and of each of its `Overrides`.
+/// The fields that this crate ignores, and warns about, in a `service-defaults` entry's `UpstreamConfig.Defaults` and
+/// `UpstreamConfig.Overrides`.
 const OF_UPSTREAMS: [&str; 8] = [
     "BalanceOutboundConnections",
     "ConnectTimeoutMs",
@@ -29,7 +32,8 @@ const OF_UPSTREAMS: [&str; 8] = [
     "Protocol",
 ];
 
-/// Fields of the service's own `service-defaults`, of `proxy-defaults`, and of `mesh`.
+/// The fields that this crate ignores, and warns about, in the service's own `service-defaults` config entry and in the `proxy-defaults`
+/// and `mesh` entries.
 const OF_PROXIES: [&str; 13] = [
     "AccessLogs",
     "BalanceInboundConnections",
@@ -46,12 +50,12 @@ const OF_PROXIES: [&str; 13] = [
     "TransparentProxy",
 ];
 
-/// The settings that the last warning has named.
+/// The unsupported config entry settings that were found last time, so that the warning about them is not repeated.
 #[derive(Default)]
 pub(crate) struct IgnoredSettings(BTreeSet<String>);
 
 impl IgnoredSettings {
-    /// Logs one warning with all settings, if any of them is new.
+    /// Stores the current set of ignored settings. If any of them is new, it logs one warning that lists them all.
     pub(crate) fn update(&mut self, service: &str, ignored: BTreeSet<String>) {
         if !ignored.is_subset(&self.0) {
             tracing::warn!(service, ?ignored, "proconsul-mesh ignores these settings: use a sidecar to apply them");
@@ -60,7 +64,8 @@ impl IgnoredSettings {
     }
 }
 
-/// Returns the ignored settings in the compiled chain of a called service.
+/// Returns the names of the settings that this crate ignores in the discovery chain (the compiled routing configuration) of a called
+/// service.
 pub(crate) fn in_chain(chain: &Value) -> BTreeSet<String> {
     let all = |field: &str| chain[field].as_object().into_iter().flat_map(|map| map.values());
     let definitions = |list| all("Nodes").flat_map(move |node| items(&node[list])).map(|it| &it["Definition"]);
@@ -83,16 +88,17 @@ pub(crate) fn in_chain(chain: &Value) -> BTreeSet<String> {
         ("mesh gateway", all("Targets").any(|target| is_set(&target["MeshGateway"]))),
         ("peer", all("Targets").any(|target| is_set(&target["Peer"]))),
         ("ExternalSNI", all("Targets").any(|target| is_set(&target["External"]))),
-        // The other extensions of a called service run in that service's own proxies.
+        // Only this extension runs on the caller's side. A called service's other Envoy extensions run in that service's own proxies.
         ("builtin/aws/lambda", items(&chain["EnvoyExtensions"]).any(|it| it["Name"] == "builtin/aws/lambda")),
     ];
     let found = found.into_iter().filter_map(|(name, is_found)| is_found.then_some(name));
     found.chain(destinations().flat_map(|it| set_fields(it, &OF_ROUTES))).map(str::to_owned).collect()
 }
 
-/// Warns of the entries that would configure the sidecar of `service` itself, until it is dropped.
+/// Monitors the config entries that would configure the sidecar proxy of `service`, and warns about settings in them that this crate
+/// ignores. It runs until the future is dropped.
 pub(crate) async fn follow_own_entries(agent: Agent, service: String) {
-    // A list is empty where a single entry would be an error.
+    // List the entries of a kind instead of reading one by name, because a missing entry then gives an empty list and not an error.
     let list = |kind| Request::new("config/", kind).by_owner("read the config entries of", &service);
     let own = list("service-defaults").parameter("filter", &format!("Name == {}", Value::from(&*service)));
     let mut own = agent.watch_later(&own);
@@ -102,7 +108,7 @@ pub(crate) async fn follow_own_entries(agent: Agent, service: String) {
             lists[0] = changed;
         }
         for (kind, latest) in ["proxy-defaults", "mesh"].into_iter().zip(&mut lists[1..]) {
-            // The watch reports an outage of the agent.
+            // Errors are ignored here, because the watch of `service-defaults` already logs an outage of the agent.
             if let Ok(read) = agent.send(&list(kind).stale()).await.and_then(|reply| reply.json()) {
                 *latest = read;
             }
@@ -123,7 +129,8 @@ fn set_fields(object: &Value, names: &'static [&'static str]) -> impl Iterator<I
     names.iter().copied().filter(move |name| is_set(&object[*name]))
 }
 
-/// Returns false for Go's zero values, and for the modes that this crate has anyway.
+/// Returns true if a setting has a value worth a warning. That excludes Go's zero values, and modes such as `round_robin` that match what
+/// this crate does anyway.
 fn is_set(value: &Value) -> bool {
     match value {
         Value::Null => false,

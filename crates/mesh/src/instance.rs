@@ -19,13 +19,14 @@ use tracing::Instrument;
 use self::registrar::Registrar;
 use crate::intentions::Intentions;
 
-/// Time for which a stop waits for the agent.
+/// How long a graceful stop waits for the agent to deregister the instance.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time between leaving the catalog and closing the port. Sidecars do not repeat a refused call, so they have to learn of it first.
+/// The delay between deregistering the instance and closing its port. Sidecar proxies do not retry a refused call, so they need time to
+/// learn that the instance is gone.
 const PROPAGATION_PAUSE: Duration = Duration::from_millis(500);
 
-/// Time that [`Instance::run_until_signal`] gives the calls in flight.
+/// The grace period that [`Instance::run_until_signal`] gives calls in flight after a stop signal.
 const SIGNAL_GRACE: Duration = Duration::from_secs(10);
 
 /// A running server that is registered in Consul. Its health check passes while the [server's overall health](Server::health), the status
@@ -37,13 +38,14 @@ const SIGNAL_GRACE: Duration = Duration::from_secs(10);
 pub struct Instance {
     server: Arc<Server>,
     id: String,
-    /// Dropping it tells the registrar to deregister.
+    /// Dropping this sender tells the background task that maintains the registration to deregister the instance.
     stay: oneshot::Sender<()>,
-    /// `None`: another program has registered the server.
+    /// The task that maintains the registration and its health check, or `None` if another program has registered the server.
     registrar: Option<JoinHandle<()>>,
-    /// The task of [`close_while_outdated`], which is the only other user of `server`.
+    /// The task that runs [`close_while_outdated`]. It is the only other user of `server`, so it must be stopped before the server can be
+    /// taken out of its `Arc`.
     closers: JoinSet<()>,
-    /// The watches of the intentions, which last until the server has drained.
+    /// The tasks that keep the intentions (authorization rules) current. They keep running until the server has drained its calls.
     watches: JoinSet<()>,
 }
 
@@ -135,7 +137,7 @@ impl Instance {
     }
 }
 
-/// Ctrl-C, and on Unix also SIGTERM.
+/// Listens for the signals that stop the server: Ctrl-C, and on Unix also SIGTERM.
 struct StopSignals {
     #[cfg(unix)]
     signals: [tokio::signal::unix::Signal; 2],
@@ -166,8 +168,11 @@ impl fmt::Debug for Instance {
     }
 }
 
-/// Closes the connections of a server whenever it can no longer read its intentions. It then denies every call, and without a token it
-/// cannot fail its check. Its handshakes fail too, so every kind of caller goes to other instances.
+/// Closes all of a server's connections whenever its intentions (authorization rules) cannot be kept current, usually because the agent
+/// rejects its ACL token.
+///
+/// In that state the server denies every call, and without a valid token it cannot mark its health check as critical. New TLS handshakes
+/// fail too, so closing the connections makes every kind of client fail over to other instances.
 async fn close_while_outdated(server: Weak<Server>, intentions: Arc<Intentions>) {
     let mut changes = intentions.changes();
     loop {

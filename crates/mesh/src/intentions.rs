@@ -1,4 +1,5 @@
-//! The local copy of the intentions for one service, which watches keep current.
+//! Authorizes the incoming calls of one service against a local copy of its intentions, which are Consul's rules for which service may call
+//! which. Watches of the agent keep the copy current.
 mod path; // the possible decodings of a percent-encoded path
 pub(crate) mod permission; // the calls that a layer 7 permission selects
 pub(crate) mod policy; // decides whether the intentions allow a call
@@ -31,13 +32,15 @@ use crate::{
     identity::ServiceId,
 };
 
-/// Time for which the token may be rejected before every call is denied. A server that has just started may not know the token yet.
+/// How long the agent may reject this service's ACL token before the service denies all incoming calls. The delay allows for a Consul
+/// server that has just started and does not know the token yet.
 const REJECTION_GRACE: Duration = Duration::from_secs(2);
 
-/// A caller that no intention covers, not even `*`, because its namespace does not exist.
+/// The SPIFFE ID of a made-up caller that no intention matches, not even `*`, because its namespace does not exist. Asking the agent about
+/// this caller reveals the default policy.
 const UNCOVERED_CALLER: &str = "spiffe://any.consul/ns/no-such-namespace/dc/any/svc/no-such-service";
 
-/// The guard of a server in the mesh.
+/// Authorizes the incoming calls of a server in the mesh, using a local copy of the service's intentions (Consul's authorization rules).
 pub(crate) struct Intentions {
     service: String,
     copy: RwLock<LocalCopy>,
@@ -47,10 +50,11 @@ pub(crate) struct Intentions {
 #[derive(Default)]
 struct LocalCopy {
     policy: Policy,
-    /// The copy cannot be kept current, although the agent responds.
+    /// True if the intentions cannot be refreshed although the agent responds, usually because it rejects the ACL token. All calls are then
+    /// denied.
     is_outdated: bool,
     default_allow: bool,
-    /// The name of an Envoy extension that could keep callers out.
+    /// The name of a configured Envoy extension that could deny callers. This crate cannot run it, so all calls are denied while it is set.
     deciding_extension: Option<String>,
     bans_underscores: bool,
 }
@@ -58,7 +62,8 @@ struct LocalCopy {
 impl Intentions {
     /// Reads the intentions for `service`. They are kept current until the returned tasks are dropped.
     pub(crate) async fn follow(agent: &Agent, service: &str) -> Result<(Arc<Self>, JoinSet<()>), Error> {
-        // A stale read could bring back an intention that was removed. Only a start without a leader makes one, as a sidecar's does.
+        // Use consistent reads, because a stale read could bring back a deleted intention. Only the initial read may be stale, so that the
+        // service can start while there is no leader, as a sidecar can.
         let request = Request::new("connect/intentions/match", "")
             .parameter("by", "destination")
             .parameter("name", service)
@@ -85,12 +90,13 @@ impl Intentions {
         Ok((intentions, tasks))
     }
 
-    /// Returns the reason for which every call is denied, if there is one.
+    /// Returns the reason why the server currently denies all calls, or `None` if it enforces its intentions normally.
     pub(crate) fn obstacle(&self) -> Option<&'static str> {
         self.copy.read().enforceable().err()
     }
 
-    /// Returns true while the server cannot learn of new denials, usually because the agent rejects its token.
+    /// Returns true while the local copy of the intentions cannot be refreshed although the agent responds, usually because the agent
+    /// rejects the ACL token.
     pub(crate) fn is_outdated(&self) -> bool {
         self.copy.read().is_outdated
     }
@@ -99,7 +105,8 @@ impl Intentions {
         let mut rejected_since = None;
         let mut latest = lists.changed().await;
         loop {
-            // A newer list replaces the one in progress, so that a slow agent never delays a denial.
+            // `apply` never returns, and is cancelled as soon as a newer list of intentions arrives. So a slow request to the agent inside
+            // it cannot delay a new denial.
             latest = tokio::select! {
                 biased;
                 never = self.apply(&agent, latest, &mut rejected_since) => match never {},
@@ -108,7 +115,8 @@ impl Intentions {
         }
     }
 
-    /// Puts a list into force, or judges the failure to read it.
+    /// Starts to enforce a new list of intentions and rereads the agent's default policy, or records the failure to read the list. It never
+    /// returns: the caller cancels it when the next result arrives.
     async fn apply(
         &self,
         agent: &Agent,
@@ -122,7 +130,7 @@ impl Intentions {
                 pending::<!>().await
             }
         }
-        // The default is a setting of the agent, which may have restarted.
+        // Read the default policy again, because it is part of the agent's configuration, and the agent may have restarted.
         let mut retries = Retries::default();
         let default_allow = loop {
             match agent.send(&default_request(&self.service)).await.and_then(|reply| allows_by_default(&reply)) {
@@ -141,7 +149,11 @@ impl Intentions {
         pending().await
     }
 
-    /// An outage leaves the copy in force, as in a sidecar. Other errors do not pass, and would hide every later denial.
+    /// Handles a failure to read the intentions or the default policy.
+    ///
+    /// During an outage, the last known intentions stay in force, as in a sidecar proxy. A persistently rejected token, a malformed
+    /// response or a disabled mesh will not fix itself, and would hide all later changes. These mark the copy as outdated, so that all
+    /// calls are denied.
     fn failed(&self, error: &Error, rejected_since: &mut Option<Instant>) {
         let is_lasting = match error {
             Error::Permission { .. } => rejected_since.get_or_insert_with(Instant::now).elapsed() >= REJECTION_GRACE,
@@ -175,7 +187,7 @@ impl Intentions {
 }
 
 impl LocalCopy {
-    /// Returns the policy, or the reason for which every call is denied.
+    /// Returns the intentions to enforce, or the reason why all calls must be denied instead.
     fn enforceable(&self) -> Result<&Policy, &'static str> {
         match (self.is_outdated, &self.deciding_extension) {
             (true, _) => Err("the service cannot read its intentions: give it a valid token"),
@@ -229,7 +241,8 @@ fn policy_in(reply: &Reply) -> Result<Policy, Error> {
     Ok(only.unwrap_or_default())
 }
 
-/// Reads from the list of `mesh` entries whether sidecars drop or reject headers with an underscore in their names.
+/// Returns true if the `mesh` config entry in `reply` tells sidecar proxies to drop or reject headers that have an underscore in their
+/// names.
 fn bans_underscores(reply: &Reply) -> Result<bool, Error> {
     let entries: Option<Vec<Value>> = reply.json()?;
     Ok(entries.iter().flatten().any(|entry| {
@@ -238,14 +251,16 @@ fn bans_underscores(reply: &Reply) -> Result<bool, Error> {
     }))
 }
 
-/// Asks the agent for its decision on a caller without an intention. It also shows whether the token may act as `service`.
+/// Builds a request that asks the agent to authorize a caller that no intention matches, which reveals the default policy. It also tests
+/// whether the ACL token may act as `service`.
 pub(crate) fn default_request(service: &str) -> Request {
     Request::new("agent/connect/authorize", "")
         .sending(Method::POST, &json!({"Target": service, "ClientCertURI": UNCOVERED_CALLER}))
         .by_owner("act as", service)
 }
 
-/// Reads the agent's configured default, which is `default_intention_policy` or else `acl.default_policy`.
+/// Returns true if the agent allows callers that no intention matches. That is set by `default_intention_policy`, or else by
+/// `acl.default_policy`.
 fn allows_by_default(reply: &Reply) -> Result<bool, Error> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
@@ -256,9 +271,11 @@ fn allows_by_default(reply: &Reply) -> Result<bool, Error> {
     let Decision { authorized, reason } = reply.json()?;
     Ok(match &*reason {
         "Default intention policy" => authorized,
-        // Consul Enterprise has intentions for all namespaces, which hide the default.
+        // In Consul Enterprise, an intention for all namespaces can match even the made-up caller. The default is then unknown, so assume
+        // "deny".
         _ if reason.starts_with("Matched") => false,
-        // Here Consul asks the token's authorizer, which allows everything under `down_policy = "allow"`. The header has the setting.
+        // Do not trust `authorized` here. Consul takes it from the token's ACL authorizer, which allows everything during an outage under
+        // `down_policy = "allow"`. A response header has the configured default.
         _ => reply.acls_allow_by_default.unwrap_or(false),
     })
 }

@@ -1,17 +1,17 @@
-//! The keepalives by which a client notices a dead host within 30 s.
+//! Keepalive settings for connections to service instances, with which a client detects a dead host within 30 s.
 use std::{io, time::Duration};
 
 use proconsul_mux::internal::send_promptly;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 
-/// Silence after which a connection is probed, by TCP or by a ping.
+/// How long a connection may be silent before a keepalive probe is sent, either by TCP or as a protocol-level ping.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(8);
 
-/// Further silence after which the connection is closed.
+/// How long keepalive probes may go unanswered before the connection is closed.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(16);
 
-/// Number of TCP's probes within that time.
+/// The number of unanswered TCP keepalive probes after which the connection is closed.
 const PROBES: u32 = 4;
 
 /// Turns on `TCP_NODELAY` and TCP's keepalive.
@@ -21,12 +21,15 @@ pub(crate) fn configure_stream(tcp: &TcpStream) -> io::Result<()> {
     tcp.set_nodelay(true)
 }
 
-/// Also limits the time for which sent data may go unacknowledged, as gRFC A18 does. TCP sends no keepalive meanwhile, so
-/// a request to a host that has just died would be retransmitted for a quarter of an hour.
+/// Configures a socket for HTTP. Besides enabling keepalive, on Linux it sets `TCP_USER_TIMEOUT`, as gRFC A18 does.
+///
+/// TCP sends no keepalive probes while data is unacknowledged. Without that timeout, a request to a host that has just died would be
+/// retransmitted for about 15 minutes.
 pub(crate) fn configure_http(tcp: &TcpStream) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     SockRef::from(tcp).set_tcp_user_timeout(Some(INTERVAL + TIMEOUT))?;
-    // With megabytes in the kernel, an upload to a slow reader would seem to stall, and then to end long before it has left.
+    // Limit the unsent data that the kernel buffers. With megabytes buffered, an upload to a slow reader would appear to stall, and then
+    // appear to finish long before its data was sent.
     send_promptly(tcp)?;
     configure_stream(tcp)
 }

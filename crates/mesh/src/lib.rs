@@ -17,7 +17,7 @@ mod registration; // the settings with which a server is registered
 mod stream; // mTLS streams for any protocol
 mod upstreams; // the services that streams and the HTTP client call
 
-/// The version of `proconsul-rpc` whose servers and clients this crate takes and returns.
+/// A re-export of `proconsul-rpc`, in the version whose server and client types this crate uses.
 pub use proconsul_rpc as rpc;
 pub use {
     agent::Agent,
@@ -30,7 +30,7 @@ pub use {
     stream::MeshStream,
 };
 
-/// What only this workspace's fuzz targets need. It may change in any release.
+/// Items that only this workspace's fuzz targets need. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::intentions::policy::Policy;

@@ -1,7 +1,8 @@
-//! HTTP/2 connections to the agent, which carry all requests and blocking queries of a process.
+//! Shared HTTP/2 connections to the local Consul agent, which multiplex a process's requests and blocking queries.
 //!
-//! An agent limits the connections of a host, and with HTTP/1 each blocking query holds one. proconsul's agent speaks HTTP/2 on every
-//! listener, and Consul's only on HTTPS. So the agent is probed first, on a connection that carries no request.
+//! An agent limits the number of connections from one host, and with HTTP/1 each blocking query occupies a whole connection. proconsul's
+//! agent speaks HTTP/2 on every listener, but Consul's agent does so only on HTTPS. So the agent is first probed for HTTP/2 support, on a
+//! separate connection that carries no request.
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -17,24 +18,26 @@ use tokio::{
 
 use super::settings::Settings;
 
-/// Most requests on one connection. RFC 9113 recommends that a server accepts at least as many, and both agents accept 250.
+/// The maximum number of requests in flight on one HTTP/2 connection. RFC 9113 recommends that a server allows at least this many streams,
+/// and the agents of Consul and proconsul both allow 250.
 const STREAMS_MAX: usize = 100;
 
-/// Time after which a connection that has not opened is begun again. All requests wait for it, so it must not hang for long.
+/// The timeout for opening an HTTP/2 connection to the agent, after which a new attempt starts. It is short because all requests wait for
+/// that connection.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time after which an agent without HTTP/2 is probed again, because it may have been replaced.
+/// How long to wait before an agent that spoke only HTTP/1 is probed for HTTP/2 again. The agent may have been replaced in the meantime.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Time of silence before a ping, and time for its acknowledgement.
+/// The HTTP/2 keepalive interval, which is also the timeout for the acknowledgement of a keepalive ping.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
 const ALPN: [&str; 2] = ["h2", "http/1.1"];
 
-/// A client's preface, with an empty SETTINGS frame.
+/// The HTTP/2 client connection preface, including an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-/// One connection. Each request in flight holds a reference.
+/// A handle to one HTTP/2 connection. Each request in flight holds a clone, so the reference count shows the connection's load.
 pub(super) type Sender = Arc<SendRequest<Full<Bytes>>>;
 
 #[derive(Default)]
@@ -52,7 +55,8 @@ impl Http2Connections {
         open.iter().find(|sender| Arc::strong_count(sender) <= STREAMS_MAX).cloned()
     }
 
-    /// Opens a connection, unless another task does so first. `None`: the request has to use HTTP/1.
+    /// Opens an HTTP/2 connection, or returns the connection that another task has opened in the meantime. Returns `None` if the request
+    /// has to use HTTP/1.
     pub(super) async fn open(&self, settings: &Settings) -> Result<Option<Sender>, BoxError> {
         loop {
             let mut found_http1 = self.found_http1.lock().await;
@@ -76,7 +80,7 @@ impl Http2Connections {
         }
     }
 
-    /// Gives a connection no further request. It closes after its last response.
+    /// Removes a connection from the pool, so that it gets no new requests. It closes after its last response.
     pub(super) fn discard(&self, sender: &Sender) {
         self.open.lock().retain(|other| !Arc::ptr_eq(other, sender));
     }
@@ -89,7 +93,7 @@ impl Http2Connections {
         let mut builder = Builder::new(TokioExecutor::new());
         builder.timer(TokioTimer::new()).keep_alive_interval(KEEPALIVE).keep_alive_timeout(KEEPALIVE);
         let (sender, connection) = builder.handshake(TokioIo::new(settings.connect(&ALPN).await?)).await?;
-        // The connection's errors reach its requests too.
+        // The task's result can be ignored, because a connection error also fails the requests on that connection.
         tokio::spawn(connection);
         let sender = Arc::new(sender);
         self.open.lock().push(Arc::clone(&sender));
@@ -100,13 +104,14 @@ impl Http2Connections {
 enum Probed {
     Http2,
     Http1,
-    /// The agent has not read the preface, as at its limit of connections. A request over HTTP/1 then gets the reason.
+    /// The agent closed the connection or replied with status 429, as it does at its connection limit, so its HTTP version is unknown. The
+    /// request is then sent over HTTP/1, which reveals the reason.
     Refused,
 }
 
 async fn probe(settings: &Settings) -> io::Result<Probed> {
     let mut io = settings.connect(&ALPN).await?;
-    // An HTTP/2 server sends at least this much: its settings, and the acknowledgement of the client's.
+    // An HTTP/2 server sends at least 12 bytes: its SETTINGS frame, and the acknowledgement of the client's SETTINGS.
     let mut start = [0; 12];
     let exchange = async {
         io.write_all(PREFACE).await?;

@@ -1,8 +1,8 @@
-//! The connections and the watches that all users of one agent share.
+//! The connections to a Consul agent, and the watches of its resources, that all tasks of one tokio runtime share.
 //!
-//! An agent accepts 200 connections from one address, for all programs of its host, and without [HTTP/2](super::http2) each blocking
-//! query holds one. So identical watches share one query, at most [`BLOCKING_WATCHES_MAX`] watches of upstreams use blocking queries, and
-//! all other requests queue for a few connections.
+//! By default an agent accepts 200 connections from one IP address, for all programs on that host together. Without [HTTP/2](super::http2),
+//! each blocking query (long poll) occupies one connection. To save connections, identical watches share one query, at most
+//! [`BLOCKING_WATCHES_MAX`] watches of called services use blocking queries, and non-blocking requests queue for a few connections.
 use std::{
     collections::HashMap,
     sync::{Arc, Weak},
@@ -19,27 +19,31 @@ use tokio::{
 use super::{Reply, Request, Session, http2::Http2Connections, watch::Shared};
 use crate::{Agent, Error};
 
-/// Most watches of upstreams that have a blocking query of their own. The others are read again when one of their signals changes.
+/// The maximum number of watches of called services that each run their own blocking query. Any further watch rereads its resource when a
+/// shared resource, such as the list of all services, changes.
 const BLOCKING_WATCHES_MAX: usize = 32;
 
-/// Most requests to one datacenter that are in flight and do not block. A datacenter that is down delays only the requests to it.
+/// The maximum number of non-blocking requests in flight to one datacenter. The limit is per datacenter, so that a datacenter that is down
+/// does not delay requests to the others.
 const REQUESTS_MAX: usize = 8;
 
-/// Most connections that are kept between requests.
+/// The maximum number of idle connections to the agent that are kept for reuse.
 const IDLE_MAX: usize = 8;
 
-/// Time after which an idle connection is not used again, because it may have fallen silent.
+/// A connection that has been idle for this long is not reused, because it may have died without being closed.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The pools of this process. Each has one runtime, because its tasks and sockets end with that runtime.
+/// All connection pools of this process. Each pool belongs to one tokio runtime, because its tasks and sockets stop working when that
+/// runtime shuts down.
 static POOLS: Mutex<Vec<(runtime::Id, Weak<Pool>)>> = Mutex::new(Vec::new());
 
 pub(super) struct Pool {
     pub(super) agent: Agent,
-    /// The watches by their requests' targets, and by whether they may do without a blocking query.
+    /// The running watches. The key is the request's path and query, and a flag that is true if the watch always needs its own blocking
+    /// query.
     pub(super) watches: Mutex<HashMap<(String, bool), Weak<Shared>>>,
     pub(super) blocking_watches: Semaphore,
-    /// Interrupts the watches that are waiting.
+    /// Tells every watch to abandon its blocking query in flight, and to read its resource again on a new connection.
     pub(super) restarts: watch::Sender<()>,
     pub(super) http2: Arc<Http2Connections>,
     turns: Mutex<HashMap<String, Weak<Semaphore>>>,
@@ -67,13 +71,15 @@ impl Agent {
         })
     }
 
-    /// Makes a request that does not block, when it has its turn.
+    /// Sends a non-blocking request to the agent. It first waits if too many requests to the same datacenter are in flight.
     pub(crate) async fn send(&self, request: &Request) -> Result<Reply, Error> {
         self.pool().send(request).await
     }
 
-    /// Lets every watch read its value again on a new connection. By itself, a blocking query notices neither a silent connection nor, in
-    /// Consul, a deleted token before its wait is over.
+    /// Makes the watches abandon their blocking queries, and read their values again on new connections.
+    ///
+    /// Until its wait time is over, a blocking query does not notice a dead connection. With Consul, it does not notice a deleted ACL token
+    /// either.
     pub(crate) fn restart_watches(&self) {
         let pool = self.pool();
         pool.idle.lock().clear();
@@ -95,7 +101,7 @@ impl Pool {
         Ok(reply)
     }
 
-    /// Returns a session, with an idle connection if there is one.
+    /// Returns a `Session` for sending requests to the agent. It reuses an idle connection if there is one.
     pub(super) fn session(&self) -> Session {
         let mut idle = self.idle.lock();
         idle.retain(|(since, _)| since.elapsed() < IDLE_TIME_MAX);

@@ -1,4 +1,4 @@
-//! One request to the agent, and the meaning of its errors.
+//! Builds and sends requests to the Consul agent's HTTP API, and converts error responses to this crate's errors.
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -25,21 +25,23 @@ use super::{
 };
 use crate::{Agent, Error};
 
-/// Time limit of a request, beyond its wait. The agent itself holds a request for 7 s while there is no leader.
+/// The timeout of a request to the agent. A blocking query gets this in addition to its wait time. The agent itself delays a request for up
+/// to 7 s while the cluster has no leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Size of the largest response, which has room for about 20,000 instances.
+/// The maximum size of a response body from the agent. It is enough for a list of about 20,000 service instances.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
-/// Length at which the agent's message in an error is cut.
+/// The maximum number of characters of the agent's error message that are copied into an error.
 const MESSAGE_CHARS_MAX: usize = 400;
 
-/// The accessor ID that a denial names if the token could not be resolved, because the servers or the primary datacenter are down.
+/// The text that a "permission denied" response contains if the agent could not look the ACL token up, because the servers or the primary
+/// datacenter are down.
 const UNRESOLVED_TOKEN: &str = "AccessorID 'primary-dc-down'";
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
-/// Refuses a name that would mean something else in a path, a SPIFFE ID or an intention.
+/// Rejects a name that is empty, or that would have a special meaning in a URL path, a SPIFFE ID or an intention (an authorization rule).
 pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Error> {
     if matches!(name, "" | "." | "..") || name.contains(|c: char| c.is_control() || c == '/' || c == '*') {
         return Err(Error::Setting(format!("{name:?} cannot be {what}: use letters, digits and hyphens")));
@@ -47,7 +49,7 @@ pub(crate) fn check_name(what: &str, name: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Reads `null` as the default value, since Go writes it for an empty list or map.
+/// Deserializes JSON `null` as the type's default value, because Go writes `null` for a nil list or map.
 pub(crate) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
@@ -57,23 +59,24 @@ pub(crate) struct Request {
     verb: Method,
     /// The path after `/v1/`, with the query.
     target: String,
-    /// Empty for the local datacenter.
+    /// The datacenter that the request is for. It is empty for the local datacenter.
     pub(super) datacenter: String,
-    /// The leader has to confirm that it still leads.
+    /// Whether this is a consistent read, for which the Raft leader first confirms that it is still the leader.
     pub(super) is_consistent: bool,
-    /// Resources of which one changes whenever this one does. With them, a watch can do without a blocking query of its own.
+    /// Requests for shared resources, at least one of which changes whenever this request's result changes. A watch can wait for those to
+    /// change, instead of running its own blocking query.
     pub(super) signals: Vec<Request>,
     body: Bytes,
-    /// `None`: [`REQUEST_TIMEOUT`].
+    /// The request's timeout. With `None`, [`REQUEST_TIMEOUT`] applies.
     time_limit: Option<Duration>,
-    /// What the request does, for errors.
+    /// A description of what the request does, for use in error messages.
     action: String,
-    /// The ACL rules that it needs.
+    /// The ACL rules that the request needs, as text for the error message if permission is denied.
     rules: String,
 }
 
 impl Request {
-    /// Begins a `GET` of `route` followed by `name`.
+    /// Creates a `GET` request whose path is `route` followed by the percent-encoded `name`.
     pub(crate) fn new(route: &str, name: &str) -> Self {
         Self { target: format!("{route}{}", utf8_percent_encode(name, ESCAPED)), ..Self::default() }
     }
@@ -88,7 +91,7 @@ impl Request {
         Self { verb, body: body.to_string().into(), ..self }
     }
 
-    /// Addresses another datacenter than the local one.
+    /// Directs the request to the datacenter `name`. With `None`, the request is unchanged.
     pub(crate) fn in_datacenter(self, name: Option<&str>) -> Self {
         let Some(name) = name else { return self };
         Self { datacenter: name.to_owned(), ..self.parameter("dc", name) }
@@ -98,7 +101,8 @@ impl Request {
         Self { is_consistent: true, ..self }
     }
 
-    /// Names the routes of the request's signals, which are read in its datacenter.
+    /// Sets the request's signals: the API paths of shared resources that change whenever this request's result may have changed. They are
+    /// read in the same datacenter as the request.
     pub(crate) fn signalled_by(self, routes: &[&str]) -> Self {
         let datacenter = Some(&*self.datacenter).filter(|name| !name.is_empty());
         let signal = |route| Self::new(route, "").in_datacenter(datacenter).by_reader("watch", route);
@@ -123,13 +127,13 @@ impl Request {
         Self { time_limit: Some(limit), ..self }
     }
 
-    /// Describes a request that only `service` itself may make.
+    /// Sets the texts for error messages, for a request that needs write permission on `service`.
     pub(crate) fn by_owner(self, action: &str, service: &str) -> Self {
         let rules = format!("the service identity {service:?}, or `service {service:?} {{ policy = \"write\" }}`");
         Self { action: format!("{action} {service:?}"), rules, ..self }
     }
 
-    /// Describes a request that the callers of `service` make.
+    /// Sets the texts for error messages, for a request that needs only read permission on `service` and its nodes.
     pub(crate) fn by_reader(self, action: &str, service: &str) -> Self {
         let rules = format!(
             "a service identity, or `service_prefix {service:?} {{ policy = \"read\" }}` and `node_prefix \"\" {{ policy = \"read\" }}`"
@@ -143,7 +147,7 @@ impl Request {
 
     fn failed(&self, status: u16, cause: String) -> Error {
         match status {
-            // An outage of the ACL system says nothing about the token.
+            // A 403 that was caused by an ACL outage does not show that the token lacks a permission, so it is not reported as a denial.
             403 if !cause.contains(UNRESOLVED_TOKEN) => self.denied(cause),
             429 if cause.contains("too many concurrent connections") => {
                 let cause = format!("this host has reached its {CONNECTION_LIMIT}: raise that setting of the agent");
@@ -155,14 +159,15 @@ impl Request {
     }
 }
 
-/// A successful response. It has no `Debug`, because its body may have a key.
+/// A successful response from the agent. It does not implement `Debug`, because its body may contain a private key.
 pub(crate) struct Reply {
-    /// At least 1, since a blocking query with the index 0 would not wait.
+    /// The value of `X-Consul-Index`, for the next blocking query. It is raised to at least 1, because a query with index 0 would not
+    /// block.
     pub(super) index: u64,
     pub(super) knows_leader: bool,
-    /// The agent's `acl.default_policy` is `allow`; `None`: the response does not have it.
+    /// Whether the agent's `acl.default_policy` is `allow`, or `None` if the response lacks the header that reports it.
     pub(crate) acls_allow_by_default: Option<bool>,
-    /// The token may not read a part of the result.
+    /// True if the agent has removed entries from the result because the ACL token may not read them.
     pub(crate) is_filtered: bool,
     body: Bytes,
 }
@@ -180,8 +185,8 @@ impl Reply {
     }
 }
 
-/// Requests, one after the other, on a shared HTTP/2 connection or on an HTTP/1 connection that is kept between them. All requests
-/// of this crate may be repeated.
+/// Sends requests to the agent one at a time, on a shared HTTP/2 connection or on a reusable HTTP/1 connection. It may resend a request,
+/// because all requests of this crate are idempotent.
 pub(crate) struct Session {
     pub(crate) agent: Agent,
     http2: Arc<Http2Connections>,
@@ -204,7 +209,7 @@ impl Session {
         let headers = self.agent.0.headers();
         let response = timeout(limit, Box::pin(self.exchange(request, &headers))).await;
         let response = response.unwrap_or_else(|_| Err(format!("no response in {limit:?}").into()));
-        // A connection on which a request has failed may be silent.
+        // After a failure the HTTP/2 connection may be dead, so stop using it.
         if response.is_err() {
             self.discard_sender();
         }
@@ -239,7 +244,7 @@ impl Session {
 
         if let Some(sender) = self.http2.reuse() {
             match self.over_http2(sender, message.clone()).await {
-                // The agent may have closed the connection just before, as at its idle timeout.
+                // The agent may just have closed the pooled connection, for example at its idle timeout. Retry on another connection.
                 Err(error) if error.is::<hyper::Error>() => self.discard_sender(),
                 result => return result,
             }

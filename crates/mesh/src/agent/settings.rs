@@ -1,4 +1,5 @@
-//! Reads the agent's address, token and TLS settings from the `CONSUL_*` variables, and opens connections with them.
+//! Reads the Consul agent's address, ACL token and TLS settings from the `CONSUL_*` environment variables, and opens connections to the
+//! agent with them.
 use std::{
     collections::BTreeMap,
     fs, io,
@@ -22,23 +23,24 @@ use crate::{DEFAULT_TENANT, Error};
 
 const TOKEN_HEADER: &str = "x-consul-token";
 
-/// The agent's setting that limits the connections of one host.
+/// The name of the agent's configuration setting that limits the number of connections from one host.
 pub(crate) const CONNECTION_LIMIT: &str = "limits.http_max_conns_per_client";
 
-/// The settings that this process uses. Equal settings are one value, so that their watches can be shared.
+/// All agent settings that are in use in this process. Equal settings share one allocation, so that their users can also share connections
+/// and watches.
 static IN_USE: Mutex<Vec<Weak<Settings>>> = Mutex::new(Vec::new());
 
 pub(super) struct Settings {
-    /// The variables that were set.
+    /// The `CONSUL_*` environment variables that were set, with their values.
     variables: BTreeMap<&'static str, String>,
-    /// The address as it was written.
+    /// The agent's address as the user wrote it, for messages.
     pub(super) address: String,
     pub(super) endpoint: Endpoint,
-    /// The headers of every request, with the latest token.
+    /// The HTTP headers that are sent with every request, including the most recently read ACL token.
     headers: Mutex<HeaderMap>,
     token_file: Option<PathBuf>,
     tls_files: Arc<TlsSettings>,
-    /// The latest TLS files that could be used; `None`: the agent has no TLS.
+    /// The TLS configuration from the last successful read of the certificate files, or `None` if the agent is reached without TLS.
     tls: Option<Mutex<Dial>>,
 }
 
@@ -90,7 +92,8 @@ impl Settings {
         Ok(Self { variables: variables.into_inner(), address, endpoint, headers, token_file, tls_files, tls })
     }
 
-    /// Returns the headers of a request. While the token file is missing or empty, as during its replacement, its last token stays.
+    /// Returns the HTTP headers for a request, after rereading the ACL token file. If that file is missing or empty, as while it is being
+    /// replaced, the previous token is used.
     pub(super) fn headers(&self) -> HeaderMap {
         let in_file = self.token_file.as_ref().and_then(|file| read_token(file).ok());
         let mut headers = self.headers.lock();
@@ -100,12 +103,12 @@ impl Settings {
         headers.clone()
     }
 
-    /// Returns the token of the next request.
+    /// Returns the ACL token that the next request will carry.
     pub(super) fn token(&self) -> Option<HeaderValue> {
         self.headers().remove(TOKEN_HEADER)
     }
 
-    /// Opens a connection. With TLS, it offers the protocols in `alpn`.
+    /// Opens a connection to the agent. With TLS, the handshake offers the protocols in `alpn`.
     pub(super) async fn connect(&self, alpn: &[&str]) -> io::Result<Box<dyn Stream>> {
         let tls = self.current_tls().await;
         let io: Box<dyn Stream> = match &self.endpoint.socket {
@@ -133,7 +136,8 @@ impl Settings {
         }
     }
 
-    /// Reads the TLS files again. While they cannot be used, as between the replacements of a certificate and its key, the last ones stay.
+    /// Rereads the certificate files, and returns the TLS configuration. If the files are unusable, as when the certificate has been
+    /// replaced but its key has not, it returns the previous configuration.
     async fn current_tls(&self) -> Option<Dial> {
         let latest = self.tls.as_ref()?;
         let files = Arc::clone(&self.tls_files);
@@ -148,21 +152,22 @@ impl Settings {
     }
 }
 
-/// Describes a new connection that has ended without a response, which is all that a client may see of the agent's limit.
+/// Returns the error for a new connection that the agent closed without a response. The message mentions the agent's connection limit,
+/// because such a close may be the only sign of that limit.
 pub(super) fn closed_at_once(error: &dyn std::fmt::Display) -> io::Error {
     io::Error::other(format!(
         "it has closed a new connection, as it does when this host has reached its {CONNECTION_LIMIT} ({error})"
     ))
 }
 
-/// Removes the token of a request with these headers from the text of its response, which might repeat the request.
+/// Hides the ACL token from `headers` wherever it occurs in `text`, because an error response might quote the request.
 pub(super) fn without_token(text: &str, headers: &HeaderMap) -> String {
     let token = headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
     token.map_or_else(|| text.to_owned(), |token| text.replace(token, "<hidden>"))
 }
 
 fn first_headers(endpoint: &Endpoint, variable: impl Fn(&'static str) -> Option<String>) -> Result<HeaderMap, Error> {
-    // The error leaves out the path, which may be a token in the wrong variable.
+    // The error does not include the file's path, because the user may have put the secret token itself into this variable by mistake.
     let in_file = variable("CONSUL_HTTP_TOKEN_FILE").map(read_token).transpose();
     let in_file = in_file.map_err(|error| unusable("CONSUL_HTTP_TOKEN_FILE", error))?;
     let token = in_file.into_iter().chain(variable("CONSUL_HTTP_TOKEN")).find(|token| !token.trim().is_empty());
@@ -170,7 +175,7 @@ fn first_headers(endpoint: &Endpoint, variable: impl Fn(&'static str) -> Option<
 
     let mut headers = HeaderMap::new();
     for (name, setting, value) in [
-        // Without this field, a gateway before the agent may choose any coding.
+        // Without this header, a proxy in front of the agent would be free to compress the response.
         ("accept-encoding", "", Some("identity".to_owned())),
         ("host", "CONSUL_HTTP_ADDR", Some(endpoint.authority.clone())),
         (TOKEN_HEADER, "the token", token),
@@ -182,7 +187,7 @@ fn first_headers(endpoint: &Endpoint, variable: impl Fn(&'static str) -> Option<
     Ok(headers)
 }
 
-/// Reads a token's file by its byte-order mark, or else as UTF-8.
+/// Reads an ACL token file. It is decoded in the encoding that its byte-order mark indicates, or as UTF-8 if it has no such mark.
 fn read_token(file: impl AsRef<Path>) -> io::Result<String> {
     match encoding_rs::UTF_8.decode(&fs::read(file)?) {
         (text, _, false) => Ok(text.into_owned()),

@@ -1,4 +1,5 @@
-//! Watches: one task keeps a resource of the agent current for all its readers.
+//! Watches resources of the Consul agent's HTTP API. For each resource, one background task fetches the changes and publishes them to all
+//! readers.
 //!
 //! The task normally makes blocking queries. If the [pool](super::pool) allows no further blocking query, the task watches the request's
 //! *signals* instead. These are a few shared resources, such as the list of all services, that change whenever the watched resource may
@@ -15,22 +16,25 @@ use tokio::{
 use super::{Reply, Request, Retries, Session, pool::Pool};
 use crate::{Agent, Error};
 
-/// Wait of a blocking query. It also bounds the time until a silent connection is noticed, or a change that no signal shows.
+/// The wait time of a blocking query (a long poll). It also limits how long a dead connection can go unnoticed, and how long a watch
+/// without its own blocking query can miss a change.
 const WAIT: Duration = Duration::from_secs(60);
 
-/// Least time between the starts of two blocking queries of a watch.
+/// The minimum time between the starts of two consecutive blocking queries of one watch.
 const QUERY_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// Least time between two reads of a watch that follows signals.
+/// The minimum time between two reads by a watch that has no blocking query of its own, and instead rereads its resource whenever a shared
+/// resource changes.
 const READ_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
-/// Pause of such a watch after a failure. Its signals show the end of an outage earlier.
+/// The delay before a watch that has no blocking query of its own retries a failed read. It retries earlier if one of the shared resources
+/// that it monitors changes or recovers.
 const READ_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// The result of a watch's latest request; `None`: there was none yet.
+/// The result of a watch's latest request, or `None` if no request has finished yet.
 type Latest = Option<Result<Arc<Reply>, Arc<Error>>>;
 
-/// A running watch, which ends with its last reader.
+/// The state that all readers of one watch share. Its background task is aborted when the last reader is dropped.
 pub(super) struct Shared {
     latest: watch::Sender<Latest>,
     task: AbortHandle,
@@ -42,25 +46,27 @@ impl Drop for Shared {
     }
 }
 
-/// One reader of a watch.
+/// A handle through which one reader receives the updates of a watched resource.
 pub(crate) struct Watch {
     latest: watch::Receiver<Latest>,
     _shared: Arc<Shared>,
 }
 
 impl Agent {
-    /// Returns the current value of a resource, and a watch of its later values. Each caller has a first read of its own, so it never
-    /// starts with a value that is older than its last write.
+    /// Returns the current value of a resource, and a watch of its later values.
+    ///
+    /// Each caller makes its own initial read even if the watch is already running, because the watch's cached value may predate the
+    /// caller's last write.
     pub(crate) async fn watch(&self, request: &Request) -> Result<(Arc<Reply>, Watch), Error> {
         let pool = self.pool();
         let first = Arc::new(self.first_read(request).await?);
         let mut watch = pool.subscribe(request, Some(&first));
-        // The running watch may have got a newer value since the first read.
+        // If the watch was already running, it may have received a newer value since the read above.
         let newer = watch.latest.borrow_and_update().clone().and_then(Result::ok).filter(|it| it.index > first.index);
         Ok((newer.unwrap_or(first), watch))
     }
 
-    /// Returns a watch of a resource that cannot be read now.
+    /// Returns a watch of a resource without making an initial read, so it works even if the resource cannot be read yet.
     pub(crate) fn watch_later(&self, request: &Request) -> Watch {
         let mut watch = self.pool().subscribe(request, None);
         watch.latest.mark_changed();
@@ -69,7 +75,7 @@ impl Agent {
 }
 
 impl Watch {
-    /// Waits for the next new value or failure. The watch itself logs its failures, and tries again.
+    /// Waits for the next new value or failure. The watch's background task logs failures and retries, so the caller need not.
     pub(crate) async fn changed(&mut self) -> Result<Arc<Reply>, Arc<Error>> {
         loop {
             // `_shared` holds a sender, so the channel stays open.
@@ -80,7 +86,7 @@ impl Watch {
         }
     }
 
-    /// Waits for the next value that `read` accepts.
+    /// Waits for the next value that `read` can decode, and returns the decoded result. Failures are logged and skipped.
     pub(crate) async fn next<T>(&mut self, read: impl Fn(&Reply) -> Result<T, Error>) -> T {
         loop {
             match self.changed().await.map(|reply| read(&reply)) {
@@ -93,7 +99,7 @@ impl Watch {
 }
 
 impl Pool {
-    /// Joins the watch of `request`, or starts it after `first`.
+    /// Subscribes to the running watch of `request`. If there is none, it starts a watch with `first` as the initial value.
     fn subscribe(self: &Arc<Self>, request: &Request, first: Option<&Arc<Reply>>) -> Watch {
         let key = (request.target(), request.signals.is_empty());
         let mut watches = self.watches.lock();
@@ -126,7 +132,8 @@ struct Task {
 }
 
 impl Task {
-    /// The future is boxed because it starts tasks of its own type, for its signals.
+    /// Runs the watch until its task is aborted. The future is boxed because it is recursive: it may spawn further watches, of the shared
+    /// resources that signal a change to this one.
     fn run(mut self) -> futures_util::future::BoxFuture<'static, ()> {
         Box::pin(async move {
             let pool = Arc::clone(&self.pool);
@@ -148,10 +155,10 @@ impl Task {
         })
     }
 
-    /// Makes blocking queries, and never returns.
+    /// Keeps the watched value current by repeating blocking queries. It never returns.
     async fn block(&mut self) {
         let mut session = self.pool.session();
-        // Zero: the next query does not wait.
+        // An index of 0 means that the next query returns at once instead of blocking.
         let mut index = self.latest.borrow().as_ref().and_then(|first| first.as_ref().ok()).map_or(0, |it| it.index);
         loop {
             let started = Instant::now();
@@ -159,23 +166,25 @@ impl Task {
             let result = tokio::select! {
                 result = session.send(&request) => result,
                 _ = self.restarts.changed() => {
-                    // Readers are notified of the next value even if it is the same, because the agent may have other settings now.
+                    // Notify the readers of the next value even if it is unchanged, because the agent may have restarted with a different
+                    // configuration.
                     self.is_restarted = true;
                     (session, index) = (Session::of(&self.pool), 0);
                     continue;
                 }
             };
-            // When a snapshot is restored, Consul returns the old value with the old index, and the new index may be lower. So after a
-            // query that has not moved the index, the next one does not wait.
+            // When a snapshot is restored, Consul ends the query with the old value and the old index, and the restored index may be lower.
+            // So if a query has not advanced the index, make the next query non-blocking.
             index = result.as_ref().map_or(0, |reply| if reply.index > index { reply.index } else { 0 });
             let pause = self.publish(result).map_or(started + QUERY_INTERVAL_MIN, |pause| Instant::now() + pause);
             sleep_until(pause).await;
         }
     }
 
-    /// Reads the resource, and waits for a reason to read it again.
+    /// Reads the resource once, and publishes the result. It then waits until a timer expires or one of `signals` changes. These watch
+    /// shared resources that change whenever this resource may have changed.
     async fn read_and_await_signal(&mut self, signals: &mut [Watch]) {
-        // The signals are cleared before the read, so that no change falls between them.
+        // Mark the signals as seen before the read and not after it, so that a change during the read triggers another read.
         signals.iter_mut().for_each(|signal| signal.latest.mark_unchanged());
         let started = Instant::now();
         let result = self.pool.send(&self.request).await;
@@ -187,7 +196,8 @@ impl Task {
         }
     }
 
-    /// Notifies the readers of a new value or a failure. After a failure, it returns the pause before the next request.
+    /// Stores the result of a request, and notifies the readers if it is a new value or a failure. After a failure, it returns the backoff
+    /// before the next request.
     fn publish(&mut self, result: Result<Reply, Error>) -> Option<Duration> {
         let pause = match &result {
             Ok(_) => {

@@ -1,10 +1,12 @@
-//! Reads the `RequestHeaders` and the `ResponseHeaders` of a split, or of a route's destination.
+//! Parses the HTTP headers that a traffic split or a route adds, sets or removes, from the `RequestHeaders` and `ResponseHeaders` fields of
+//! its Consul config entry.
 use http::{HeaderName, HeaderValue, header::HOST};
 use proconsul_router::internal::SplitHeaders;
 use serde_json::Value;
 
-/// Returns the changes in a definition, and whether they are complete. A change is left out if it has one of Envoy's variables,
-/// such as `%REQ(host)%`, or if Envoy would reject it.
+/// Returns the header changes that a traffic split or a route destination defines, and true if none of them was skipped.
+///
+/// A change is skipped if its value contains an Envoy variable such as `%REQ(host)%`, or if Envoy would reject it.
 pub(crate) fn read(definition: &Value) -> (SplitHeaders, bool) {
     let name = |text: &str| HeaderName::try_from(text).ok().filter(|name| name != HOST);
     let mut headers = SplitHeaders::default();
@@ -26,7 +28,8 @@ pub(crate) fn read(definition: &Value) -> (SplitHeaders, bool) {
     (headers, is_complete)
 }
 
-/// Returns a value without variables. In Envoy's format strings, `%%` is a percent sign.
+/// Converts an Envoy format string to a header value, in which `%%` becomes a percent sign. Returns `None` if the string contains a
+/// variable, or is not a valid header value.
 fn literal(text: &str) -> Option<HeaderValue> {
     let has_variable = text.split("%%").any(|part| part.contains('%'));
     HeaderValue::from_bytes(text.replace("%%", "%").as_bytes()).ok().filter(|_| !has_variable)

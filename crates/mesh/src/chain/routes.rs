@@ -1,7 +1,8 @@
-//! The routes of a `service-router`, matched as Envoy matches the routes that the agent gives it.
+//! Matches requests against the routes of a `service-router` config entry, with the same results as an Envoy sidecar.
 //!
-//! Header values and regular expressions are compared as in intentions. The other rules differ: an intention can deny an ambiguous
-//! request, but a router must choose a route for it. So paths and queries are matched as they were sent, and repeated headers are joined.
+//! Header values and regular expressions are compared in the same way as for intentions (Consul's authorization rules). The other rules
+//! differ, because an intention can deny an ambiguous request, but a router must choose a route for it. So paths and queries are matched
+//! without percent-decoding, and the values of a repeated header are joined.
 use std::{borrow::Cow, fmt, sync::Arc};
 
 use proconsul_router::internal::{RequestHead, RouteAction, RouteTable};
@@ -15,20 +16,22 @@ use crate::{
     intentions::permission::{HeaderCondition, Match, Pattern},
 };
 
-/// The paths of gRPC's health checks and health watches, to which no timeout applies.
+/// The path prefix of the gRPC health service. The timeouts of routes do not apply to its calls.
 const HEALTH_SERVICE: &str = "/grpc.health.v1.Health/";
 
-/// The routes of one service.
+/// The route table of one service. The first route that matches a request is used.
 pub(super) struct Routes {
     pub(super) routes: Vec<Route>,
-    /// The action for all other requests. Without a router, it has the resolver's timeout.
+    /// The action for raw connections, and for requests that match no route. If the service has no `service-router`, it carries the
+    /// `service-resolver`'s request timeout.
     pub(super) fallback: Arc<RouteAction>,
 }
 
 pub(super) struct Route {
     conditions: Conditions,
     action: Arc<RouteAction>,
-    /// The destination alone, for net/rpc calls and connections.
+    /// The route's action without its path rewrite, header changes and timeouts. It is used for net/rpc calls and raw connections, to which
+    /// only the destination applies.
     pub(super) destination: Arc<RouteAction>,
     pub(super) matches_everything: bool,
 }
@@ -40,7 +43,8 @@ impl Route {
             or_default(http).map_err(|error| Error::Response(format!("a route is malformed: {error}")))?;
         let Conditions { path_exact, path_prefix, header, query_param, methods, .. } = &conditions;
         let path_regex = text(&http["PathRegex"]);
-        // A route without a path has the prefix `/`.
+        // The number of bytes of the path that `PrefixRewrite` replaces. A route without a path condition has the prefix `/`, and an exact
+        // or regex match covers the whole path.
         let matched =
             if path_exact.is_empty() && path_regex.is_empty() { path_prefix.len().max(1) } else { usize::MAX };
         let rewrite = text(&destination["PrefixRewrite"]);
@@ -85,14 +89,14 @@ impl RouteTable for Routes {
     }
 }
 
-/// Conditions and header changes may hold secrets.
+/// Prints only the number of routes, because their conditions and header changes may contain secrets.
 impl fmt::Debug for Routes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Routes").field("count", &self.routes.len()).finish_non_exhaustive()
     }
 }
 
-/// A call of any kind, as an HTTP request.
+/// An HTTP request or a net/rpc call, presented as an HTTP request so that routes can be matched against it.
 struct Request<'r> {
     head: RequestHead<'r>,
     method: &'r str,
@@ -101,7 +105,8 @@ struct Request<'r> {
 }
 
 impl Request<'_> {
-    /// Returns the values of a header, joined by commas. The parts of a cookie are joined by semicolons (RFC 9113, 8.2.3).
+    /// Returns all values of the header `name` joined with commas, or `None` if it is missing. The values of `cookie` are joined with
+    /// semicolons instead (RFC 9113, 8.2.3).
     fn header(&self, name: &str) -> Option<Vec<u8>> {
         let values: Vec<&[u8]> = match (&*name.to_ascii_lowercase(), self.head) {
             (":method", _) => return Some(self.method.into()),
@@ -133,11 +138,11 @@ struct Conditions {
     path_exact: String,
     path_prefix: String,
     path_regex: Pattern,
-    /// It applies to the exact path and to the prefix.
+    /// Whether `path_exact` and `path_prefix` are compared without regard to ASCII case. It does not affect `path_regex`.
     case_insensitive: bool,
     #[serde(deserialize_with = "or_default")]
     header: Vec<HeaderCondition>,
-    /// A parameter's condition has a subset of a header's fields.
+    /// The conditions on query parameters. They reuse the type for header conditions, whose fields are a superset of theirs.
     #[serde(deserialize_with = "or_default")]
     query_param: Vec<HeaderCondition>,
     #[serde(deserialize_with = "or_default")]
@@ -160,7 +165,8 @@ impl Conditions {
     }
 }
 
-/// A missing header meets no condition on its value, not even an inverted one.
+/// Returns true if `value`, the value of a header or query parameter, meets the condition. A missing value fails every condition except a
+/// test for presence, even if the condition is inverted.
 fn holds(condition: &HeaderCondition, value: Option<&[u8]>) -> bool {
     if condition.present {
         return value.is_some() != condition.invert;
@@ -178,7 +184,8 @@ mod tests {
         Routes { routes: vec![Route::read(definition, 1).unwrap()], fallback: Arc::default() }
     }
 
-    /// A request is its method, its target, and the values of the header `x`.
+    /// Returns the action that `table` selects for a request. `request` lists the method, the URI and any values of the header `x`,
+    /// separated by spaces.
     fn select(table: &Routes, request: &str) -> Arc<RouteAction> {
         let mut words = request.split(' ');
         let head = http::Request::builder().method(words.next().unwrap()).uri(words.next().unwrap());

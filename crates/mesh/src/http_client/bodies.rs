@@ -1,5 +1,7 @@
-//! Wrappers for the bodies of requests and responses. A failure of the request's body does not count against the instance, and the end of
-//! the response's body is recorded.
+//! Body wrappers for the mesh's HTTP client.
+//!
+//! The request wrapper keeps a failure of the caller's body from counting against the server in outlier detection. The response wrapper
+//! records the request's metric and trace span when the body ends.
 use std::{
     fmt, io,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -15,7 +17,8 @@ use tonic::{Code, Status};
 
 use super::measured::Measurement;
 
-/// Turns an error or a panic of the caller's body into a cancellation, which does not count against the instance.
+/// Wraps the caller's request body, and turns its errors and panics into the status `CANCELLED`, so that outlier detection does not blame
+/// the server for them.
 pub(super) struct RequestBody<B>(pub(super) Pin<Box<B>>);
 
 impl<B: Body<Data = Bytes, Error: Into<BoxError>>> Body for RequestBody<B> {
@@ -45,7 +48,7 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>>> Body for RequestBody<B> {
 /// timeout, and `UnexpectedEof` otherwise.
 pub struct ResponseBody {
     body: Box<HttpBody>,
-    /// `None`: the request has been recorded.
+    /// Records the request's metric and trace span when it is dropped. It is set to `None` when the body ends or fails.
     measurement: Option<Measurement>,
 }
 

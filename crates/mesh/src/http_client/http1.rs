@@ -1,4 +1,4 @@
-//! One HTTP/1 connection.
+//! An HTTP/1 client connection that still delivers the server's response if the upload of the request fails.
 //!
 //! A server may respond and close before it has read the whole request. The next write then fails, and hyper would report
 //! that failure instead of the response that waits in the socket. So a failed write only stops the upload, and the reading
@@ -24,16 +24,20 @@ use hyper::{
 use proconsul_router::{Cause, ErrorChain, Fact, internal::Http1Body};
 use tonic::{Code, Status, body::Body};
 
-/// Sends requests on a connection, which closes when this is dropped and the last response has ended.
+/// Sends requests on one HTTP/1 connection. The connection closes once this handle has been dropped and the last response has ended.
 pub(super) struct Sender {
     requests: SendRequest<UntilWriteFails<Body>>,
     write_failed: Weak<AtomicBool>,
 }
 
-/// The socket, or a request's body.
+/// Wraps the socket or a request body.
+///
+/// After a write to the socket has failed, the wrapped socket discards further writes and the wrapped body stops yielding data, so that the
+/// response can still be read.
 struct UntilWriteFails<T> {
     inner: T,
-    /// It dangles once the connection is no longer HTTP's, so an upgraded stream sees its errors.
+    /// Set to true when a write to the socket fails. The flag is freed when hyper's connection task ends, so that a stream that was
+    /// upgraded to another protocol gets its write errors as usual.
     write_failed: Weak<AtomicBool>,
 }
 
@@ -72,7 +76,10 @@ impl Sender {
     }
 }
 
-/// A close is the only way in which HTTP/1 aborts one request. So it counts as a fault, but not as an unreachable server.
+/// Converts a hyper error to a gRPC status.
+///
+/// Closing the connection is the only way for an HTTP/1 server to abort one request. So a lost connection becomes `UNKNOWN`, which counts
+/// as a server error, and not `UNAVAILABLE`, which would mark the server as unreachable.
 fn status_of(error: hyper::Error) -> Status {
     Status::new(if error.is_user() { Code::Cancelled } else { Code::Unknown }, ErrorChain(&error).to_string())
 }
@@ -116,7 +123,7 @@ impl http_body::Body for UntilWriteFails<Body> {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        // The socket's end wakes the connection, which then drops this body.
+        // Returning `Pending` without a waker is safe here: the close of the socket wakes the connection task, which then drops this body.
         if is_set(&self.write_failed) { Poll::Pending } else { Pin::new(&mut self.inner).poll_frame(cx) }
     }
 

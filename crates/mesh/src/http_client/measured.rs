@@ -1,4 +1,5 @@
-//! Records requests by OpenTelemetry's conventions, in a metric and in a span. Neither has the URL, which may hold secrets.
+//! Records each HTTP client request in a duration metric and a trace span, following OpenTelemetry's conventions. Neither includes the URL,
+//! which may contain secrets.
 use http::{Request, StatusCode};
 use metrics::Label;
 use proconsul_router::internal::propagate_trace;
@@ -9,14 +10,14 @@ use proconsul_types::internal::{
 };
 use tokio::time::Instant;
 
-/// One request, which is recorded when this is dropped.
+/// The telemetry of one HTTP request. Its duration metric and its trace span are recorded when this value is dropped.
 pub(super) struct Measurement {
     pub(super) began: Instant,
     method: &'static str,
     service: String,
     span: Span,
     pub(super) status: Option<StatusCode>,
-    /// The kind of failure that has kept the response from the caller, or has cut its body.
+    /// The `error.type` label, if the request got no response or the response body was cut short.
     pub(super) failure: Option<&'static str>,
 }
 

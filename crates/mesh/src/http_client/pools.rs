@@ -1,4 +1,5 @@
-//! The connections to a service: a pool of HTTP/1 connections for each instance, and the dials of HTTP/2 and streams.
+//! Manages the connections to the instances of one service. It keeps a pool of HTTP/1 connections for each instance, and also dials HTTP/2
+//! connections and raw mTLS streams, which it does not pool.
 use std::{
     collections::{HashMap, VecDeque},
     io,
@@ -24,17 +25,18 @@ use crate::{
     stream::dial,
 };
 
-/// Time for which an idle connection is used. A request that crosses the server's close fails, and some servers close after 30 s.
+/// How long an idle HTTP/1 connection may be reused. Some servers close idle connections after 30 s, and a request that races with such a
+/// close would fail.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// Most idle HTTP/1 connections to one instance.
+/// The maximum number of idle HTTP/1 connections that are kept for one service instance.
 const IDLE_CONNECTIONS_MAX: usize = 1024;
 
 /// The connections to the instances of one service. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Pools {
     tls: Arc<ClientTls>,
-    /// The instances by the names that the router has for them.
+    /// Each instance's endpoint and connection pool, keyed by the server name that the load balancer uses for it.
     instances: Arc<Mutex<HashMap<String, Listed>>>,
 }
 
@@ -42,12 +44,13 @@ type Listed = (Endpoint, Arc<Pool>);
 
 #[derive(Default)]
 struct Pool {
-    /// The idle connections with the times of their return, oldest first.
+    /// The idle connections, each with the time at which it was returned to the pool, oldest first.
     idle: Mutex<VecDeque<(Sender, Instant)>>,
     returned: Notify,
 }
 
-/// A connection that returns to its pool after its request, or unused.
+/// An HTTP/1 connection that is checked out of its pool. When this is dropped, the connection returns to the pool as soon as it is ready
+/// for another request.
 struct Lease {
     sender: Option<Sender>,
     pool: Weak<Pool>,
@@ -58,7 +61,8 @@ impl Pools {
         Self { tls: Arc::new(tls), instances: Arc::default() }
     }
 
-    /// Closes the connections to the instances that `routing` does not list, once their requests have finished.
+    /// Replaces the set of instances with the endpoints in `routing`. Connections to a removed instance close once their requests have
+    /// finished.
     pub(crate) fn set_instances(&self, routing: &Routing) {
         let mut instances = self.instances.lock();
         let listed = routing.endpoints().map(|endpoint| {
@@ -80,7 +84,8 @@ impl Pools {
     async fn lease(&self, server: &Peer) -> io::Result<Lease> {
         let (endpoint, pool) = self.listed(server)?;
         let (tls, home) = (Arc::clone(&self.tls), Arc::downgrade(&pool));
-        // The dial goes on for later requests if this one leaves.
+        // Dial in a separate task. If this request is cancelled or gets another connection first, the new connection still goes into the
+        // pool for later requests.
         let mut dialled = tokio::spawn(async move {
             let sender = Sender::start(dial(&tls, endpoint, None).await?.for_http()?).await;
             io::Result::Ok(Lease { sender: Some(sender.map_err(io::Error::other)?), pool: home })
@@ -96,7 +101,7 @@ impl Pools {
         }
     }
 
-    /// Opens a stream to an instance, outside of its pool.
+    /// Opens a new mTLS stream to an instance, without using or filling its connection pool.
     pub(crate) async fn stream(&self, server: &Peer, alpn: Option<&str>) -> Result<MeshStream, Arc<DialError>> {
         let (endpoint, _) = self.listed(server).map_err(|error| dial_error(server, error))?;
         dial(&self.tls, endpoint, alpn).await.map_err(|error| dial_error(server, error))

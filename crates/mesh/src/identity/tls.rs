@@ -1,4 +1,5 @@
-//! rustls configurations that use the current leaf and roots for each handshake, so that a renewal closes no connection.
+//! rustls configurations for mTLS in the mesh. Each handshake uses the service's current certificate and the current CA roots, so a renewal
+//! needs no new configuration and closes no connection.
 //!
 //! Sessions are never resumed: a resumed session would skip the check against the current roots.
 use std::{fmt, sync::Arc, time::UNIX_EPOCH};
@@ -32,10 +33,11 @@ pub(crate) struct ServiceName {
     pub(crate) datacenter: String,
 }
 
-/// The TLS of a service's outgoing connections.
+/// Builds the TLS configurations for a service's outgoing connections.
 pub(crate) struct ClientTls {
     own: Arc<Identity>,
-    /// It accepts no server.
+    /// The template for each connection's configuration. Its verifier rejects every server, and is replaced with a verifier for the
+    /// expected services.
     base: ClientConfig,
 }
 
@@ -60,7 +62,9 @@ impl ClientTls {
 }
 
 impl Identity {
-    /// Returns the certificates of a server that accepts every service of the trust domain. Intentions then decide on its calls.
+    /// Returns the TLS settings for a server that accepts a client certificate from any service in the mesh's trust domain. Calls are
+    /// authorized later, by intentions.
+    ///
     /// Handshakes fail while `is_open` returns false.
     pub(crate) fn for_server(
         self: Arc<Self>,
@@ -78,9 +82,8 @@ impl Identity {
 
     /// Verifies the peer of an open connection against the current roots.
     ///
-    /// Its certificate counts as expired only if this service's own leaf was issued after its end. That renewal proves that the CA works,
-    /// so the peer can have a new certificate too. While the CA is down, nothing is renewed, and the open connections keep the mesh
-    /// working.
+    /// The peer's certificate counts as expired only if this service's own certificate was issued after that expiry. Such a renewal proves
+    /// that the CA works, so the peer could have renewed too. While the CA is down, nothing is renewed, and open connections stay usable.
     pub(crate) fn recheck(&self, peer: &VerifiedPeer, usage: Usage) -> Result<(), Error> {
         let (leaf, intermediates) = peer.chain().split_first().ok_or(Error::NoCertificatesPresented)?;
         let renewed = self.leaf.borrow().issued.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -97,7 +100,7 @@ impl Identity {
     ) -> Result<ServiceId, Error> {
         let Roots { pool, trust_domain } = self.roots.borrow().clone();
         pool.verify(leaf, intermediates, usage, now).map_err(|error| match error {
-            // The usual remedy for this error, a CA file, does not apply.
+            // Replace the error, because its usual remedy, which is to configure a CA file, does not apply in the mesh.
             Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
                 refused(format!("no root of the trust domain {trust_domain:?} has signed it"))
             }
@@ -142,7 +145,8 @@ impl ResolvesClientCert for Identity {
     }
 }
 
-/// Writes the methods that both of rustls's verifier traits have, by which a peer proves that it has its certificate's key.
+/// Generates the signature methods that rustls's client and server verifier traits have in common. They check that the peer owns the
+/// private key of its certificate.
 macro_rules! verify_signatures {
     () => {
         fn verify_tls12_signature(
@@ -186,7 +190,10 @@ impl ClientCertVerifier for Identity {
     verify_signatures!();
 }
 
-/// The service under which the catalog lists an address. There is none if the address has just left the list.
+/// A verifier that accepts a server certificate only if it identifies one of the services in `one_of`.
+///
+/// These are the services under which Consul's catalog lists the dialled address. If the address has just been removed, the list is empty,
+/// and every certificate is rejected.
 #[derive(Debug)]
 struct ExpectedService {
     own: Arc<Identity>,
@@ -237,7 +244,7 @@ mod tests {
         let root = new_root();
         let key = KeyPair::generate().unwrap();
         let issue = |uris: &[&str]| {
-            // Every certificate also has the wanted ID as a DNS name.
+            // Every test certificate also carries the expected SPIFFE ID as a DNS name, which the verifiers must ignore.
             let mut params = CertificateParams::new([BILLING.to_owned()]).unwrap();
             params.subject_alt_names.extend(uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())));
             params.signed_by(&key, &root).unwrap()

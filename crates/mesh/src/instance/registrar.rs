@@ -1,7 +1,7 @@
-//! The task that keeps a registration and its check current.
+//! The background task that keeps a service instance registered with the Consul agent, and renews its TTL health check.
 //!
-//! During a replacement, two processes may have the same ID. The notes of the check name the process that has registered last. Only that
-//! process updates the check, and only it deregisters the instance.
+//! While one process replaces another, both may use the same instance ID. The check's `Notes` field identifies the process that registered
+//! last. Only that process updates the check and deregisters the instance.
 use std::{
     collections::BTreeMap,
     future::pending,
@@ -29,16 +29,19 @@ use crate::{
 
 const UPDATES_PER_TTL: u32 = 5;
 
-/// Longest time between two updates of the check, after which a lost registration is noticed.
+/// The maximum time between two updates of the TTL health check. It also limits how long it takes to notice that the agent has lost the
+/// registration.
 const UPDATE_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
-/// Time limit of an update. With the default TTL, a second attempt still comes in time.
+/// The timeout of a request that reads or updates the health check. With the default TTL, it leaves time for a second attempt before the
+/// check expires.
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Time between two checks of the token, for a server that has no check to update.
+/// How often a server that another program has registered verifies its ACL token. Such a server sends no health check updates, which would
+/// otherwise reveal a rejected token.
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What the agent is told about an instance.
+/// The data with which a service instance is registered at the Consul agent.
 pub(crate) struct Definition {
     pub(crate) service: String,
     pub(crate) id: String,
@@ -58,15 +61,17 @@ struct Check {
     output: String,
 }
 
-/// Makes all writes for one instance, one after the other, so that no registration can overtake the deregistration.
+/// Registers one service instance, updates its health check, and deregisters it. It sends these writes one at a time, so that a late
+/// registration cannot undo the deregistration.
 pub(crate) struct Registrar {
     session: Session,
     definition: Definition,
     health: HealthService,
     intentions: Option<Arc<Intentions>>,
-    /// The notes of the check, which no other registrar has.
+    /// A unique text that is stored in the health check's `Notes` field, to show that this registrar owns the registration.
     notes: String,
-    /// The token of the registration. The agent keeps it, and syncs the instance to the catalog with it.
+    /// The ACL token with which the instance was last registered. The agent stores that token and uses it to sync the instance to the
+    /// catalog, so a new token requires registering again.
     token: Option<HeaderValue>,
 }
 
@@ -78,7 +83,8 @@ impl Registrar {
         intentions: Option<Arc<Intentions>>,
     ) -> Result<Self, Error> {
         let health = HealthService::from_health_reporter(server.health().clone());
-        // A user may have seeded the thread's generator of `fastrand`, so the number comes from a hasher's random keys.
+        // The number must differ between processes. The user may have seeded `fastrand`'s thread-local generator, so take it from a
+        // hasher's random keys instead.
         let number = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), ());
         let notes = format!("Updated by process {} ({number:016x}).", std::process::id());
         let mut registrar = Self { session: Session::new(agent), definition, health, intentions, notes, token: None };
@@ -94,7 +100,7 @@ impl Registrar {
         let interval = (self.definition.check_ttl / UPDATES_PER_TTL).min(UPDATE_INTERVAL_MAX);
         let mut failures = Failures::default();
         loop {
-            // The subscription precedes the update, so that no change falls between them.
+            // Subscribe to changes before the update, so that a change during the update is not missed.
             let changes = health_changes(&self.health).await;
             let obstacle_changed = obstacle_changed(self.intentions.clone());
             let updated = self.update().await;
@@ -126,7 +132,7 @@ impl Registrar {
     async fn update(&mut self) -> Result<(), Error> {
         let Some(check) = self.read_check().await? else { return self.send_definition().await };
         if check.notes != self.notes {
-            // The other process has the ID until it lets the check expire.
+            // Another process has registered the same instance ID. Take the ID back only if that process has let the check's TTL expire.
             return if check.output.starts_with("TTL expired") { self.send_definition().await } else { Ok(()) };
         }
         if self.session.agent.token() != self.token {
@@ -150,11 +156,11 @@ impl Registrar {
         Ok(())
     }
 
-    /// Returns `None` if the agent has lost the check.
+    /// Reads this instance's health check from the agent. Returns `None` if the agent does not have the check.
     async fn read_check(&mut self) -> Result<Option<Check>, Error> {
         let id = check_id(self.id());
         let mut request = Request::new("agent/checks", "").by_owner("read the check of", &self.definition.service);
-        // A filter cannot quote every ID, and only makes the response shorter.
+        // The filter only makes the response smaller, so skip it for an ID that contains a backtick, which cannot be quoted here.
         if !id.contains('`') {
             request = request.parameter("filter", &format!("CheckID == `{id}`"));
         }
@@ -162,7 +168,7 @@ impl Registrar {
         Ok(reply.json::<BTreeMap<String, Check>>()?.remove(&id))
     }
 
-    /// Returns the reason for which the instance should get no calls.
+    /// Returns the reason why the instance's health check should be critical, or `None` if the instance can serve calls.
     async fn obstacle(&mut self) -> Option<&'static str> {
         let response = self.health.check(tonic::Request::new(HealthCheckRequest::default())).await;
         if !response.is_ok_and(|response| response.get_ref().status() == ServingStatus::Serving) {
@@ -177,7 +183,9 @@ impl Registrar {
     }
 }
 
-/// Checks the token of a server without a registrar, whose updates would otherwise show a deleted token or a silent agent.
+/// Periodically verifies the ACL token of a server that another program has registered.
+///
+/// Such a server sends no health check updates, which would otherwise reveal a deleted token or an unresponsive agent.
 pub(crate) async fn watch_token(agent: Agent, service: String) {
     let request = default_request(&service).within(UPDATE_TIMEOUT);
     let mut session = Session::new(&agent);
@@ -188,7 +196,10 @@ pub(crate) async fn watch_token(agent: Agent, service: String) {
     }
 }
 
-/// The failures of a periodic request. When they begin, change or end, the watches have probably met the same, and are restarted.
+/// Tracks the failures of a periodic request to the agent.
+///
+/// When the request starts to fail, fails with another kind of error, or recovers, the watches of the agent's resources are restarted,
+/// because the same cause probably affects their blocking queries.
 #[derive(Default)]
 struct Failures {
     retries: Retries,
@@ -213,7 +224,8 @@ fn status_of(obstacle: Option<&str>) -> &'static str {
     if obstacle.is_none() { "passing" } else { "critical" }
 }
 
-/// Returns a future that is ready once the guard has begun or ceased to deny every call.
+/// Returns a future that completes when the server starts or stops denying all calls because it cannot enforce its intentions, or when the
+/// reason for that changes.
 fn obstacle_changed(intentions: Option<Arc<Intentions>>) -> impl Future<Output = ()> {
     let watched = intentions.map(|intentions| (intentions.changes(), intentions.obstacle(), intentions));
     async move {
@@ -222,7 +234,7 @@ fn obstacle_changed(intentions: Option<Arc<Intentions>>) -> impl Future<Output =
     }
 }
 
-/// Returns the later statuses of the whole server, or `None` while it has no status.
+/// Returns a stream of the future changes of the server's overall gRPC health status, or `None` if no such status is set.
 async fn health_changes(health: &HealthService) -> Option<WatchStream> {
     let mut statuses = health.watch(tonic::Request::new(HealthCheckRequest::default())).await.ok()?.into_inner();
     let _current = statuses.next().await?;

@@ -1,4 +1,5 @@
-//! The possible decodings of a percent-encoded path.
+//! Computes the different ways in which a server might percent-decode a request path, so that authorization rules can be checked against
+//! all of them.
 //!
 //! A handler gets the path as it was sent, and its router may decode it once, twice or in part. So a call is allowed only if the
 //! permissions allow every decoding. For example, `/admin%2Fusers` does not escape a denial of `/admin/`, whereas a permission for
@@ -7,7 +8,7 @@ use std::borrow::Cow;
 
 use percent_encoding::percent_decode;
 
-/// One way to resolve the escapes of a path.
+/// One way in which a server might percent-decode a request path.
 #[derive(Clone, Copy)]
 pub(super) enum Reading {
     AsSent,
@@ -23,7 +24,7 @@ impl Reading {
     pub(super) const ALL: [Self; 5] =
         [Self::AsSent, Self::Normalized, Self::BySegment, Self::Decoded, Self::DecodedTwice];
 
-    /// Returns this reading of a path. A query after the path stays as it is.
+    /// Percent-decodes the path in `target` in the way that `self` describes. A query string after the path is left unchanged.
     pub(super) fn of(self, target: &[u8]) -> Cow<'_, [u8]> {
         let (path, query) = target.split_at(target.iter().position(|byte| *byte == b'?').unwrap_or(target.len()));
         let mut read = match self {

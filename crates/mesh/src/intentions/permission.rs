@@ -1,8 +1,11 @@
-//! The calls that a layer 7 permission selects, by the rules of Envoy's RBAC filter as the agent configures it.
+//! Decides whether a call matches a layer 7 permission of an intention, which is an authorization rule on the HTTP path, method and
+//! headers.
 //!
-//! Envoy joins repeated headers before it decides. Here the handler gets the request as it was sent, and may read any
-//! value of a header. So a condition is tested on every value, and is [`Match::Unknown`] if the results disagree:
-//! `role: guest` followed by `role: admin` escapes no denial, and gains no permission.
+//! It follows the rules of Envoy's RBAC filter, as Consul configures that filter.
+//!
+//! Envoy joins the values of a repeated header before it decides. Without a proxy, the handler gets the request as it was sent, and may
+//! read any of the values. So a condition is tested on every value, and its result is [`Match::Unknown`] if they disagree. Sending `role:
+//! guest` followed by `role: admin` thus neither evades a deny rule nor satisfies an allow rule.
 use std::{borrow::Cow, collections::BTreeMap};
 
 use proconsul_bexpr::GoRegex;
@@ -12,11 +15,14 @@ use serde::{Deserialize, de::IgnoredAny};
 use super::path::Reading;
 use crate::agent::or_default;
 
-/// Most work of one search, as the size of the compiled pattern times the length of the caller's text.
+/// The maximum cost of one regular expression match, measured as the compiled pattern's size in bytes times the length of the input. A more
+/// expensive match is not run, and its result is unknown.
 const REGEX_WORK_MAX: usize = 8 << 20;
 
-/// Headers that Envoy writes, changes or removes before it decides, beside those that begin with [`PROXY_HEADER_PREFIXES`]. What a caller
-/// has sent in them is not what a sidecar would see, so a condition on them cannot be evaluated.
+/// Headers that Envoy adds, changes or removes before it authorizes a request, in addition to the headers that begin with
+/// [`PROXY_HEADER_PREFIXES`].
+///
+/// A sidecar would not see the values that the caller has sent in them, so a condition on such a header cannot be evaluated.
 pub(crate) const PROXY_HEADERS: [&str; 20] = [
     ":protocol",
     ":scheme",
@@ -44,11 +50,13 @@ pub(crate) const PROXY_HEADER_PREFIXES: [&str; 3] = ["x-b3-", "x-datadog-", "x-e
 /// The pseudo-header with the path and the query.
 const PATH_HEADER: &str = ":path";
 
-/// The result of a condition. The result of several conditions together is their minimum.
+/// The three-valued result of testing a condition on a call. The variants are ordered so that the logical AND of several results is their
+/// minimum.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Match {
     No,
-    /// The condition cannot be evaluated. The call is denied, unless another condition rules the permission out.
+    /// The condition cannot be evaluated. The call is then denied, unless another condition of the same permission definitely does not
+    /// match.
     Unknown,
     Yes,
 }
@@ -69,18 +77,19 @@ impl Match {
     }
 }
 
-/// A call, as the conditions of permissions read it.
+/// An incoming call with one percent-decoding of its path, against which the conditions of a permission are tested.
 pub(super) struct Call<'c> {
     pub(super) head: &'c dyn CallHead,
     pub(super) reading: Reading,
-    /// The path in that reading.
+    /// The request path, percent-decoded as `reading` specifies.
     pub(super) path: &'c [u8],
-    /// The `mesh` entry lets sidecars drop or reject headers with an underscore in their names.
+    /// True if the `mesh` config entry tells sidecar proxies to drop or reject headers that have an underscore in their names.
     pub(super) bans_underscores: bool,
 }
 
 impl Call<'_> {
-    /// Returns the values of a header, whose name is in lower case; `None`: a sidecar might see others.
+    /// Returns the values of the header `name`, which must be in lower case. Returns `None` if a sidecar proxy might have changed or
+    /// removed the header, so that conditions on it cannot be evaluated.
     fn header(&self, name: &str) -> Option<Vec<Cow<'_, [u8]>>> {
         // A proxy removes the headers that `Connection` names.
         let names_it = |list: &Cow<'_, [u8]>| {
@@ -111,7 +120,8 @@ impl JwtRequirement {
     }
 }
 
-/// The fields of a newer agent, which may be further conditions.
+/// Collects JSON fields that this crate does not know. A newer agent may use them for additional conditions, so a permission that has any
+/// cannot be fully evaluated.
 type NewerFields = BTreeMap<String, IgnoredAny>;
 
 #[derive(Default, Deserialize)]
@@ -131,7 +141,8 @@ impl Permission {
         self.action == "allow"
     }
 
-    /// Returns true if a condition on the path has escapes, so that it has several readings too.
+    /// Returns true if one of the permission's conditions on the path contains a percent sign, so that the condition itself can be
+    /// percent-decoded in several ways.
     pub(super) fn has_escapes(&self) -> bool {
         let HttpConditions { path_exact, path_prefix, header, .. } = &self.http;
         path_exact.contains('%') || path_prefix.contains('%') || header.iter().any(HeaderCondition::has_escaped_path)
@@ -162,7 +173,8 @@ struct HttpConditions {
 }
 
 impl HttpConditions {
-    /// A condition counts both as it is written and in the call's reading, so `/a%20b` selects its own decoded form.
+    /// Tests the call's path against the path condition. An exact path or a prefix is compared both as written and percent-decoded in the
+    /// same way as the call's path, so `/a%20b` also matches `/a b`.
     fn selects_path(&self, &Call { reading, path, .. }: &Call<'_>) -> Match {
         let (exact, prefix) = (self.path_exact.as_bytes(), self.path_prefix.as_bytes());
         if !exact.is_empty() {
@@ -200,7 +212,8 @@ impl HeaderCondition {
         self.name.eq_ignore_ascii_case(PATH_HEADER) && self.texts().iter().any(|text| text.contains('%'))
     }
 
-    /// Returns the condition with its escapes resolved, unless the result is not UTF-8.
+    /// Returns a copy of the condition whose strings are percent-decoded as `reading` specifies, or `None` if a decoded string is not
+    /// UTF-8.
     fn in_reading(&self, reading: Reading) -> Option<Self> {
         let [exact, prefix, suffix, contains] =
             self.texts().map(|text| String::from_utf8(reading.of(text.as_bytes()).into_owned()).ok());
@@ -220,14 +233,16 @@ impl HeaderCondition {
         let found = match &values[..] {
             _ if !self.newer.is_empty() => Match::Unknown,
             _ if self.present => (!values.is_empty()).into(),
-            // Leaving a header out escapes no "deny unless", and meets no "allow unless".
+            // The header is missing. After the inversion, this matches an inverted deny rule but not an inverted allow rule, so a caller
+            // gains nothing by omitting a header.
             [] => return (self.invert && !allows).into(),
             [path] if self.has_escaped_path() => {
                 self.in_reading(call.reading).map_or(Match::Unknown, |read| read.matches(path)).max(self.matches(path))
             }
             [only] => self.matches(only),
             several => {
-                // HTTP/2 joins the parts of a cookie with semicolons.
+                // Test the joined value with both separators, because the values of `cookie` are joined with semicolons and other headers
+                // with commas.
                 let joined = self.matches(&several.join(&b',')).if_same(self.matches(&several.join(&b"; "[..])));
                 several.iter().map(|value| self.matches(value)).fold(joined, Match::if_same)
             }
@@ -271,7 +286,7 @@ impl From<String> for Pattern {
         if pattern.is_empty() {
             return Self::Absent;
         }
-        // The pattern is checked alone too, because `a)|(b` is valid inside the group.
+        // Validate the pattern by itself first, because an invalid pattern such as `a)|(b` becomes valid inside the anchoring group.
         let anchored =
             GoRegex::check(pattern.as_bytes()).and_then(|()| GoRegex::new(format!("^(?:{pattern})$").as_bytes()));
         anchored.map_or(Self::Invalid, Self::Valid)

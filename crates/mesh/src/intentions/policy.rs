@@ -1,7 +1,8 @@
-//! Decides whether the intentions for one service allow a call.
+//! Decides whether a service's intentions, which are Consul's rules for which service may call which, allow an incoming call.
 //!
-//! The servers select and order the intentions. [`Source`] and [`Effect`] apply the same rules as the agent's `connect/authorize`. The
-//! agent leaves layer 7 permissions to Envoy, so those are the only rules that this crate adds.
+//! Consul's servers select the intentions and sort them by precedence. [`Source`] and [`Effect`] apply the same rules as the agent's
+//! `connect/authorize` endpoint. The agent leaves layer 7 permissions (rules on HTTP paths, methods and headers) to Envoy, so these are the
+//! only rules that this crate implements itself.
 use proconsul_rpc::guard::CallHead;
 use proconsul_types::internal::intention::{Effect, Source};
 use serde::Deserialize;
@@ -12,7 +13,8 @@ use super::{
 };
 use crate::{DEFAULT_TENANT, agent::or_default};
 
-/// The intentions for one service, in order of precedence. It is public for its fuzz target.
+/// The intentions (authorization rules) for calls to one service, in order of precedence. This type is public only so that a fuzz target
+/// can use it.
 #[derive(Default, Deserialize)]
 pub struct Policy(Vec<Intention>);
 
@@ -35,20 +37,24 @@ struct Intention {
 const NEEDS_TOKEN: &str = "the intention asks for a JWT, which only a sidecar verifies";
 
 impl Policy {
-    /// Decides on a call or, without one, on a whole connection. The error is the reason for the denial.
+    /// Decides whether the service `caller` may make `call`. If `call` is `None`, it decides on a whole connection. The error is the reason
+    /// for the denial.
     pub fn decide(&self, caller: &str, call: Option<&dyn CallHead>, default_allow: bool) -> Result<(), &'static str> {
         self.decide_in_mesh(caller, call, default_allow, false)
     }
 
-    /// Returns true if the first intention that names `caller` denies it, even if an intention of the source `*` outranks that one.
+    /// Returns true if the first intention that has exactly `caller` as its source denies it, even if an intention with the wildcard source
+    /// `*` has higher precedence.
     ///
-    /// `* => billing` outranks `shop => *`. But under the default `allow`, a sidecar gets only the denials, and keeps `shop` out.
+    /// For example, `* => billing` has precedence over `shop => *`. But if the default policy is `allow`, a sidecar proxy is configured
+    /// only with the denials, so a denial in `shop => *` still blocks `shop`.
     pub(super) fn denies_by_name(&self, caller: &str) -> bool {
         let named = self.0.iter().find(|intention| intention.source_name == caller && intention.covers(caller));
         named.is_some_and(|intention| intention.action != "allow" && intention.permissions.is_empty())
     }
 
-    /// As [`decide`](Self::decide), where the `mesh` entry may ban headers with underscores.
+    /// Like [`decide`](Self::decide). If `bans_underscores` is true, sidecars drop or reject headers with an underscore in their names, so
+    /// conditions on such headers cannot be evaluated.
     pub(super) fn decide_in_mesh(
         &self,
         caller: &str,
@@ -85,7 +91,8 @@ impl Policy {
 }
 
 impl Intention {
-    /// Returns the decision of the first permission that may select the call.
+    /// Returns the decision of the first permission that matches the call or cannot be evaluated for it. Returns `None` if no permission
+    /// matches.
     fn decide_by_permissions(&self, call: &Call<'_>) -> Option<Result<(), &'static str>> {
         self.permissions.iter().find_map(|permission| match permission.selects(call) {
             Match::No => None,
