@@ -1,4 +1,4 @@
-//! Clients that follow the healthy instances of a service.
+//! Builds RPC clients that discover a service's healthy instances through Consul, and keep their server lists current.
 mod instances; // converts catalog entries to addresses and weights
 mod names; // the names of servers, and their identities
 mod routing; // the servers by splits and failover targets
@@ -28,8 +28,8 @@ use crate::{
 /// In the mesh, the service's `service-router`, `service-splitter` and `service-resolver` config entries select the
 /// instances. Tags and filters narrow that selection.
 ///
-/// By default, the client balances all calls, repeatable or not, by weighted round robin. It skips instances with a critical health check.
-/// While the agent or Consul's servers are down, it keeps using the last known instances.
+/// By default, the client balances all calls, whether idempotent or not, by weighted round robin. It skips instances with a critical health
+/// check. While the agent or Consul's servers are down, it keeps using the last known instances.
 ///
 /// The lookup succeeds even if the service has no instances. Calls then [wait for one](ClientBuilder::hold), and fail with `NotRun` if none
 /// appears.
@@ -49,7 +49,8 @@ impl Lookup {
     pub(crate) fn new(agent: Agent, identity: Option<Arc<Identity>>, service: String) -> Self {
         let mut client = Client::builder().service_name(&service);
         if identity.is_some() {
-            // In the mesh a health watch is a call like any other, which permissions may deny. The catalog has the same information.
+            // Turn off gRPC health watching. In the mesh it is an ordinary call, which the server's intentions may deny, and Consul's
+            // catalog already reports the instances' health.
             let grpc = GrpcClientSettings::default().watch_health(false);
             client = client
                 .grpc_settings(grpc.keepalive(keepalive::INTERVAL, keepalive::TIMEOUT))
@@ -128,7 +129,8 @@ impl Lookup {
             });
             client = client.tls(certificates.recheck_with(move |server| identity.recheck(server, Usage::Server)));
         }
-        // The client's own task polls the lists, so their watches end with the client.
+        // The client's background task owns and polls this stream of server lists, so the watches behind the stream stop when the client is
+        // dropped.
         let lists = lists.map(move |routing| {
             let mut names = current.lock();
             names.set_routing(routing);

@@ -1,4 +1,5 @@
-//! The entry to the mesh: a service's identity, from which its servers and clients are created.
+//! Defines `Mesh`, the crate's entry point. It holds a service's identity in the service mesh, and creates that service's servers and
+//! clients.
 use std::{fmt, sync::Arc};
 
 use proconsul_rpc::ServerBuilder;
@@ -44,7 +45,8 @@ impl Mesh {
     pub(crate) async fn through(agent: Agent, service: String) -> Result<Self, Error> {
         check_name("the name of a service", &service)?;
         let identity = Identity::follow(&agent, service).await?;
-        // Consul's agent returns a cached leaf to any token, which would then fail only at the renewal. This request checks the token.
+        // Consul's agent returns a cached certificate to any ACL token, so a bad token would fail only when the certificate is renewed.
+        // This extra request detects a bad token at once.
         if let Err(error @ Error::Permission { .. }) = agent.send(&default_request(&identity.service)).await {
             return Err(error);
         }
@@ -56,8 +58,10 @@ impl Mesh {
         &self.identity.service
     }
 
-    /// Prepares to register `server` as an instance of this service. [`Registration::bind`] starts and registers it. If `server`
-    /// has a guard, both that guard and the intentions must allow a call. It gets the mesh's certificates, so setting `tls` is an error.
+    /// Prepares to register `server` as an instance of this service. [`Registration::bind`] starts and registers it.
+    ///
+    /// If `server` has a guard (an authorization check), both that guard and the intentions must allow a call. The server gets the mesh's
+    /// certificates, so setting `tls` is an error.
     pub fn register(&self, server: ServerBuilder) -> Registration {
         Registration::new(self.agent.clone(), Some(Arc::clone(&self.identity)), self.service().to_owned(), server)
     }

@@ -1,4 +1,4 @@
-//! The settings with which a server is registered.
+//! Defines `Registration`, a builder that starts an RPC server and registers it in Consul as a service instance with a TTL health check.
 use std::{collections::BTreeMap, fmt::Display, net::SocketAddrV4, sync::Arc, time::Duration};
 
 use proconsul_rpc::{BuildError, Listener, Server, ServerBuilder, internal::ServerBuilderExt};
@@ -16,10 +16,11 @@ use crate::{
 const CHECK_TTL_DEFAULT: Duration = Duration::from_secs(10);
 const CHECK_TTL_MIN: Duration = Duration::from_secs(1);
 
-/// Shortest time after which an agent removes a critical instance.
+/// The minimum time for which an instance must be critical before the agent deregisters it automatically.
 const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
 
-/// Longest time that a setting can have. Go's durations overflow at 292 years.
+/// The upper limit for the check's TTL and for the deregistration delay. The agent parses them as Go durations, which overflow at 292
+/// years.
 const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// A builder that starts a server and registers it in Consul. [`Mesh::register`](crate::Mesh::register) and [`Agent::register`] create it.

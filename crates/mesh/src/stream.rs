@@ -1,4 +1,5 @@
-//! mTLS streams to the instances of a service, for any protocol.
+//! Opens raw mTLS streams to the instances of a service in the mesh. They can carry any protocol, and also serve as connections for hyper
+//! and tonic clients.
 mod framing; // the ends of HTTP's messages and frames
 mod pooled; // takes a connection out of its client's pool
 
@@ -83,7 +84,7 @@ async fn connect_to(service: &str, upstream: Arc<Upstream>) -> Result<MeshStream
     }
 }
 
-/// Connects to one instance, and verifies that it is of its service.
+/// Opens an mTLS connection to `endpoint`, and verifies that the server's certificate identifies the endpoint's service.
 pub(crate) async fn dial(tls: &ClientTls, endpoint: Endpoint, alpn: Option<&str>) -> io::Result<MeshStream> {
     let mut config = tls.accepting(vec![endpoint.service.clone()]);
     config.alpn_protocols.extend(alpn.map(Vec::from));
@@ -106,7 +107,8 @@ pub(crate) async fn dial(tls: &ClientTls, endpoint: Endpoint, alpn: Option<&str>
 
 /// Connects to the service whose name is the URL's host. The scheme and the port are ignored.
 ///
-/// When its instance should no longer get calls, a pooled connection finishes its requests, and is not used again.
+/// If the instance should stop getting calls, for example because it is unhealthy, its connection finishes the requests in flight, and then
+/// leaves the HTTP client's pool.
 impl tower_service::Service<Uri> for Mesh {
     type Response = MeshStream;
     type Error = Error;
@@ -136,7 +138,8 @@ impl tower_service::Service<Uri> for Mesh {
                 |error: io::Error| Error::Unreachable { service: service.to_owned(), cause: error.to_string() };
             let mut stream = stream.for_http().map_err(unusable)?;
             let endpoint = stream.endpoint.clone();
-            // Only a change counts. The picker may have passed over targets that the catalog still chooses.
+            // Test the endpoint only after the routing has changed, and not at once. The load balancer may have picked a failover target on
+            // purpose, because the targets that the catalog prefers are unreachable.
             let departure =
                 async move { while routing.changed().await.is_ok() && routing.borrow().chooses(&endpoint) {} };
             stream.io.inner_mut().pooled = Some(PooledConnection::new(departure.boxed()));
@@ -149,7 +152,7 @@ impl tower_service::Service<Uri> for Mesh {
 pub struct MeshStream {
     io: TokioIo<Transport>,
     endpoint: Endpoint,
-    /// An open stream keeps its service's instances watched.
+    /// Keeps the watch of the service's instances running for as long as this stream is open.
     _upstream: Option<Arc<Upstream>>,
 }
 
@@ -176,10 +179,14 @@ impl MeshStream {
     }
 }
 
-/// The stream as hyper reads it. tokio's traits always get the bytes of `tls` alone.
+/// The TLS stream as hyper's I/O traits see it, which may include an injected end of stream or GOAWAY frame that retires a pooled
+/// connection.
+///
+/// The tokio I/O traits of `MeshStream` bypass this, and use `tls` directly.
 struct Transport {
     tls: TlsStream<TcpStream>,
-    /// `None`: the stream has not come from the connector.
+    /// The state for retiring this connection from an HTTP client's pool. It is `None` unless the stream was opened by `Mesh` acting as a
+    /// hyper or tonic connector.
     pooled: Option<PooledConnection>,
 }
 

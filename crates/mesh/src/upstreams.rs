@@ -1,4 +1,5 @@
-//! The upstream services of mTLS streams and of the HTTP client. Each is looked up at its first use, and has its own router.
+//! Caches the upstreams, which are the services that this process calls with mTLS streams or the HTTP client. Each is looked up in Consul
+//! at its first use, and gets its own load balancer.
 use std::{
     collections::{HashMap, HashSet},
     sync::{Arc, Weak},
@@ -30,32 +31,37 @@ use crate::{
     },
 };
 
-/// Time for which a stream or a request is tried, also while no instance is listed. A client holds a call for as long.
+/// How long opening a stream or sending a request is retried, including the time spent waiting for the service to have an instance. An RPC
+/// client retries a call for the same time.
 pub(crate) const HOLD: Duration = Duration::from_secs(7);
 
-/// Time after its last use at which a service without instances is no longer watched. Other services stay, so that their last
-/// instances can be called while the agent is down.
+/// How long a called service without instances may go unused before its watch can be dropped. A service with instances stays cached, so
+/// that they can be called while the agent is down.
 const UPSTREAM_IDLE_MAX: Duration = Duration::from_secs(600);
 
-/// Most services that are watched without an open stream. The names may come from URLs that others choose.
+/// The maximum number of called services that are cached and watched. It is exceeded only if all of them are in use. The limit is needed
+/// because service names may come from untrusted URLs.
 const UPSTREAMS_MAX: usize = 1024;
 
 /// Pause before a service is looked up again while the agent is down.
 const LOOKUP_PAUSE: Duration = Duration::from_millis(200);
 
-/// Time for which a lookup goes on after its request has timed out.
+/// The timeout of a service lookup that runs in the background, unless the request's own timeout is longer.
+///
+/// The lookup continues after the request has timed out, so that later requests can use its result.
 const LOOKUP_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Most HTTP/2 connections to one service.
+/// The maximum number of HTTP/2 connections to all instances of one service together.
 const CONNECTIONS_MAX: usize = 2048;
 
-/// Longest `ConnectTimeout` of an HTTP/2 connection, and the limit of the wait for the server's first frame.
+/// The upper limit on the time to open an HTTP/2 connection, even if the service's `ConnectTimeout` is longer. It also limits the wait for
+/// the server's first frame.
 const HTTP2_CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The router's name for the instances.
+/// A placeholder datacenter name under which all instances are given to the load balancer, whatever their real datacenter is.
 const DATACENTER: &str = "dc1";
 
-/// Returns the service that a URL names, by itself or in one of Consul's DNS names.
+/// Returns the service name in a URL's host. The host is either the plain name, or a Consul DNS name such as `NAME.service.consul`.
 pub(crate) fn service_of(url: &Uri) -> Result<&str, Error> {
     let service = url.host().and_then(|host| match host.strip_suffix(".consul").and_then(|it| it.split_once('.')) {
         Some((service, "virtual" | "service" | "connect")) => Some(service),
@@ -68,13 +74,13 @@ pub(crate) fn service_of(url: &Uri) -> Result<&str, Error> {
 #[derive(Default)]
 pub(crate) struct Upstreams {
     by_name: Mutex<HashMap<String, Entry>>,
-    /// The services that have their own label in metrics.
+    /// The service names that are used as label values in metrics. Their number is capped, to limit the metrics' cardinality.
     labelled: Mutex<HashSet<String>>,
 }
 
 struct Entry {
     used: Instant,
-    /// It is empty until the first lookup has succeeded.
+    /// The service's instances and connections. The cell is empty until the first lookup of the service has succeeded.
     cell: Arc<OnceCell<Arc<Upstream>>>,
 }
 
@@ -89,7 +95,8 @@ impl Entry {
 }
 
 impl Upstreams {
-    /// Returns a service's label in metrics. All services after the first [`UPSTREAMS_MAX`] share one.
+    /// Returns the metric label value for a service. That is its name for the first [`UPSTREAMS_MAX`] services, and `other` for all later
+    /// services.
     pub(crate) fn label_of(&self, service: &str) -> String {
         let mut labelled = self.labelled.lock();
         let has_label = labelled.contains(service) || labelled.len() < UPSTREAMS_MAX && labelled.insert(service.into());
@@ -116,20 +123,22 @@ impl Upstreams {
     }
 }
 
-/// One service. Its watches end when this is dropped.
+/// The load balancer and the connections for one called service. The tasks that watch its instances stop when this is dropped.
 pub(crate) struct Upstream {
     pub(crate) http: HttpChannel,
     /// Chooses the instance of each request and of each stream.
     router: Router,
     pub(crate) pools: Pools,
     pub(crate) routing: watch::Sender<Routing>,
-    /// Warns that the connector ignores the settings for single requests.
+    /// Ensures that only one warning is logged about per-request settings, such as route matches and header changes, that are ignored when
+    /// `Mesh` acts as a connector.
     pub(crate) header_warning: std::sync::Once,
     tasks: Mutex<JoinSet<()>>,
 }
 
 impl Mesh {
-    /// Looks a service up at its first use. That waits for an agent that restarts, as requests wait for an instance.
+    /// Returns the cached state for calling `service`, and looks the service up at its first use. If the agent is temporarily unavailable,
+    /// as during a restart, the lookup is retried for a few seconds.
     pub(crate) async fn upstream(&self, service: &str) -> Result<Arc<Upstream>, Error> {
         let (cell, began) = (self.upstreams.cell_of(service), Instant::now());
         loop {
@@ -142,7 +151,8 @@ impl Mesh {
         }
     }
 
-    /// As [`upstream`](Self::upstream). The lookup outlasts `limit`, or else a short limit would never let it finish.
+    /// Like [`upstream`](Self::upstream), but fails after `limit`. The lookup then continues in the background, because with a short limit
+    /// it would otherwise never finish.
     pub(crate) async fn upstream_within(&self, service: &str, limit: Duration) -> Result<Arc<Upstream>, Error> {
         if let Some(upstream) = self.upstreams.cell_of(service).get() {
             return Ok(Arc::clone(upstream));
@@ -185,7 +195,8 @@ impl Mesh {
 }
 
 fn http_channel(pools: &Pools) -> (Router, HttpChannel) {
-    // No request is sent twice to a handler, so a retry budget would only delay the dials of streams.
+    // Disable the retry budget in effect. A request is retried only if no server has processed it, so a budget would prevent no overload,
+    // and would only delay the dialling of streams.
     let directory = Directory::new(DATACENTER, "", Order::Balanced, fastrand::u64(..))
         .with_balance(Balance::RoundRobin)
         .with_retry_budget(0.0, u32::MAX);

@@ -1,4 +1,5 @@
-//! Converts the catalog's entries to addresses and weights.
+//! Watches the instances of a service in Consul's catalog, and converts the healthy instances to socket addresses with load-balancing
+//! weights.
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -20,25 +21,31 @@ use crate::{
     agent::{Reply, Request, Retries, Watch, or_default},
 };
 
-/// Time limit for looking up the host name of an instance.
+/// The timeout for resolving an instance's host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Most host names that are looked up at the same time.
+/// The maximum number of host names that are resolved concurrently.
 const LOOKUPS_MAX: usize = 16;
 
-/// Time after which an unchanged list is evaluated again, for its host names and its departed instances.
+/// How often an unchanged list of instances is processed again, to resolve its host names anew and to expire instances whose agent has left
+/// the cluster.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Time for which the last instances stay in use after their agent has left.
+/// How long a service's last healthy instances are still called after their Consul agent has left the cluster. The agent may only be
+/// restarting, while the instances keep serving.
 const AGENT_RESTART_GRACE: Duration = Duration::from_secs(60);
 
-/// Most nodes of the last instances for which the catalog is asked whether their agents have left.
+/// When a service's last healthy instances vanish from the catalog, at most this many of their nodes are queried to find out whether the
+/// node's agent has left the cluster.
 const DEPARTURE_CHECKS_MAX: usize = 4;
 
-/// The check that the servers keep for each member of the gossip pool.
+/// The ID of the health check that Consul's servers maintain for each node whose agent is a gossip member.
 const MEMBER_CHECK: &str = "serfHealth";
 
-/// The lists that change when an instance comes, goes, or changes its health. They are short, unlike the list of all checks.
+/// The API paths of lists that change whenever an instance is added, is removed or changes its health.
+///
+/// A watch without its own blocking query monitors them to learn when to reread its instances. They are short, unlike the list of all
+/// checks.
 const SIGNALS: [&str; 3] = ["catalog/services", "health/state/critical", "health/state/warning"];
 
 const TERMINATING_GATEWAY: &str = "terminating-gateway";
@@ -49,10 +56,10 @@ const OUTSIDE_MESH: &str = "they have neither a sidecar nor a registered termina
 
 pub(super) type Weighted = Vec<(SocketAddr, u32)>;
 
-/// The choice of the instances of one target.
+/// The criteria that select which instances of one service are read from Consul's catalog.
 pub(super) struct Query {
     pub(super) service: String,
-    /// `None`: the agent's own datacenter.
+    /// The datacenter to query, or `None` for the local agent's datacenter.
     pub(super) other_datacenter: Option<String>,
     pub(super) tags: Vec<String>,
     pub(super) filter: Option<String>,
@@ -74,31 +81,36 @@ impl Query {
         self.filter.iter().fold(self.to(route, &self.service), |request, filter| request.parameter("filter", filter))
     }
 
-    /// Tags are compared here, because the servers ignore them in a query for the mesh. Like the servers, it ignores their case.
+    /// Returns true if the instance has all required tags, ignoring case as Consul's servers do. The client has to check this, because the
+    /// servers ignore tags in a query for mesh instances.
     fn has_tags(&self, entry: &Entry) -> bool {
         self.tags.iter().all(|tag| entry.service.tags.iter().any(|other| other.to_lowercase() == tag.to_lowercase()))
     }
 
-    /// The catalog shows an empty list to a token that may not read the service, or that cannot be resolved. This request denies it.
+    /// Builds a request that tests whether the ACL token may read the service.
+    ///
+    /// The ordinary health query returns an empty list if the token lacks permission or cannot be looked up. This request fails with a
+    /// denial instead.
     fn permission_request(&self) -> Request {
         self.to("health/connect/", &self.service)
     }
 }
 
-/// The instances of one target.
+/// The discovered instances of one service, or of a subset of it, in one datacenter.
 #[derive(Default)]
 pub(super) struct Instances {
     /// The addresses of the healthy instances.
     pub(super) addresses: Weighted,
     pub(super) healthy: usize,
-    /// Number of all instances.
+    /// The number of instances in the catalog that match the query, including unhealthy instances.
     pub(super) listed: usize,
-    /// The last healthy instances, if their agent has left. An agent that restarts gracefully takes its instances out of the catalog,
-    /// although they go on serving.
+    /// The addresses of the last healthy instances, if they vanished from the catalog because their agent has recently left the cluster.
+    ///
+    /// A graceful restart of an agent removes its instances from the catalog, although they keep serving.
     pub(super) departed: Weighted,
-    /// A terminating gateway is listed in place of the instances.
+    /// True if the catalog lists a terminating gateway (a proxy for services outside the mesh) in place of the service's own instances.
     pub(super) is_behind_gateway: bool,
-    /// One of the reasons for which this client leaves out instances that may be healthy.
+    /// One reason why this client cannot use some instances that may be healthy, or `None` if it has skipped no such instance.
     pub(super) omission: Option<&'static str>,
 }
 
@@ -128,7 +140,7 @@ struct Service {
     #[serde(deserialize_with = "or_default")]
     tags: Vec<String>,
     address: String,
-    /// The catalog also stores numbers that are no port.
+    /// The instance's port. It is an `i64` because the catalog also accepts numbers outside the range of ports.
     port: i64,
     #[serde(deserialize_with = "or_default")]
     tagged_addresses: BTreeMap<String, TaggedAddress>,
@@ -165,8 +177,10 @@ struct Check {
 }
 
 impl Entry {
-    /// Returns the host and the port that a sidecar dials. The service's address precedes the node's, and for another datacenter, the
-    /// tagged address `wan` of each precedes its ordinary one.
+    /// Returns the host and the port to dial, chosen as a sidecar proxy would.
+    ///
+    /// The service's address is preferred to the node's address. If `is_remote`, the instance is in another datacenter, and the tagged
+    /// address `wan` of the service or node is preferred to its ordinary address.
     fn place(&self, is_remote: bool) -> (&str, i64) {
         let Self { node, service, .. } = self;
         let wan = service.tagged_addresses.get("wan").filter(|_| is_remote);
@@ -181,7 +195,7 @@ impl Entry {
         self.service.connect.as_ref().is_some_and(|connect| connect.native)
     }
 
-    /// Returns the weight by the instance's health; `None`: it gets no calls.
+    /// Returns the instance's load-balancing weight for its current health, or `None` if it should get no calls.
     fn weight(&self, only_passing: bool) -> Option<u32> {
         let has = |status| self.checks.iter().any(|check| check.status == status);
         if has("critical") || (only_passing && self.checks.iter().any(|check| check.status != "passing")) {
@@ -204,7 +218,8 @@ impl Listing {
     }
 }
 
-/// Returns the instances of a target whenever they may have changed. If the first read fails, its error is the first item.
+/// Returns a stream that yields the instances selected by `query` whenever they may have changed. If the initial read fails, the first item
+/// is that error, and the stream continues.
 pub(super) fn follow(agent: Agent, query: Query) -> BoxStream<'static, Result<Instances, Error>> {
     let starting = async move {
         let (first, watch, listing) = match first_listing(&agent, &query).await {
@@ -245,28 +260,30 @@ struct Follower {
     last: Last,
 }
 
-/// What is kept of earlier lists.
+/// The state that is remembered from earlier lists of a service's instances.
 #[derive(Default)]
 struct Last {
     /// The addresses of the last healthy instances.
     addresses: Weighted,
     was_behind_gateway: bool,
-    /// The nodes of those instances that had an agent.
+    /// The names of the nodes that hosted the last healthy instances and ran a Consul agent.
     agents: BTreeSet<String>,
-    /// The time at which their agent was found to have left.
+    /// The time at which the agent of the last healthy instances was found to have left the cluster.
     departure: Option<Instant>,
-    /// The addresses of each listed host.
+    /// The IP addresses to which each instance's host name last resolved.
     hosts: BTreeMap<String, Vec<IpAddr>>,
-    /// The reasons for which the last list has left instances out.
+    /// The reasons why instances in the previous list were skipped, so that a warning is logged only for a new reason.
     omissions: BTreeSet<&'static str>,
 }
 
 impl Follower {
-    /// Waits for the next list, or for the time to evaluate the last one again.
+    /// Waits for the next list of instances and stores it. If none arrives within the refresh interval, it returns anyway, so that the
+    /// caller processes the old list again.
     async fn await_listing(&mut self) {
         let Ok(mut listing) = timeout(REFRESH_INTERVAL, self.watch.next(Listing::read)).await else { return };
         let mut retries = Retries::default();
-        // While the ACL system is down, every list is empty. So the last instances go only if the token can still read them.
+        // During an ACL outage, the agent returns an empty list instead of an error. So accept an empty list only after confirming that the
+        // token can still read the service.
         while listing.entries.is_empty() && !self.listing.entries.is_empty() {
             match self.read_with_permission().await {
                 Ok(confirmed) => {
@@ -281,7 +298,8 @@ impl Follower {
         self.listing = listing;
     }
 
-    /// Reads the list after the permission, because an outage may have ended since the watch has got its list.
+    /// Verifies that the ACL token may read the service, and then reads its instances again. The order matters, because an ACL outage may
+    /// have ended since the watch received its empty list.
     async fn read_with_permission(&mut self) -> Result<Listing, Error> {
         self.agent.send(&self.query.permission_request()).await?;
         Listing::read(&self.agent.send(&self.query.request()).await?)
@@ -343,7 +361,7 @@ impl Follower {
 }
 
 impl Last {
-    /// Finds the addresses of `hosts`. A name that cannot be found keeps its last addresses.
+    /// Resolves `hosts`, and caches their IP addresses. A name that fails to resolve keeps its previous addresses.
     async fn look_up(&mut self, hosts: BTreeSet<String>) {
         self.hosts.retain(|host, _| hosts.contains(host));
         let lookups = stream::iter(hosts).map(|host| async move {
@@ -366,15 +384,18 @@ impl Last {
     }
 }
 
-/// Returns true if a target has a healthy instance that needs a proxy. Once a terminating gateway has deregistered, the mesh lists nothing for
-/// its services, just as for a service that is down.
+/// Returns true if the service has a healthy instance that can be reached from the mesh only through a proxy.
+///
+/// This tells a service whose terminating gateway has deregistered from a service that is down. The query for mesh instances returns an
+/// empty list in both cases.
 async fn serves_outside_mesh(agent: &Agent, query: &Query) -> Result<bool, Error> {
     let listing = Listing::read(&agent.send(&query.filtered("health/service/").stale()).await?)?;
     let mut outside = listing.entries.iter().filter(|entry| query.has_tags(entry) && !entry.is_native());
     Ok(outside.any(|entry| entry.weight(query.only_passing).is_some()))
 }
 
-/// Returns true if the agent of one of `nodes` has left its cluster, or the local agent has just gone.
+/// Returns true if the Consul agent on one of `nodes` has left its cluster, or if the local agent is unreachable. Only the first few nodes
+/// are checked.
 async fn has_left(agent: &Agent, query: &Query, nodes: BTreeSet<String>) -> bool {
     for node in nodes.into_iter().take(DEPARTURE_CHECKS_MAX) {
         let has_left = match agent.send(&query.to("health/node/", &node)).await.and_then(|reply| reply.json()) {

@@ -1,7 +1,8 @@
-//! Gives each server a name by which the client tells it from the others, and looks up the identity that its certificate must have.
+//! Assigns the names by which an RPC client distinguishes servers that share an address, and finds the service that a server's certificate
+//! must identify.
 //!
-//! The catalog may list one address under two services of a chain, for example after a port was reused. A connection that
-//! was verified for one of them must carry no call for the other, so the later service gets an alias.
+//! Consul's catalog may list one address under two services that the same client calls, for example after a port was reused. A connection
+//! that was verified for one service must not carry calls for the other, so the service that was listed later gets a generated server name.
 use std::{
     collections::HashMap,
     hash::{BuildHasher, RandomState},
@@ -16,7 +17,8 @@ use crate::identity::ServiceName;
 #[derive(Default)]
 pub(super) struct ServerNames {
     pub(super) routing: Routing,
-    /// The service that each listed address stands for without a name.
+    /// For each address, the service that was listed there first. That service needs no server name, and other services at the same address
+    /// get a generated name.
     owners: HashMap<SocketAddr, ServiceName>,
     aliases: RandomState,
 }
@@ -35,7 +37,8 @@ impl ServerNames {
         sni.clone().or_else(|| (self.owners.get(address) != Some(service)).then(alias))
     }
 
-    /// Returns the endpoint of a handshake. TLS calls a server without a name by its IP address.
+    /// Returns the endpoint for a TLS handshake with `address` and the server name `name`. For a server that has no name, `name` is its IP
+    /// address.
     pub(super) fn find(&self, address: SocketAddr, name: &str) -> Option<&Endpoint> {
         let name = name.parse::<IpAddr>().is_err().then_some(name);
         self.routing.endpoints().find(|it| it.address == address && self.name_of(it).as_deref() == name)

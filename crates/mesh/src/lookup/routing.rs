@@ -10,18 +10,22 @@ use crate::{
     identity::ServiceName,
 };
 
-/// Envoy's overprovisioning factor, in percent. The picker applies it to the servers that it can reach.
+/// Envoy's overprovisioning factor, in percent. A failover priority gets a share of the traffic equal to its healthy fraction times this
+/// factor, and the rest spills over to the next priority.
+///
+/// The load balancer applies the same factor to the servers that it can reach.
 const OVERPROVISIONING_PERCENT: usize = 140;
 
-/// An instance, its sidecar or its terminating gateway, and how to make the handshake with it.
+/// An address to dial for a service, with the settings for the TLS handshake. It belongs to an instance, to its sidecar proxy or to a
+/// terminating gateway.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Endpoint {
     pub(crate) address: SocketAddr,
-    /// The name by which a terminating gateway tells its services apart.
+    /// The TLS server name (SNI) to send if the address is a terminating gateway, which uses that name to select the service behind it.
     pub(crate) sni: Option<Arc<str>>,
-    /// The service that lists the address, whose certificate it has to show.
+    /// The service under which the catalog lists this address. The server's certificate must identify this service.
     pub(crate) service: ServiceName,
-    /// `None`: the default applies.
+    /// The timeout for connecting, or `None` to use the default.
     pub(crate) connect_timeout: Option<Duration>,
 }
 
@@ -34,7 +38,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Where the calls to a service go.
+/// The endpoints to which the calls to one service can go, grouped by traffic split and by failover priority.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Routing {
     pub(crate) splits: Vec<Split<Endpoint>>,
@@ -42,17 +46,18 @@ pub(crate) struct Routing {
     pub(crate) is_http2: bool,
 }
 
-/// What is known of a target.
+/// The state of the lookup of one target's instances. A target is a service, or a subset of it, in one datacenter.
 #[derive(Clone, Copy)]
 pub(super) enum Known<'i> {
     Unread,
-    /// Its first read has failed, with this error.
+    /// The initial read of the target's instances has failed with this error.
     Unreadable(&'i crate::Error),
     Listed(&'i Instances),
 }
 
 impl Routing {
-    /// Returns `None` while a target that decides the result has not been read.
+    /// Combines the traffic splits with the instances that `known` returns for their targets. Returns `None` if a target has not been read
+    /// yet and no earlier target of its split has healthy instances.
     pub(super) fn of<'i>(splits: &[ChainSplit], is_http2: bool, known: impl Fn(&Target) -> Known<'i>) -> Option<Self> {
         let has_siblings = |split: &ChainSplit| splits.iter().filter(|it| it.group == split.group).count() > 1;
         let servers = splits.iter().map(|split| servers_of(split, has_siblings(split), &known));
@@ -64,14 +69,16 @@ impl Routing {
         priorities.flat_map(|priority| &priority.servers).map(|(endpoint, _)| endpoint)
     }
 
-    /// Returns the splits of the first route that matches everything.
+    /// Returns the traffic splits that apply to raw connections. A connection has no request to match, so it uses the first catch-all
+    /// route.
     fn splits_of_connections(&self) -> impl Iterator<Item = &Split<Endpoint>> {
         self.splits.iter().filter(|split| {
             split.group().is_none_or(|group| group.table.select(RequestHead::Connection).group == group.number)
         })
     }
 
-    /// Returns true if the catalog gives `endpoint` a share of the connections. A failover target has none while the earlier targets are healthy.
+    /// Returns true if `endpoint` should get a share of new connections, judging only by the health in Consul's catalog. A failover target
+    /// gets no share while the targets before it are healthy enough.
     pub(crate) fn chooses(&self, endpoint: &Endpoint) -> bool {
         self.splits_of_connections().any(|split| {
             let mut taken = 0;
@@ -84,10 +91,11 @@ impl Routing {
     }
 }
 
-/// Lists every target of a split, so that the picker can pass over a target whose instances are listed but unreachable.
+/// Builds the load balancer's server list for one traffic split. It includes all failover targets, so that the balancer can skip a target
+/// whose instances are listed as healthy but are unreachable.
 ///
-/// The other splits take over the calls of a split whose instances are down. But if the instances may be well, and only this client cannot
-/// reach them, the split keeps its share and its calls fail. Otherwise a canary would get the calls of the stable version.
+/// If a split's instances are down, the other splits take over its calls. But if the instances may be healthy, and only this client cannot
+/// call them, the split keeps its share and its calls fail. Otherwise a canary would get the calls of the stable version.
 fn servers_of<'i>(
     split: &ChainSplit,
     has_siblings: bool,
@@ -111,7 +119,7 @@ fn servers_of<'i>(
         let name = &target.service.name;
         match known(target) {
             Known::Unread if priorities.is_empty() => return None,
-            // A failover to a datacenter that is down must not hold up the instances that are known.
+            // Do not wait for an unread failover target. Its datacenter may be down, and an earlier target already has healthy instances.
             Known::Unread => {}
             Known::Unreadable(error) => obstacle = obstacle.or_else(|| Some(error.to_string())),
             Known::Listed(instances) => {
@@ -132,7 +140,8 @@ fn servers_of<'i>(
         priorities.extend(departed);
     }
     let servers = Split::new(split.weight, priorities).with_routing(split.headers.clone(), split.group.clone());
-    // The calls of an only split are better held, as in any outage. But no wait helps with a peer.
+    // If this is the only split, let its calls wait for an instance, as in any outage, instead of failing at once. The exception is a
+    // target in a peered cluster, which this client can never call.
     let obstacle = obstacle.filter(|_| has_siblings || split.peer.is_some());
     Some(obstacle.into_iter().fold(servers, Split::keeping_share))
 }
@@ -143,7 +152,8 @@ mod tests {
 
     use super::*;
 
-    /// Each target is named by one letter, and `p` is in a peer.
+    /// Builds a routing from one string for each split, in which each letter names a target. The letter `p` stands for a target in a peered
+    /// cluster.
     fn routing(splits: &[&str]) -> Option<Routing> {
         let of = |ports: &[u16], listed| Instances {
             addresses: ports.iter().map(|port| (([127, 0, 0, 1], *port).into(), 1)).collect(),
@@ -181,7 +191,8 @@ mod tests {
         })
     }
 
-    /// Returns the ports that the picker gets, and those that have a share.
+    /// Returns the ports of all endpoints that the load balancer is given, and the ports of the endpoints that get a share of new
+    /// connections.
     fn ports(targets: &str) -> Option<[Vec<u16>; 2]> {
         let routing = routing(&[targets])?;
         let chosen = routing.endpoints().filter(|endpoint| routing.chooses(endpoint));

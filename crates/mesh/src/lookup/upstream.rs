@@ -1,4 +1,5 @@
-//! Watches a service's discovery chain and its targets, and merges the results into one stream of server lists.
+//! Watches a called service's discovery chain (its routes, splits and failover targets) and the instances of each target, and merges them
+//! into one stream of server lists.
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::{pending, poll_fn},
@@ -23,10 +24,11 @@ use crate::{
     ignored::IgnoredSettings,
 };
 
-/// The lists that change with every change of a chain that a client follows.
+/// The API paths of the config entry lists that change whenever a service's routing changes. A watch without its own blocking query
+/// monitors them to learn when to reread the discovery chain.
 const CHAIN_SIGNALS: [&str; 3] = ["config/service-resolver", "config/service-splitter", "config/service-router"];
 
-/// What a user has asked for.
+/// The service that the user wants to call, with the tags, filters and datacenter that select its instances.
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
     pub(super) service: String,
@@ -41,10 +43,12 @@ impl Selection {
     }
 }
 
-/// Returns the lists of servers, of which the first is ready. A caller in the mesh gives its own datacenter, and follows the chain.
+/// Returns a stream of the selected service's server lists, whose first item is available at once.
+///
+/// A caller in the mesh passes its own datacenter as `mesh_datacenter`. The service's routes, splits and failover targets then apply.
 ///
 /// # Errors
-/// The chain cannot be read, or none of its targets can.
+/// Fails if the service's name is invalid, if its discovery chain cannot be read, or if the instances of none of its targets can be read.
 pub(crate) async fn follow(
     agent: &Agent,
     selection: Selection,
@@ -82,9 +86,9 @@ pub(crate) async fn follow(
 struct Upstream {
     agent: Agent,
     selection: Selection,
-    /// Empty if it is unknown, because no datacenter was asked for.
+    /// The local agent's datacenter. Outside the mesh it is looked up only if the user has selected a datacenter, and is empty otherwise.
     own_datacenter: String,
-    /// `None` outside the mesh.
+    /// The watch of the service's discovery chain (its compiled routing configuration), or `None` for a lookup outside the mesh.
     chains: Option<Watch>,
     ignored: IgnoredSettings,
     splits: Vec<ChainSplit>,
@@ -94,7 +98,7 @@ struct Upstream {
 
 struct WatchedTarget {
     lists: BoxStream<'static, Result<Instances, Error>>,
-    /// `None`: the first read is in flight. Only the first read can be an error.
+    /// The target's latest instances, or `None` while the initial read is in flight. Only the initial read can produce an error.
     latest: Option<Result<Instances, Error>>,
 }
 
@@ -109,7 +113,7 @@ impl Upstream {
 
     async fn start_without_chain(&mut self) -> Result<(), Error> {
         if self.selection.datacenter.is_some() {
-            // No other route names the agent's datacenter to a token without `agent:read`.
+            // The member list is the only API endpoint that reveals the agent's datacenter to a token without `agent:read`.
             let request =
                 Request::new("agent/members", "").by_reader("find the datacenter of", &self.selection.service);
             let members: Value = self.agent.send(&request).await?.json()?;
@@ -130,7 +134,8 @@ impl Upstream {
         Ok(())
     }
 
-    /// Watches the targets of `splits`, and no others. A target that stays keeps its instances.
+    /// Replaces the traffic splits. It starts watching the instances of new targets, stops watching removed targets, and keeps the watches
+    /// of unchanged targets.
     fn set_splits(&mut self, splits: Vec<ChainSplit>) {
         let mut old = std::mem::take(&mut self.targets);
         for target in splits.iter().flat_map(|split| &split.targets).collect::<BTreeSet<_>>() {
@@ -186,7 +191,7 @@ impl Upstream {
     }
 }
 
-/// Polls every target, until at least one has a new list.
+/// Waits until at least one target has a new list of instances, and stores each new list in its target.
 fn any_changed(targets: &mut BTreeMap<Target, WatchedTarget>) -> impl Future<Output = ()> {
     poll_fn(move |cx| {
         let mut result = Poll::Pending;

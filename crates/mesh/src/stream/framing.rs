@@ -1,14 +1,16 @@
-//! Finds the ends of HTTP/1 messages and of HTTP/2 frames in the bytes of a client's connection. It is pure, and changes no byte.
+//! Tracks the boundaries of HTTP/1 messages and HTTP/2 frames on a client connection, to find the points at which the connection can be
+//! retired safely. It does no I/O, and only observes the bytes.
 //!
 //! If the parser meets bytes that it does not understand, it stops for good, and the connection never counts as idle again.
 
-/// Size of the largest head, or line of a chunked body, that is followed.
+/// The maximum size of an HTTP/1 message head, or of a chunk-size or trailer line, that the parser buffers. At a longer one, it stops
+/// tracking the connection.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
 const HTTP2_PREFACE: &str = "PRI * HTTP/2.0";
 const FRAME_HEAD_BYTES: usize = 9;
 
-/// The state of a connection, by the bytes that its client has written and read.
+/// The HTTP protocol state of a connection, derived from the bytes that the client has written and read.
 #[derive(Debug, Default)]
 pub(super) struct Framing {
     requests: Messages,
@@ -18,18 +20,18 @@ pub(super) struct Framing {
     /// A request has begun, and its response is not complete.
     is_waiting: bool,
     is_used: bool,
-    /// The server's frames, once the client has sent the preface of HTTP/2.
+    /// The parser of the server's HTTP/2 frames. It is `None` until the client has sent the HTTP/2 connection preface.
     frames: Option<Frames>,
 }
 
-/// The ways to take a connection out of its pool without harm to a request.
+/// The states in which an HTTP connection can be retired from its pool without failing a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exit {
     /// The client has not written anything yet.
     Unused,
-    /// HTTP/1 has no request in flight, so the stream may end.
+    /// The connection uses HTTP/1 and has no request in flight, so it can be closed.
     Idle,
-    /// HTTP/2 is between two frames of the server, where a GOAWAY may stand.
+    /// The connection uses HTTP/2 and is between two frames from the server, so a GOAWAY frame can be inserted.
     BetweenFrames,
 }
 
@@ -77,11 +79,11 @@ impl Framing {
     }
 }
 
-/// The HTTP/1 messages in one direction (RFC 9112).
+/// An incremental parser that finds the boundaries of the HTTP/1 messages in one direction of a connection (RFC 9112).
 #[derive(Debug, Default)]
 struct Messages {
     part: Part,
-    /// The incomplete head or line.
+    /// The bytes received so far of an incomplete message head, chunk-size line or trailer line.
     text: Vec<u8>,
 }
 
@@ -104,7 +106,8 @@ impl Messages {
         self.part == Part::Head && self.text.is_empty()
     }
 
-    /// `after_head` gets each head, and returns the part that follows it.
+    /// Advances the parser over `bytes`. It calls `after_head` with each complete message head, and that callback returns which part of the
+    /// message comes next.
     fn follow(&mut self, mut bytes: &[u8], mut after_head: impl FnMut(&str) -> Part) {
         while !bytes.is_empty() {
             self.part = match self.part {
@@ -149,7 +152,8 @@ impl Messages {
     }
 }
 
-/// Returns the first part of the body that a head declares, or `otherwise`.
+/// Returns the parser state for the start of the body, according to the `Transfer-Encoding` and `Content-Length` headers in `head`. Returns
+/// `otherwise` if both are missing.
 fn body_of(head: &str, otherwise: Part) -> Part {
     let field = |name: &str| {
         let fields = head.lines().filter_map(|line| line.split_once(':'));
@@ -164,25 +168,28 @@ fn body_of(head: &str, otherwise: Part) -> Part {
     }
 }
 
-/// Skips up to `count` bytes, and returns how many are missing, if any.
+/// Removes up to `count` bytes from the front of `bytes`. Returns how many more remain to be skipped, or `None` if all `count` were
+/// skipped.
 fn skip(bytes: &mut &[u8], count: u64) -> Option<u64> {
     let taken = usize::try_from(count).unwrap_or(usize::MAX).min(bytes.len());
     *bytes = &bytes[taken..];
     Some(count - taken as u64).filter(|left| *left > 0)
 }
 
-/// The frames of an HTTP/2 server (RFC 9113).
+/// An incremental parser that finds the boundaries of the frames that an HTTP/2 server sends (RFC 9113).
 #[derive(Debug, Default)]
 struct Frames {
     head: Vec<u8>,
     payload_left: u64,
-    /// The last frame may be followed by any other. That is false at the start, and within a block of headers.
+    /// True if a frame of any type may follow the latest frame. It is false before the server's first frame, and inside a header block that
+    /// needs a CONTINUATION frame.
     is_complete: bool,
     has_gone_away: bool,
 }
 
 impl Frames {
-    /// A second GOAWAY must not raise the last stream of the server's own.
+    /// Returns true if a GOAWAY frame can be inserted at this point. That is not allowed once the server has sent its own GOAWAY, because a
+    /// second GOAWAY must not raise the last stream ID.
     fn may_go_away(&self) -> bool {
         self.is_complete && self.head.is_empty() && self.payload_left == 0 && !self.has_gone_away
     }
@@ -213,7 +220,8 @@ mod tests {
 
     const GET: &str = "GET / HTTP/1.1\r\nhost: a\r\n\r\n";
 
-    /// Feeds each exchange in pieces of every size. The connection may be left only after the last byte, and only if `expected`.
+    /// Feeds a request and its response to the parser, in pieces of every size. Checks that `exit` returns `None` during the exchange, and
+    /// `expected` after its last byte.
     fn check(request: &str, response: &str, expected: Option<Exit>) {
         for size in 1..=request.len().max(response.len()) {
             let mut framing = Framing::default();

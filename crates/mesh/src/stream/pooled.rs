@@ -1,4 +1,4 @@
-//! Takes a connector's connection out of its pool, once its instance no longer gets calls.
+//! Retires a connection from the pool of a hyper or tonic client when the service instance behind it should stop getting calls.
 //!
 //! hyper and tonic give a connector no handle to a pooled connection. So the stream imitates a server that shuts down: it closes an idle
 //! HTTP/1 connection, and gives an HTTP/2 client a GOAWAY. Requests in flight finish, and the next request opens a new connection.
@@ -18,18 +18,20 @@ use tokio::{
 
 use super::framing::{Exit, Framing};
 
-/// A GOAWAY without an error, whose last stream is the highest possible one, so that it ends no stream.
+/// An encoded HTTP/2 GOAWAY frame with `NO_ERROR` and the highest possible last stream ID, so that it aborts no request in flight.
 const GOAWAY: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0];
 
-/// Time for which a new connection waits for its first request. hyper would not repeat that request if the connection ended under it.
+/// An unused connection is not retired until it is this old, to give its first request time to start. hyper would not retry that request if
+/// the new connection closed just as it was sent.
 const FIRST_REQUEST_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) struct PooledConnection {
     framing: Framing,
-    /// Is ready when the instance has left; `None`: it has. The lock only makes the stream `Sync`.
+    /// A future that completes when the instance should stop getting calls. It is set to `None` once it has completed. The mutex only
+    /// serves to make the stream `Sync`.
     departure: Option<Mutex<BoxFuture<'static, ()>>>,
     first_request: Pin<Box<Sleep>>,
-    /// The part of the GOAWAY that the client has not read.
+    /// The bytes of the injected GOAWAY frame that the client has not read yet.
     goaway: &'static [u8],
 }
 
