@@ -1,6 +1,8 @@
-//! The connection to the collector: each batch gets a new one, for HTTP/1 or gRPC, in plaintext or with TLS.
+//! Sends batches of spans to an OpenTelemetry collector. Each batch gets a new connection, which uses HTTP/1 or gRPC, in plaintext or with
+//! TLS.
 //!
-//! The exporter's own clients would bring a second version of reqwest and tonic's transport, and install a process-wide TLS provider.
+//! The clients that come with `opentelemetry-otlp` are not used, because they would pull in a second version of reqwest and tonic's
+//! transport, and would install a process-wide TLS provider.
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -34,16 +36,16 @@ use crate::{
     environment::{Environment, Protocol, invalid},
 };
 
-/// Largest response of a collector.
+/// The maximum size of a response body from the OpenTelemetry collector.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-/// Bytes in front of a gRPC message: a flag for compression, and its length.
+/// The length of the prefix before each gRPC message: one byte for the compression flag, and four for the message's length.
 const GRPC_PREFIX_BYTES: usize = 5;
 
-/// Characters of a collector's message that are logged.
+/// The maximum number of characters that are logged of a gRPC error message from the OpenTelemetry collector.
 const MESSAGE_CHARS_MAX: usize = 512;
 
-/// Extension of a response: its gRPC status in words, unless that is `OK`.
+/// An HTTP response extension that holds the description of a gRPC failure. It is absent if the gRPC status was `OK`.
 #[derive(Clone)]
 struct GrpcFailure(String);
 
@@ -52,7 +54,8 @@ pub(crate) struct Collector {
     is_grpc: bool,
     timeout: Duration,
     tls: Arc<ClientConfig>,
-    /// Cause of the last request's failure, which the exporter would report only as a network error or an HTTP status.
+    /// The cause of the last request's failure, kept for the log. `opentelemetry-otlp` itself would report only a generic network error or
+    /// an HTTP status.
     last_error: Arc<Mutex<Option<String>>>,
 }
 
@@ -107,7 +110,9 @@ async fn by_http(stream: Box<dyn Stream>, mut request: Request<Bytes>) -> Result
     Ok(connection.during(read(response)).await?.0)
 }
 
-/// Sends the protobuf body of an OTLP/HTTP request as a unary call, and gives its status the form of an HTTP response.
+/// Sends the protobuf body of an OTLP/HTTP request as a unary gRPC call.
+///
+/// It converts the result to an HTTP response, with status 200 for success, 503 for a retryable error, and 400 for any other error.
 async fn by_grpc(stream: Box<dyn Stream>, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
     let (mut head, message) = request.into_parts();
     let encoding = head.headers.remove(CONTENT_ENCODING);
@@ -134,7 +139,7 @@ async fn by_grpc(stream: Box<dyn Stream>, request: Request<Bytes>) -> Result<Res
     }
     *response.status_mut() = match code {
         Some(0) => StatusCode::OK,
-        // CANCELLED, DEADLINE_EXCEEDED, ABORTED, OUT_OF_RANGE, UNAVAILABLE and DATA_LOSS, after which OTLP sends a batch again.
+        // These codes are CANCELLED, DEADLINE_EXCEEDED, ABORTED, OUT_OF_RANGE, UNAVAILABLE and DATA_LOSS, which OTLP defines as retryable.
         Some(1 | 4 | 10 | 11 | 14 | 15) => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::BAD_REQUEST,
     };
@@ -169,7 +174,8 @@ fn tls_config(environment: &Environment) -> Result<ClientConfig, Error> {
     builder.with_client_auth_cert(certificates(CERTIFICATE, chain)?, key).map_err(|error| invalid(CERTIFICATE, error))
 }
 
-/// The parser's own errors quote a damaged line, which may be a whole private key.
+/// Returns the error for an unreadable PEM file in the environment variable `name`. It omits the parser's syntax errors, because they quote
+/// the damaged line, which may be a whole private key.
 fn unreadable(name: &str, error: &pem::Error) -> Error {
     match error {
         pem::Error::Io(_) | pem::Error::NoItemsFound => invalid(name, format!("its file is not readable PEM: {error}")),

@@ -1,4 +1,5 @@
-//! The `OTEL_*` variables that `opentelemetry-otlp` does not read itself. Source: OpenTelemetry's specification of SDK variables.
+//! Parses the `OTEL_*` environment variables that configure trace export, where `opentelemetry-otlp` does not handle them itself. It
+//! follows OpenTelemetry's specification of SDK variables.
 use std::{path::PathBuf, time::Duration};
 
 use opentelemetry::KeyValue;
@@ -7,10 +8,10 @@ use proconsul_trace::Sampler;
 
 use crate::{Error, queue::Batches};
 
-/// Returns the value of a variable.
+/// A function that returns the value of an environment variable, or `None` if it is unset.
 pub(crate) type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Encoding and transport of spans.
+/// The OTLP transport and encoding with which spans are exported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
     HttpProtobuf,
@@ -23,21 +24,23 @@ pub(crate) struct Environment {
     pub(crate) sampler: Sampler,
     pub(crate) batches: Batches,
     pub(crate) protocol: Protocol,
-    /// The collector for [`Protocol::Grpc`], with a scheme.
+    /// The URL of the OpenTelemetry collector, including its scheme. It is used only with [`Protocol::Grpc`].
     pub(crate) grpc_endpoint: String,
-    /// `Duration::MAX`: there is no limit.
+    /// The timeout of one export request. `Duration::MAX` means that there is no limit.
     pub(crate) timeout: Duration,
-    /// PEM files: the CAs of the collector, and this client's certificate and key.
+    /// The PEM file with the CA certificates that verify the OpenTelemetry collector. With `None`, the system's roots are used.
     pub(crate) ca_file: Option<PathBuf>,
+    /// The PEM files with this client's certificate and private key, for mutual TLS.
     pub(crate) identity: Option<(PathBuf, PathBuf)>,
-    /// Attributes of the resource, with `OTEL_SERVICE_NAME` last.
+    /// The OpenTelemetry resource attributes, which describe this process. The value of `OTEL_SERVICE_NAME` comes last, so that it
+    /// overrides any other `service.name`.
     pub(crate) resource: Vec<KeyValue>,
-    /// Variables whose values are unknown or malformed. They count as unset.
+    /// One error for each environment variable with an unknown or malformed value. Such a variable is treated as unset.
     pub(crate) ignored: Vec<Error>,
 }
 
 impl Environment {
-    /// Returns `None` if the variables ask for no export.
+    /// Parses the `OTEL_*` environment variables. Returns `None` if they do not enable the export of traces.
     pub(crate) fn read(variables: Variables<'_>) -> Result<Option<Self>, Error> {
         let get = |name: &str| variables(name).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty());
         let word = |name: &str| get(name).map(|value| value.to_ascii_lowercase());
@@ -118,7 +121,8 @@ impl Environment {
     }
 }
 
-/// Reads `key=value,key=value`, whose keys and values are percent-encoded. The SDK's own detector does not decode them.
+/// Parses a list of the form `key=value,key=value`, and percent-decodes its keys and values. The OpenTelemetry SDK's own parser does not
+/// decode them.
 fn resource_attributes(list: &str) -> Vec<KeyValue> {
     let decode = |text: &str| percent_decode_str(text.trim()).decode_utf8_lossy().into_owned();
     let pairs = list.split(',').filter_map(|pair| pair.split_once('='));
@@ -155,7 +159,7 @@ pub(crate) fn invalid(name: &str, remedy: impl ToString) -> Error {
 pub(crate) mod tests {
     use super::*;
 
-    /// Reads `NAME=VALUE` words, whose names lack `OTEL_`.
+    /// Parses an environment that is given as `NAME=VALUE` pairs separated by spaces. The names are written without their prefix `OTEL_`.
     pub(crate) fn read(words: &str) -> Result<Option<Environment>, Error> {
         let pairs: Vec<_> = words.split_whitespace().filter_map(|word| word.split_once('=')).collect();
         Environment::read(&|name| Some(pairs.iter().find(|pair| format!("OTEL_{}", pair.0) == name)?.1.to_owned()))

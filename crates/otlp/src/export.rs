@@ -1,4 +1,5 @@
-//! The thread that converts spans to the SDK's form, and sends them.
+//! Runs the background thread that takes finished trace spans from the queue, converts them to the OpenTelemetry SDK's type, and exports
+//! them over OTLP.
 use std::{
     sync::Arc,
     thread,
@@ -24,10 +25,10 @@ use crate::{
     queue::Queue,
 };
 
-/// Least time between two warnings in the log.
+/// The minimum time between two logged warnings about failed exports.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Starts the thread, which ends when the queue is closed and empty.
+/// Starts the background thread that exports the spans in `queue`. The thread exits when the queue is closed and empty.
 pub(crate) fn start(environment: &Environment, resource: &Resource, queue: Arc<Queue>) -> Result<(), Error> {
     let collector = Collector::new(environment)?;
     let last_error = collector.last_error();
@@ -35,7 +36,8 @@ pub(crate) fn start(environment: &Environment, resource: &Resource, queue: Arc<Q
     let builder = match environment.protocol {
         Protocol::HttpProtobuf => builder.with_protocol(opentelemetry_otlp::Protocol::HttpBinary),
         Protocol::HttpJson => builder.with_protocol(opentelemetry_otlp::Protocol::HttpJson),
-        // The message is the same, and the collector's connection frames it.
+        // OTLP uses the same protobuf message over gRPC as over HTTP. So the HTTP exporter is used here too, and `Collector` adds the gRPC
+        // framing.
         Protocol::Grpc => {
             let method = "opentelemetry.proto.collector.trace.v1.TraceService/Export";
             let url = format!("{}/{method}", environment.grpc_endpoint.trim_end_matches('/'));

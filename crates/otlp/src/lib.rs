@@ -12,33 +12,33 @@ use proconsul_trace::{TRACES_PER_SECOND_DEFAULT, Tracer};
 
 use self::{environment::Environment, queue::Queue};
 
-/// Time for which a stop waits for the last spans.
+/// The maximum time for which dropping the exporter waits for the queued spans to be sent.
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Reason why no traces are exported.
+/// An error that prevents the trace exporter from being installed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A variable has a value that cannot be used.
+    /// An `OTEL_*` environment variable has a value that cannot be used.
     #[error("{name} cannot be used: {remedy}")]
     Variable {
-        /// Name of the variable.
+        /// The name of the environment variable.
         name: String,
-        /// The cause, or the values that it may have.
+        /// What is wrong with the variable's value, or which values are allowed.
         remedy: String,
     },
-    /// The exporter has rejected a variable that it reads itself.
+    /// `opentelemetry-otlp` could not build its exporter, because it rejected an environment variable that it reads itself.
     #[error(transparent)]
     Exporter(#[from] opentelemetry_otlp::ExporterBuildError),
     /// The thread of the exporter cannot be started.
     #[error("the exporter's thread cannot be started: {0}")]
     Thread(#[from] std::io::Error),
-    /// The process has a tracer already.
+    /// A process-wide tracer has already been installed.
     #[error("this process has a tracer already: install only one")]
     Installed,
 }
 
-/// What the program knows about itself. The variables win over it.
+/// The trace export settings that the program supplies, such as its service name. The `OTEL_*` environment variables override them.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Options {
@@ -47,25 +47,29 @@ pub struct Options {
 }
 
 impl Options {
-    /// Names the service, unless `OTEL_SERVICE_NAME` does.
+    /// Creates options with this service name. The environment variable `OTEL_SERVICE_NAME` overrides the name.
     pub fn new(service_name: impl Into<String>) -> Self {
         Self { attributes: Vec::new(), traces_per_second: TRACES_PER_SECOND_DEFAULT }
             .attribute("service.name", service_name)
     }
 
-    /// Adds an attribute of the resource, unless `OTEL_RESOURCE_ATTRIBUTES` has it.
+    /// Adds an OpenTelemetry resource attribute, which describes this process in all exported spans. An attribute with the same key in
+    /// `OTEL_RESOURCE_ATTRIBUTES` overrides it.
     pub fn attribute(mut self, key: &'static str, value: impl Into<String>) -> Self {
         self.attributes.push(KeyValue::new(key, value.into()));
         self
     }
 
-    /// Sets the limit of [`Tracer::new`]. The default is 100.
+    /// Sets the maximum number of calls per second that are sampled for tracing. The default is 100. See [`Tracer::new`] for how the limit
+    /// applies.
     pub fn traces_per_second(self, traces_per_second: u32) -> Self {
         Self { traces_per_second, ..self }
     }
 
-    /// Installs the tracer of the process. Returns `None`, and does nothing, unless `OTEL_EXPORTER_OTLP_ENDPOINT`,
-    /// `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT` or `OTEL_TRACES_EXPORTER=otlp` is set. Install the recorder of metrics first.
+    /// Installs the process-wide tracer, and starts exporting its spans. Install the metrics recorder before you call this.
+    ///
+    /// Returns `None`, and does nothing, unless `OTEL_EXPORTER_OTLP_ENDPOINT`, `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT` or
+    /// `OTEL_TRACES_EXPORTER=otlp` is set.
     ///
     /// # Errors
     /// See [`Error`]. A collector that is down is no error. An unknown sampler or protocol, or a malformed number, is
@@ -82,14 +86,15 @@ impl Options {
         if tracer.install() { Ok(Some(exporter)) } else { Err(Error::Installed) }
     }
 
-    /// Of two attributes with the same key, the later one wins.
+    /// Builds the OpenTelemetry resource that describes this process. Attributes from the environment come last, so they override the
+    /// program's attributes with the same key.
     fn resource(&self, environment: &Environment) -> Resource {
         let attributes = self.attributes.iter().chain(&environment.resource).cloned();
         Resource::builder_empty().with_detector(Box::new(TelemetryResourceDetector)).with_attributes(attributes).build()
     }
 }
 
-/// The running exporter. Dropping it sends the queued spans, waits for that for 2 s at most, and ends the export.
+/// A handle to the running trace exporter. Dropping it stops the export, and blocks for up to 2 s while the queued spans are sent.
 #[must_use]
 pub struct Exporter(Arc<Queue>);
 

@@ -1,5 +1,6 @@
-//! The bounded queue between calls and the exporter's thread. It replaces the SDK's batch processor, which has the same limits but does
-//! not report the spans that it drops.
+//! A bounded queue that passes finished trace spans to the export thread in batches.
+//!
+//! It replaces the OpenTelemetry SDK's batch span processor, which has the same limits but does not report the spans that it drops.
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use metrics::Counter;
@@ -7,14 +8,14 @@ use parking_lot::{Condvar, Mutex};
 use proconsul_trace::{Record, Sink};
 use proconsul_types::internal::metric;
 
-/// The variables `OTEL_BSP_*`.
+/// The limits for queueing and batching spans, from the `OTEL_BSP_*` (batch span processor) environment variables.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Batches {
-    /// Spans that may wait.
+    /// The maximum number of spans in the queue. Further spans are dropped.
     pub(crate) queue_max: usize,
-    /// Spans in one request to the collector.
+    /// The maximum number of spans in one export request.
     pub(crate) size_max: usize,
-    /// Time for which a span waits for a batch to fill.
+    /// The maximum time to wait for a batch to fill before it is exported anyway.
     pub(crate) delay: Duration,
 }
 
@@ -28,7 +29,7 @@ pub(crate) struct Queue {
 struct State {
     spans: VecDeque<Record>,
     is_closed: bool,
-    /// The thread has sent its last batch.
+    /// True once the queue is closed and the export thread has finished its last batch.
     is_drained: bool,
 }
 
@@ -37,7 +38,7 @@ impl Queue {
         Self { batches, state: Mutex::default(), changed: Condvar::new() }
     }
 
-    /// Returns false if the queue is full.
+    /// Adds a span to the queue. If the queue is full, it drops the span and returns false.
     fn push(&self, span: Record) -> bool {
         let mut state = self.state.lock();
         if state.spans.len() >= self.batches.queue_max {
@@ -50,7 +51,9 @@ impl Queue {
         true
     }
 
-    /// Blocks until a batch is full, or its first span has waited for the delay. `None`: the queue is closed and empty.
+    /// Returns the next batch of spans to export, or `None` if the queue is closed and empty.
+    ///
+    /// It blocks until there is a span, and then until the batch is full, the delay has passed or the queue is closed.
     pub(crate) fn next_batch(&self) -> Option<Vec<Record>> {
         let Batches { size_max, delay, .. } = self.batches;
         let mut state = self.state.lock();
@@ -65,7 +68,8 @@ impl Queue {
         Some(state.spans.drain(..size).collect())
     }
 
-    /// Ends the waits of the thread, and blocks until it has sent the queued spans.
+    /// Closes the queue, so that the export thread sends the remaining spans without delay. Blocks until that is done, or for at most
+    /// `time_max`.
     pub(crate) fn close(&self, time_max: Duration) {
         let mut state = self.state.lock();
         state.is_closed = true;
@@ -74,7 +78,8 @@ impl Queue {
     }
 }
 
-/// The queue as calls see it.
+/// The tracer's span sink. It puts finished spans into the export queue, and counts the spans that are dropped and the calls that the
+/// sampling limit skips.
 pub(crate) struct QueueSink {
     queue: Arc<Queue>,
     dropped: Counter,
