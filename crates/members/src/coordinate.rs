@@ -1,37 +1,39 @@
-//! Network coordinates, whose distances estimate round-trip times.
+//! Network coordinates (the Vivaldi algorithm). The distance between the coordinates of two cluster members estimates the round-trip time
+//! between them.
 //!
 //! Source: serf 0.10.1, `coordinate`.
 use std::time::Duration;
 
-/// Length of [`vec`](Coordinate::vec).
+/// The number of dimensions of a network coordinate, which is the length of [`vec`](Coordinate::vec).
 pub const DIMENSIONS: usize = 8;
-/// The [`error`](Coordinate::error) of an unknown place.
+/// The maximum [`error`](Coordinate::error) of a network coordinate. A new coordinate starts with it, because its position is unknown.
 pub const ERROR_MAX: f64 = 1.5;
-/// Values below this count as zero, in seconds.
+/// Distances between network coordinates up to this value, in seconds, are treated as zero.
 pub const ZERO: f64 = 1.0e-6;
 const HEIGHT_MIN: f64 = 10.0e-6;
 
-/// Place of a member in a space whose distances are round-trip times in seconds.
+/// A cluster member's network coordinate: a position in a space in which distances estimate round-trip times in seconds.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[cfg_attr(feature = "wire", derive(proconsul_msgpack::Wire))]
 pub struct Coordinate {
     /// Position in the Euclidean part of the space.
     pub vec: Vec<f64>,
-    /// Confidence: 0 is sure, 1.5 is unknown.
+    /// The estimated error of this coordinate, from 0 for full confidence to 1.5 for an unknown position.
     pub error: f64,
-    /// Correction of all distances, in seconds.
+    /// An offset in seconds that is added to every distance from this coordinate, to correct the estimate.
     pub adjustment: f64,
-    /// Part of each distance that does not depend on the direction, in seconds.
+    /// The latency of the member's own access link in seconds, which is added to every distance regardless of direction.
     pub height: f64,
 }
 
 impl Coordinate {
-    /// Coordinate of a member that knows nothing yet.
+    /// Returns the initial coordinate of a member that has not measured any round-trip time: the origin, with the maximum error.
     pub fn origin() -> Self {
         Self { vec: vec![0.0; DIMENSIONS], error: ERROR_MAX, adjustment: 0.0, height: HEIGHT_MIN }
     }
 
-    /// Estimated round-trip time to `other`. `None`: they have different numbers of dimensions, or invalid values.
+    /// Returns the estimated round-trip time to `other`, or `None` if the coordinates have different numbers of dimensions or invalid
+    /// values.
     pub fn distance(&self, other: &Self) -> Option<Duration> {
         if self.vec.len() != other.vec.len() {
             return None;
@@ -40,18 +42,20 @@ impl Coordinate {
     }
 }
 
-/// The arithmetic by which gossip updates a coordinate.
+/// The arithmetic on network coordinates that the gossip layer uses to update them from measured round-trip times.
 pub trait CoordinateMath {
-    /// Returns whether it has the right number of dimensions, and only finite values.
+    /// Returns true if the coordinate has the expected number of dimensions, and only finite values.
     fn is_valid(&self) -> bool;
 
-    /// Distance to `other` in seconds, without the adjustments.
+    /// Returns the Euclidean distance to `other` plus both heights, in seconds. It does not include the `adjustment` of either coordinate.
     fn raw_distance(&self, other: &Self) -> f64;
 
-    /// Distance to `other` in seconds.
+    /// Returns the estimated round-trip time to `other` in seconds. It includes the `adjustment` of both coordinates, unless the result
+    /// would then not be positive.
     fn distance_seconds(&self, other: &Self) -> f64;
 
-    /// Moves away from `other` by `force`, or towards it if that is negative. `random` gives numbers from 0 to 1.
+    /// Moves this coordinate away from `other` by `force` seconds, or towards it if `force` is negative. `random` returns numbers from 0 to
+    /// 1, which choose the direction if both positions are equal.
     fn push(&mut self, force: f64, other: &Self, random: impl FnMut() -> f64);
 }
 
@@ -75,7 +79,7 @@ impl CoordinateMath for Coordinate {
         let mut direction = difference(&self.vec, &other.vec);
         let distance = length(&direction);
         if distance <= ZERO {
-            // Two members at the same place part in a random direction.
+            // The two positions are equal and define no direction, so choose a random one.
             direction.fill_with(|| random() - 0.5);
         }
         let scale = force / length(&direction).max(ZERO);

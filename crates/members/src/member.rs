@@ -1,4 +1,4 @@
-//! Members with their tags and states.
+//! Types that describe a member of a gossip cluster: its address, tags, status and protocol versions.
 use std::{
     collections::BTreeMap,
     fmt,
@@ -7,26 +7,26 @@ use std::{
     time::Instant,
 };
 
-/// Tags of a member, by name.
+/// The key-value pairs that a member advertises about itself through gossip.
 pub type Tags = BTreeMap<String, String>;
 
-/// State of a member.
+/// The membership status of a node in a gossip cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Status {
-    /// It is not known yet.
+    /// The member's status is not known.
     None = 0,
-    /// It is there.
+    /// The member is in the cluster, and is considered alive.
     Alive = 1,
-    /// It said that it leaves, and still answers.
+    /// The member has announced that it is leaving the cluster, but still responds.
     Leaving = 2,
-    /// It left.
+    /// The member has left the cluster gracefully.
     Left = 3,
-    /// It failed.
+    /// The member stopped responding without leaving, and the failure detector has declared it dead.
     Failed = 4,
 }
 
 impl Status {
-    /// Name of the state, as Consul's commands show it.
+    /// Returns the name of the status, as Consul's commands print it.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -38,83 +38,84 @@ impl Status {
     }
 }
 
-/// A member of a pool.
+/// A node in a gossip cluster, which Consul calls a gossip pool.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
-    /// Name, unique in the pool.
+    /// The member's name, which is unique in its gossip cluster.
     pub name: Arc<str>,
-    /// Address.
+    /// The IP address at which the member receives gossip.
     pub address: IpAddr,
-    /// Port for UDP and TCP.
+    /// The member's gossip port, for both UDP and TCP.
     pub port: u16,
-    /// Tags.
+    /// The key-value pairs that the member advertises, such as its role and its datacenter.
     pub tags: Arc<Tags>,
-    /// State.
+    /// Whether the member is alive, is leaving, has left or has failed.
     pub status: Status,
-    /// Protocol versions.
+    /// The gossip protocol versions that the member supports and uses.
     pub versions: Versions,
-    /// Time of the last change of its state.
+    /// The time at which the member's status last changed.
     pub since: Instant,
 }
 
 impl Member {
-    /// Address to send to.
+    /// Returns the IP address and the port at which the member receives gossip.
     pub fn socket(&self) -> SocketAddr {
         SocketAddr::new(self.address, self.port)
     }
 
-    /// A tag; empty if it is missing.
+    /// Returns the value of the member's tag `name`, or an empty string if it has no such tag.
     pub fn tag(&self, name: &str) -> &str {
         self.tags.get(name).map_or("", String::as_str)
     }
 }
 
-/// Change of a member's state.
+/// The kind of a membership event in a gossip cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// It joined, or came back.
+    /// The member has joined the cluster, or has come back after leaving or failing.
     Joined,
-    /// It left.
+    /// The member has left the cluster gracefully.
     Left,
-    /// It failed.
+    /// The failure detector has declared the member dead.
     Failed,
-    /// Its tags or address changed.
+    /// The member's tags or address have changed.
     Updated,
-    /// It is forgotten.
+    /// The member, which had left or failed, has been removed from the member list.
     Reaped,
 }
 
-/// Protocol versions of a member: what it understands at least and at most, and what it speaks, for memberlist and for what stands
-/// above it.
+/// The protocol versions that a gossip member supports and uses. There is one set for memberlist, the membership protocol, and one for its
+/// "delegate" Serf, which runs on top of it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Versions {
-    /// Lowest version of memberlist that it understands.
+    /// The lowest memberlist protocol version that the member understands.
     pub min: u8,
-    /// Highest version of memberlist that it understands.
+    /// The highest memberlist protocol version that the member understands.
     pub max: u8,
-    /// Version of memberlist that it speaks.
+    /// The memberlist protocol version that the member uses.
     pub current: u8,
-    /// Lowest version above memberlist (serf's) that it understands.
+    /// The lowest version of Serf, the protocol on top of memberlist, that the member understands.
     pub delegate_min: u8,
-    /// Highest version above memberlist that it understands.
+    /// The highest version of Serf, the protocol on top of memberlist, that the member understands.
     pub delegate_max: u8,
-    /// Version above memberlist that it speaks.
+    /// The version of Serf, the protocol on top of memberlist, that the member uses.
     pub delegate_current: u8,
 }
 
 impl Versions {
-    /// Lowest version of memberlist that `proconsul-gossip` understands.
+    /// The lowest memberlist protocol version that `proconsul-gossip` understands.
     pub const MIN: u8 = 1;
-    /// Highest version of memberlist that `proconsul-gossip` understands.
+    /// The highest memberlist protocol version that `proconsul-gossip` understands.
     pub const MAX: u8 = 5;
 }
 
-/// The versions in the messages of memberlist.
+/// Converts a member's protocol versions to and from the six bytes that represent them in memberlist's gossip messages.
 pub trait VersionBytes: Sized {
-    /// Reads the six versions of a message. `None`: they are missing, as old members leave them out.
+    /// Decodes the protocol versions from the first six bytes. Returns `None` if there are fewer, as in messages from old members that omit
+    /// the versions.
     fn read(bytes: &[u8]) -> Option<Self>;
 
-    /// Returns the six versions as a message has them.
+    /// Encodes the protocol versions as the six bytes of a gossip message.
     fn bytes(self) -> [u8; 6];
 }
 

@@ -17,7 +17,7 @@ impl fmt::Display for BuildVersion {
     }
 }
 
-/// Reads the first `N.N.N` in a build tag.
+/// Parses the first version of the form `N.N.N` in the value of a member's `build` tag. Returns `None` if there is none.
 pub fn build_version(build: &str) -> Option<BuildVersion> {
     let starts = (0..build.len()).filter(|start| build.as_bytes()[*start].is_ascii_digit());
     starts.filter_map(|start| version_at(&build[start..])).next()
@@ -34,77 +34,78 @@ fn version_at(text: &str) -> Option<BuildVersion> {
     Some(BuildVersion(number(false)?, number(false)?, number(true)?))
 }
 
-/// Name of a server in the pool between datacenters.
+/// Returns a server's member name in the WAN gossip pool, which connects the servers of all datacenters.
 pub fn wan_name(node: &str, datacenter: &str) -> String {
     format!("{node}.{datacenter}")
 }
 
-/// Datacenter of a member that is a client agent; `None`: it is none.
+/// Returns the member's datacenter if it is a Consul client agent, and `None` for any other member, such as a server.
 pub fn client_datacenter(member: &Member) -> Option<&str> {
     (member.tag("role") == "node").then(|| member.tag("dc"))
 }
 
-/// Returns whether this is `host:port`, the port a number.
+/// Returns true if `text` has the form `host:port` with a numeric port. An IPv6 host must be in brackets.
 fn is_address(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else { return false };
     let is_bracketed = host.starts_with('[') && host.ends_with(']');
     port.parse::<i64>().is_ok() && (is_bracketed || !host.contains(':'))
 }
 
-/// A server, from its tags.
+/// The metadata of a Consul server, parsed from the tags that it advertises through gossip.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerMeta {
-    /// Name in the pool; between datacenters `NODE.DC`.
+    /// The server's member name in its gossip pool. In the WAN pool, which spans datacenters, it has the form `NODE.DC`.
     pub name: String,
-    /// Name of the node.
+    /// The server's node name, without the datacenter suffix.
     pub short_name: String,
-    /// Id of the node.
+    /// The server's node ID.
     pub id: String,
-    /// Datacenter.
+    /// The name of the server's datacenter.
     pub datacenter: String,
-    /// Network segment; empty: the default one.
+    /// The server's network segment, which is empty for the default segment.
     pub segment: String,
-    /// Address of the server port.
+    /// The IP address and port on which the server accepts RPC and Raft connections.
     pub address: SocketAddr,
-    /// Port of the pool that the member was read from.
+    /// The server's gossip port in the pool from which this metadata was read.
     pub lan_join_port: u16,
-    /// Port of the pool between datacenters; 0: not told.
+    /// The server's gossip port in the WAN pool, which spans datacenters, or 0 if it advertises none.
     pub wan_join_port: u16,
-    /// gRPC port; 0: off.
+    /// The server's plaintext gRPC port, or 0 if that port is disabled.
     pub grpc_port: u16,
-    /// gRPC port with TLS; 0: off.
+    /// The server's gRPC port with TLS, or 0 if that port is disabled.
     pub grpc_tls_port: u16,
-    /// Founds a cluster alone.
+    /// True if the server runs in bootstrap mode, in which it may start a new Raft cluster by itself.
     pub bootstrap: bool,
-    /// Number of servers that found a cluster together; 0: not told.
+    /// The number of servers that this server waits for before they bootstrap a Raft cluster together (`bootstrap_expect`), or 0 if that is
+    /// not set.
     pub expect: i64,
-    /// Version of Consul.
+    /// The Consul version that the server advertises.
     pub build: BuildVersion,
-    /// Version of Consul's own protocol.
+    /// The version of Consul's protocol between agents that the server uses, from its `vsn` tag.
     pub version: i64,
-    /// Version of the raft protocol.
+    /// The Raft protocol version that the server uses, or 0 if it advertises none.
     pub raft_version: i64,
-    /// State in the pool.
+    /// The server's gossip membership status, such as alive or failed.
     pub status: Status,
-    /// Never votes.
+    /// True if the server is a read replica, which receives the Raft log but does not vote.
     pub read_replica: bool,
-    /// Has a CA for the server port.
+    /// True if the server advertises that its RPC port accepts TLS.
     pub use_tls: bool,
-    /// Features by name.
+    /// The feature flags that the server advertises in its `ft_*` tags, keyed by their names without that prefix.
     pub features: BTreeMap<String, i64>,
 }
 
 impl ServerMeta {
-    /// Reads a member's tags. `None`: it is no server, or its tags are invalid.
+    /// Parses a gossip member's tags. Returns `None` if the member is not a Consul server, or if its tags are invalid.
     pub fn of(member: &Member) -> Option<Self> {
         if member.tag("role") != "consul" {
             return None;
         }
         let tag = |name: &str| member.tags.get(name);
         let has = |name: &str| tag(name).is_some();
-        // A tag that is missing is 0; one that is no number makes the member no server.
+        // A missing numeric tag counts as 0. If the tag is present but is not a number, the member is not accepted as a server.
         let number = |name: &str| tag(name).map_or(Some(0), |value| value.parse::<i64>().ok());
-        // A number that is no port counts as 0.
+        // A number outside the range of ports counts as 0.
         let port = |name: &str| Some(u16::try_from(number(name)?).unwrap_or_default());
         let loose_port = |name: &str| port(name).unwrap_or_default();
         let (grpc_port, grpc_tls_port) = (loose_port("grpc_port"), loose_port("grpc_tls_port"));
@@ -115,7 +116,7 @@ impl ServerMeta {
             let name = name.strip_prefix("ft_")?;
             Some(value.parse().map(|value| (name.to_owned(), value)))
         });
-        // Addresses in network segments, which only Consul Enterprise uses.
+        // The `sl_*` tags hold the server's addresses in network segments. Only Consul Enterprise uses them, so they are only validated.
         let segments = member.tags.iter().filter(|(name, _)| name.starts_with("sl_"));
         if !segments.map(|(_, address)| address).all(|address| is_address(address)) {
             return None;
@@ -145,7 +146,8 @@ impl ServerMeta {
         })
     }
 
-    /// Describes a server that is known without gossip, as a member between datacenters. What tags would tell is unknown.
+    /// Creates the metadata of a server that is known by its address and not through gossip. Its name has the WAN form `NODE.DC`, and the
+    /// fields that gossip tags would supply are zero or empty.
     pub fn at(datacenter: &str, node: &str, address: SocketAddr) -> Self {
         Self {
             name: wan_name(node, datacenter),
@@ -170,7 +172,7 @@ impl ServerMeta {
         }
     }
 
-    /// Address of the server.
+    /// Returns the server's IP address.
     pub fn ip(&self) -> IpAddr {
         self.address.ip()
     }
