@@ -1,4 +1,4 @@
-//! Servers of a cluster, and changes of one server at a time.
+//! Defines the Raft configuration, which lists a cluster's servers, and the membership changes that alter one server at a time.
 use bytes::Bytes;
 use proconsul_msgpack::{DecodeError, Wire, from_slice, to_vec};
 
@@ -7,7 +7,7 @@ use proconsul_msgpack::{DecodeError, Wire, from_slice, to_vec};
 pub struct Server {
     /// Id that stays the same for the server's life: Consul's node id.
     pub id: String,
-    /// Address of its server port, `IP:PORT`.
+    /// Address at which the other servers reach this server, as `IP:PORT`.
     pub address: String,
     /// True if it counts for elections and commits.
     pub voter: bool,
@@ -40,7 +40,7 @@ struct WireConfiguration {
 
 #[derive(Clone, Debug, Default, Wire)]
 struct WireServer {
-    /// 0: voter; 1: non-voter; 2: staging, which has no vote either.
+    /// hashicorp/raft's code for the voting right: 0 is a voter, 1 a non-voter, and 2 a staging server, which has no vote either.
     suffrage: i64,
     #[wire("ID")]
     id: String,
@@ -61,7 +61,7 @@ impl Configuration {
     pub fn encode(&self) -> Bytes {
         let server = |Server { id, address, voter }| WireServer { suffrage: i64::from(!voter), id, address };
         let servers = self.servers.iter().cloned().map(server).collect();
-        // Only strings and lists of more than 4 GiB fail.
+        // Encoding fails only for a string or list whose length exceeds 32 bits, which no configuration has.
         to_vec(&WireConfiguration { servers }).unwrap_or_default().into()
     }
 

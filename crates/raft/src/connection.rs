@@ -1,4 +1,4 @@
-//! Requests and replies on a stream.
+//! A connection between two Raft servers, which encodes, writes, reads and decodes their requests and replies on a byte stream.
 use std::{
     future::poll_fn,
     io,
@@ -23,10 +23,10 @@ use crate::{
 /// what this server sends.
 pub const STALL_MAX: Duration = Duration::from_secs(30);
 
-/// Room for one read, in bytes.
+/// The buffer space that is reserved for one read from the stream, in bytes.
 const READ_BYTES: usize = 16 << 10;
 
-/// Bytes that a buffer keeps after a longer message.
+/// The maximum capacity in bytes that a connection's buffer retains after a large message has made it grow.
 const BUFFER_BYTES_KEPT: usize = 128 << 10;
 
 /// A connection between two servers. It must be dropped after an error, and after the cancellation of any method that
@@ -37,9 +37,9 @@ pub(crate) struct Connection {
     /// The decoder's buffer is larger than [`BUFFER_BYTES_KEPT`].
     has_grown: bool,
     out: Vec<u8>,
-    /// Bytes of `out` that are written, while a request is being sent.
+    /// The number of bytes of `out` that have been written to the stream, or `None` if no request is being sent.
     written: Option<usize>,
-    /// Time at which that request was begun, or the stream last took some of it.
+    /// The time at which the outgoing request was started, or at which the stream last accepted some of its bytes.
     progressed_at: Instant,
 }
 
@@ -80,7 +80,7 @@ impl Connection {
         if self.decoder.buffer.is_empty() { self.fill().await } else { Ok(()) }
     }
 
-    /// Reads a reply. Its error text becomes an error.
+    /// Reads a reply. If the peer has put an error text into the reply, that text is returned as an error.
     pub(crate) async fn response<T: DeserializeOwned>(&mut self) -> io::Result<T> {
         let error: String = self.value().await?;
         if error.is_empty() { self.value().await } else { Err(io::Error::other(error)) }

@@ -25,7 +25,7 @@ use crate::{PROPOSALS_MAX, node::Node};
 /// The consensus engine.
 pub(crate) type Engine = openraft::Raft<Types, Adapter>;
 
-/// Most entries in one request.
+/// The maximum number of log entries in one AppendEntries request.
 pub(crate) const BATCH_ENTRIES_MAX: u64 = 1024;
 
 /// A year in milliseconds. It stands for "never" in openraft's timeouts.

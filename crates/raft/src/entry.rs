@@ -1,4 +1,4 @@
-//! Entries of the log, as hashicorp/raft has them.
+//! Defines a Raft log entry, with the same fields as in hashicorp/raft, and its position (term and index).
 use std::fmt;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use crate::Configuration;
 pub struct Position {
     /// Term of the leader that made the entry.
     pub term: u64,
-    /// Number of the entry; the first has 1.
+    /// Index of the entry in the log, starting at 1.
     pub index: u64,
 }
 
@@ -25,14 +25,14 @@ impl fmt::Display for Position {
 /// An entry of the log. Every field is stored and replicated as its leader made it.
 #[derive(Clone, Default, PartialEq, Wire)]
 pub struct Entry {
-    /// Number of the entry; the first has 1.
+    /// Index of the entry in the log, starting at 1.
     pub index: u64,
     /// Term of the leader that made it.
     pub term: u64,
     /// [`COMMAND`](Self::COMMAND), [`NOOP`](Self::NOOP), [`BARRIER`](Self::BARRIER) or [`CONFIGURATION`](Self::CONFIGURATION).
     #[wire("Type")]
     pub kind: u8,
-    /// Content.
+    /// The entry's payload, such as a command or an encoded configuration.
     #[wire(nil_when_empty)]
     pub data: Bytes,
     /// Data of layers around the state machine, such as the number of a chunk. Empty extensions are encoded as nil,

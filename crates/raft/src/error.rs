@@ -5,7 +5,7 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// This server does not lead. Nothing was appended.
+    /// This server is not the leader. Nothing was appended to the log.
     #[error("node is not the leader")]
     NotLeader,
     /// This server stopped leading after the append. The entry may be committed, or not.

@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-/// Consul's log stores: import, and the way back.
+/// Converts a `raft` directory from Consul's log stores to this crate's format, and back.
 pub mod consul {
     #[cfg(feature = "engine")]
     pub use crate::storage::consul::export;

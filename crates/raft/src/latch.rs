@@ -1,4 +1,4 @@
-//! An event that happens once.
+//! A latch: a one-time event, such as a shutdown, that any number of tasks can wait for.
 use std::sync::Arc;
 
 use tokio::sync::Semaphore;
@@ -26,7 +26,7 @@ impl Latch {
         let _ = self.0.acquire().await;
     }
 
-    /// Runs `work` until the event; `None`: the event came first.
+    /// Runs `work` until it completes or the latch is set. Returns `None` if the latch was set first.
     pub(crate) async fn until<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;

@@ -1,4 +1,4 @@
-//! The state that the log replicates.
+//! Defines the traits of the application's state machine, to which Raft applies committed entries and of which it takes snapshots.
 use std::{any::Any, io, sync::Arc};
 
 use crate::Entry;
@@ -36,17 +36,18 @@ pub trait StateMachine: Send + Sync + 'static {
         job();
     }
 
-    /// True if applying these entries usually costs less than waking another thread for them. On a
-    /// [`RaftRuntime`](crate::RaftRuntime) they are then applied without [`schedule`](Self::schedule), unless the log
-    /// already has later entries, or recent light entries have turned out to be slow. A wrong guess delays heartbeats
-    /// and votes by 25 ms at most.
+    /// True if applying these entries usually costs less than waking another thread for them.
+    ///
+    /// On a [`RaftRuntime`](crate::RaftRuntime) they are then applied without [`schedule`](Self::schedule), unless the log already has
+    /// later entries, or recent entries of this kind have turned out to be slow. A wrong guess delays heartbeats and votes by 25 ms at
+    /// most.
     fn are_light(&self, entries: &[Entry]) -> bool {
         let _ = entries;
         false
     }
 
-    /// Returns an image of the state after the last applied entry. No entry is applied during this call, so it should
-    /// be cheap, such as a clone of an `Arc`.
+    /// Returns an immutable snapshot (an image) of the state after the last applied entry. No entry is applied during this call, so it
+    /// should be cheap, such as a clone of an `Arc`.
     fn image(&self) -> Arc<dyn Image>;
 
     /// Parses what [`Image::write`] wrote, reading to the end. It must not change this machine's state, and it may

@@ -69,19 +69,22 @@ pub(crate) struct Node {
     pub(crate) options: Options,
     pub(crate) timing: Timing,
     pub(crate) view: watch::Sender<View>,
-    /// Signals a change of the view, and that this server has begun to serve as the leader or has fallen behind it.
+    /// Signals a change of role, leader or configuration, and that this server has begun to serve as the leader or has fallen behind its
+    /// leader.
     pub(crate) leader_changes: watch::Sender<()>,
     header: Header,
     disk: Arc<dyn Disk>,
     connect: Arc<dyn Connect>,
     machine: Arc<dyn StateMachine>,
     runtime: Handle,
-    /// `None`: the server does not run on a [`RaftRuntime`](crate::RaftRuntime).
+    /// The queue for blocking jobs that run on Raft's own thread, or `None` if the server does not run on a
+    /// [`RaftRuntime`](crate::RaftRuntime).
     inline_jobs: Option<InlineJobs>,
-    /// `None` before the start, during a rollback, and after the stop. The latch ends the tasks beside the engine.
+    /// The openraft instance, and the latch that stops its companion tasks. It is `None` before the start, during a rollback, and after
+    /// the stop.
     engine: Mutex<Option<(Engine, Latch)>>,
     state: Mutex<State>,
-    /// Wakes all that wait for a condition of the state.
+    /// Wakes all tasks that wait for a condition on the server's state.
     changed: Notify,
     /// Wakes the election timer.
     timer: Notify,
@@ -89,20 +92,21 @@ pub(crate) struct Node {
     /// Time until which this server [serves](crate::Raft::serves), in microseconds since the start, or 0 if it does not
     /// serve. It is atomic because every client request reads it.
     serves_until: AtomicU64,
-    /// Time until which reads may rely on the lease, in the same unit. It equals `serves_until`, but is 0 once this
-    /// leader has sent `TimeoutNow`.
+    /// Time until which reads may rely on the leader's lease, in microseconds since the start. It equals `serves_until`, but is 0 once
+    /// this leader has sent `TimeoutNow`.
     lease_end: AtomicU64,
     /// The published result of [`State::is_behind_leader`]. It is atomic because every client request reads it.
     pub(crate) is_behind_leader: AtomicBool,
-    /// Locked while the state machine changes, so that an image belongs to one index.
+    /// Locked while the state machine changes, so that a snapshot of it matches exactly one index. It holds the received snapshot, if
+    /// any, that is not yet known to be committed.
     applying: Arc<AsyncMutex<HeldBack>>,
-    /// The state before the first entry.
+    /// A snapshot of the empty state machine, as it is before the first entry.
     empty: Arc<dyn Image>,
     /// Snapshot threshold and interval in effect. They start with the values in `options`.
     pub(crate) snapshot_policy: Mutex<(u64, Duration)>,
-    /// Number of trailing entries in effect. It starts with the value in `options`.
+    /// Number of entries that the log retains although a snapshot covers them. It starts with the value in `options`.
     pub(crate) trailing_logs: AtomicU64,
-    /// Time of the last warning about a stranger.
+    /// Time of the last warning about a leader that this server does not recognize as a member of its cluster.
     stranger_logged: Mutex<Option<Instant>>,
     /// Held from the decision to vote, campaign or follow a new leader until the engine has recorded it.
     ballot: AsyncMutex<()>,

@@ -9,14 +9,14 @@
 //! flight. A follower with the same disk in the same rack gets its next batch when it has acknowledged the last.
 use std::time::Duration;
 
-/// Most batches in one round trip. Waiting for the next batch thus adds 3 % to a write at most, unless the follower's
-/// disk is the limit.
+/// The maximum number of batches of entries that are sent to a follower in one round trip. Waiting for the next batch thus adds 3 % to a
+/// write at most, unless the follower's disk is the limit.
 const BATCHES_PER_ROUND_TRIP_MAX: u32 = 32;
 
 /// Longest round trip within which batches are not paced, because tokio's timers have a resolution of one millisecond.
 const UNPACED_ROUND_TRIP_MAX: Duration = Duration::from_millis(2);
 
-/// Number of recent measurements that make an estimate.
+/// Number of recent measurements from which a follower's round-trip time and service time are estimated.
 const SAMPLES: usize = 5;
 
 /// Limits of the batches, which are the requests with entries, to one follower.
@@ -25,7 +25,7 @@ pub(crate) struct Pace {
     /// Shortest time between two batches. The next batch goes out earlier if all batches in flight have been
     /// acknowledged.
     pub(crate) interval: Duration,
-    /// Most batches in flight.
+    /// The maximum number of batches of entries in flight to the follower.
     pub(crate) window: u32,
 }
 
@@ -88,7 +88,8 @@ mod tests {
 
     #[test]
     fn the_pace_follows_the_link_and_the_disk() {
-        // Milliseconds: of heartbeats; of responses since their batch and since the previous response; of the interval.
+        // Each case has, in milliseconds: the heartbeats' round trips, each response's time since its batch and since the previous
+        // response, and the expected interval.
         for (case, heartbeats, batches, interval, window) in [
             ("nothing is measured", &[][..], &[][..], 0, 1),
             ("a short link", &[2], &[(2, 100); 5], 0, 1),

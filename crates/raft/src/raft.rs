@@ -78,9 +78,10 @@ impl Raft {
         self.0.view.subscribe()
     }
 
-    /// Signals whenever the [`view`](Self::view) may have changed, and whenever [`serves`](Self::serves) or
-    /// [`is_behind_leader`](Self::is_behind_leader) has become true. A call that waits for a leader need not poll. The end of a lease
-    /// is not signalled.
+    /// Signals whenever the [`view`](Self::view) (role, leader and servers) may have changed, and whenever [`serves`](Self::serves) or
+    /// [`is_behind_leader`](Self::is_behind_leader) has become true.
+    ///
+    /// A call that waits for a leader need not poll. The end of a lease is not signalled.
     pub fn leader_changes(&self) -> watch::Receiver<()> {
         self.0.leader_changes.subscribe()
     }

@@ -1,4 +1,4 @@
-//! A runtime for Raft that syncs the log and applies light entries on its own thread, as long as that is quick.
+//! A runtime for Raft that syncs the log and applies cheap entries on its own thread, as long as that is quick.
 //!
 //! Handing a job to another thread and taking its result back wakes two threads, which costs more CPU than the sync of a small
 //! append. But a job that blocks the runtime also blocks heartbeats and votes, and no sync is known to be quick before it is done.
@@ -32,11 +32,11 @@ use tokio::{
 /// heartbeats.
 const TAKEOVER_DELAY: Duration = Duration::from_millis(25);
 
-/// Average duration above which jobs go to other threads.
+/// If the average duration of a kind of blocking job exceeds this, such jobs run on other threads instead of Raft's own.
 const BRIEF_MAX: Duration = Duration::from_millis(2);
 
 thread_local! {
-    /// Set on both threads of a [`RaftRuntime`].
+    /// The job queue of the [`RaftRuntime`] that owns this thread. It is set on both threads of that runtime.
     static CURRENT: OnceCell<InlineJobs> = const { OnceCell::new() };
 }
 
@@ -103,7 +103,8 @@ impl fmt::Debug for RaftRuntime {
 /// A job for another thread, or the delivery of a job's result.
 type Action = Box<dyn FnOnce() + Send>;
 
-/// A job that returns the delivery of its result. The driver delivers it inside the runtime, where waking a task needs no system call.
+/// A blocking job, which returns a closure that delivers its result. That closure is called inside the runtime, where waking a task needs
+/// no system call.
 type Job = Box<dyn FnOnce() -> Action + Send>;
 
 /// The job queue of a [`RaftRuntime`].
@@ -124,8 +125,10 @@ pub(crate) enum JobKind {
     Apply,
 }
 
-/// Runs a blocking job: on the driver of `inline` if jobs of its kind have been brief, and otherwise wherever `elsewhere` puts it. The
-/// receiver fails if the job panics or is dropped.
+/// Runs a blocking job: on the runtime's own thread (through `inline`) if jobs of its kind have been brief, and otherwise wherever
+/// `elsewhere` puts it.
+///
+/// The receiver fails if the job panics or is dropped.
 pub(crate) fn dispatch<T: Send + 'static>(
     inline: Option<&InlineJobs>,
     kind: JobKind,
@@ -171,9 +174,9 @@ impl AverageDuration {
 #[derive(Default)]
 struct JobQueue {
     state: Mutex<QueueState>,
-    /// Wakes the driver for a job.
+    /// Wakes the thread that drives the runtime when a job is queued.
     queued: Notify,
-    /// Wakes a standby that waits without a deadline.
+    /// Wakes the standby thread, which takes the runtime over from a stalled job, when that thread waits without a deadline.
     standby: Condvar,
     average_append: AverageDuration,
     average_apply: AverageDuration,
@@ -181,25 +184,26 @@ struct JobQueue {
 
 #[derive(Default)]
 struct QueueState {
-    /// Bounded by the senders: a server has one job of each kind at a time.
+    /// The jobs that wait to run. The queue is bounded by its senders: a server has one job of each kind at a time.
     queue: VecDeque<Job>,
-    /// Time at which the driver last began a job.
+    /// Time at which the thread that drives the runtime last began a blocking job.
     began: Option<Instant>,
     activity: DriverActivity,
-    /// The standby waits without a deadline, as no job has begun for [`TAKEOVER_DELAY`].
+    /// True while the standby thread, which watches for stalled jobs, waits without a deadline because no job has begun for
+    /// [`TAKEOVER_DELAY`].
     standby_sleeps: bool,
     time_in_jobs: Duration,
     is_closed: bool,
 }
 
-/// What the driver is doing. At most one of the two threads runs a job.
+/// What the driver, the thread that runs the runtime's tasks, is doing. At most one of the runtime's two threads runs a blocking job.
 #[derive(Clone, Copy, Default, PartialEq)]
 enum DriverActivity {
     #[default]
     NoJob,
-    /// The driver runs a job, and nobody runs the tasks.
+    /// The thread that drives the runtime is in a blocking job, so no thread runs the async tasks.
     DriverInJob,
-    /// The former driver still runs its job, so there is no standby.
+    /// The second thread has taken the async tasks over, and the first still runs its blocking job. No thread is on standby.
     TakenOver,
 }
 
@@ -219,7 +223,8 @@ impl JobQueue {
         }
     }
 
-    /// Takes turns as driver and as standby until the runtime is closed.
+    /// The main loop of both threads. Until the runtime is closed, a thread either drives the runtime or stands by to take it over from a
+    /// stalled job.
     fn run_thread(&self, runtime: &Runtime, mut is_driver: bool) {
         let mut delivery = None;
         while is_driver || self.stand_by() {
@@ -271,7 +276,8 @@ impl JobQueue {
         }
     }
 
-    /// Waits until the driver has been in one job for [`TAKEOVER_DELAY`]. Returns false if the runtime is closed.
+    /// Waits until the other thread, which drives the runtime, has been in one blocking job for [`TAKEOVER_DELAY`]. Returns false if the
+    /// runtime is closed.
     fn stand_by(&self) -> bool {
         let mut state = self.state.lock();
         while !state.is_closed {

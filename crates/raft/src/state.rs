@@ -26,7 +26,7 @@ pub(crate) struct State {
     own: Header,
     timing: Timing,
     random: fastrand::Rng,
-    /// Time of the current update.
+    /// The current time, as read when the state was last locked.
     pub(crate) now: Instant,
     pub(crate) vote: Vote,
     /// True if the candidate in `vote` is known to have won the election.
@@ -35,10 +35,10 @@ pub(crate) struct State {
     pub(crate) committed: Position,
     /// Last entry that the engine counts as applied.
     pub(crate) applied: Position,
-    /// Last entry that the state machine reflects. It is behind `applied` while a snapshot is held back, and ahead of `applied` while the
-    /// log is received again after a rollback.
+    /// Last entry that the state machine reflects. It is behind `applied` while a snapshot is withheld as possibly uncommitted, and ahead
+    /// of `applied` while the log is received again after a rollback.
     pub(crate) visible: Position,
-    /// This server is restoring a snapshot, which it holds back until it has won the next term.
+    /// True while this server restores a snapshot, which it withholds from the state machine until it has won the next term.
     pub(crate) is_restoring: bool,
     /// After a rollback, this server votes as if it still had the entries that it acknowledged before. The floor
     /// records where they ended.
@@ -208,7 +208,7 @@ impl State {
             && self.tail.last() >= self.floor.position()
     }
 
-    /// The tenure, if this server leads `term`.
+    /// Returns the leader state for `term`, if this server leads that term.
     pub(crate) fn tenure_of(&mut self, term: u64) -> Option<&mut Tenure> {
         self.tenure.as_mut().filter(|_| self.vote.term == term)
     }
@@ -218,12 +218,12 @@ impl State {
         self.tenure_of(term)?.followers.get_mut(id)
     }
 
-    /// A random time below `most`.
+    /// Returns a random duration below `most`.
     pub(crate) fn jitter(&mut self, most: Duration) -> Duration {
         most.mul_f64(self.random.f64())
     }
 
-    /// Sets the next campaign to `after` and a random part of `spread` from now.
+    /// Schedules the next campaign for `after` plus a random fraction of `spread` from now.
     pub(crate) fn campaign_in(&mut self, after: Duration, spread: Duration) {
         self.campaign_at = (self.now + after).max(self.inherited_lease) + self.jitter(spread);
     }
@@ -286,8 +286,10 @@ impl State {
         }
     }
 
-    /// True if this follower has not heard its leader for twice the heartbeat timeout. It is always false for an
-    /// [overheard](Self::overheard) leader, whose requests do not update `contact`.
+    /// True if this follower has not heard its leader for twice the heartbeat timeout.
+    ///
+    /// It is always false for a leader whose term a full disk keeps this server from entering (see [`overheard`](Self::overheard)),
+    /// because its requests do not update `contact`.
     pub(crate) fn is_leader_overdue(&self) -> bool {
         let follows = self.leader.is_some() && self.tenure.is_none() && self.overheard_term == 0;
         follows && self.contact.is_some_and(|contact| contact + self.timing.timeout * 2 < self.now)
@@ -307,7 +309,7 @@ impl State {
         self.visible.index >= index && !is_unconfirmed
     }
 
-    /// Latest term that this server has entered or overheard.
+    /// Returns the latest term that this server has entered, or has heard of from a leader but could not store because its disk is full.
     fn known_term(&self) -> u64 {
         self.vote.term.max(self.overheard_term)
     }

@@ -1,4 +1,4 @@
-//! State of a server in its cluster, at one moment.
+//! Types that report a server's current status: its role, leader and configuration, and the progress of its log.
 use std::{sync::Arc, time::Duration};
 
 use crate::{Configuration, Position, Server};
@@ -24,14 +24,14 @@ pub struct View {
 /// Role of a server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// It receives entries from a leader, or waits for one.
+    /// The server receives entries from a leader, or waits for a leader.
     #[default]
     Follower,
-    /// It asks for votes.
+    /// The server is requesting votes in an election.
     Candidate,
-    /// It was elected, and a quorum answers it.
+    /// The server was elected, and a quorum responds to it.
     Leader,
-    /// It has stopped.
+    /// The server has stopped.
     Shutdown,
 }
 
@@ -69,8 +69,8 @@ pub struct Progress {
 pub struct FollowerProgress {
     /// The server's id.
     pub id: String,
-    /// Index up to which its log is known to equal the leader's.
+    /// Index up to which the follower's log is known to equal the leader's.
     pub matched: u64,
-    /// Time since it last responded, or `None` if it has not responded in this term.
+    /// Time since the follower last responded, or `None` if it has not responded in this term.
     pub last_contact: Option<Duration>,
 }

@@ -9,7 +9,7 @@ const SLOTS_KEPT: usize = 2048;
 /// The in-memory part of the log. It includes entries that are not synced to disk yet.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
-    /// The entry before the first one.
+    /// The position that precedes the log's first entry.
     start: Position,
     last: Position,
     /// First entry of each term after `start`.

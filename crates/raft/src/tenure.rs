@@ -36,28 +36,28 @@ pub(crate) struct HeartbeatRun {
 /// Another server, as its leader knows it.
 #[derive(Debug, Default)]
 pub(crate) struct Follower {
-    /// Newest request that it answered in this term.
+    /// The newest request that this follower has responded to in this term.
     pub(crate) answered: Option<Stamp>,
-    /// Lease that it grants with each answer, at most the leader's own.
+    /// The duration of the lease that this follower grants with each response. It is at most the leader's own lease duration.
     pub(crate) lease: Duration,
-    /// Index up to which its log equals the leader's.
+    /// Index up to which this follower's log equals the leader's.
     pub(crate) matched: u64,
     pub(crate) heartbeat_run: Option<HeartbeatRun>,
-    /// Time since which it has accepted every heartbeat, on one connection; `None`: it is not reachable.
+    /// The time since which this follower has accepted every heartbeat on one connection, or `None` if it is unreachable.
     pub(crate) reachable_since: Option<Instant>,
-    /// Last index of the snapshot that is on its way to it.
+    /// Last index of the snapshot that is being sent to this follower, if any.
     pub(crate) snapshot_in_flight: Option<u64>,
-    /// Number of snapshots that it has installed since it last kept up with the log.
+    /// Number of snapshots that this follower has installed since it last kept up with the log.
     pub(crate) snapshots_in_a_row: u32,
     pub(crate) pacer: Pacer,
-    /// Asks its heartbeat task for a heartbeat now.
+    /// Asks this follower's heartbeat task to send a heartbeat at once.
     pub(crate) beat: Arc<Notify>,
-    /// Ends its heartbeat task. It is `None` until that task has been started.
+    /// Stops this follower's heartbeat task. It is `None` until that task has been started.
     pub(crate) dismissed: Option<Latch>,
 }
 
 impl Follower {
-    /// Returns the index after which it needs entries; `None`: it is not reachable.
+    /// Returns the index after which this follower needs entries, or `None` if it is unreachable.
     pub(crate) fn needs_entries_after(&self) -> Option<u64> {
         self.snapshot_in_flight.or(self.reachable_since.map(|_| self.matched))
     }
@@ -78,7 +78,7 @@ pub(crate) struct Tenure {
     pub(crate) has_sent_timeout_now: bool,
     /// The remaining byte budget for pending proposals.
     pub(crate) budget: Arc<Semaphore>,
-    /// Tells proposers that the outcome of their entries is unknown.
+    /// Set when the leader gives up its pending proposals. It tells their proposers that the outcome is unknown.
     pub(crate) lost: Latch,
     /// Set once this leader has applied an entry of its own term. Until then, proposals stay in the queue.
     pub(crate) established: Latch,
@@ -110,7 +110,7 @@ impl Tenure {
         }
     }
 
-    /// Stamps a request that goes out now.
+    /// Returns the sequence number and send time for a request that goes out now.
     pub(crate) fn stamp(&mut self, now: Instant) -> Stamp {
         self.sent += 1;
         Stamp { number: self.sent, at: now }
@@ -141,7 +141,7 @@ impl Tenure {
         self.reads.drain(..released).for_each(|(_, read)| read.set());
     }
 
-    /// Registers a read. Its latch is set when a quorum has answered a later request, or when the tenure ends.
+    /// Registers a read. Its latch is set when a quorum has answered a later request, or when this server stops leading.
     pub(crate) fn read(&mut self, configuration: &Configuration) -> Latch {
         if let Some((_, shared)) = self.reads.back().filter(|(before, _)| *before == self.sent) {
             return shared.clone();

@@ -22,8 +22,8 @@ pub(crate) struct Timing {
     /// Unit of short waits, and the time between two heartbeats. It does not grow with long timeouts, since
     /// autopilot expects a contact every 200 ms whatever they are.
     pub(crate) step: Duration,
-    /// Time without a leader after which a reluctant server campaigns. By then, Go servers have had time for two
-    /// elections.
+    /// Time without a leader after which even a server that is marked as reluctant to lead campaigns. By then, Go servers have had time
+    /// for two elections.
     pub(crate) reluctance: Duration,
     /// Longest time that a membership change waits for a new voter's log to catch up.
     pub(crate) catch_up: Duration,
@@ -45,7 +45,8 @@ impl Timing {
         }
     }
 
-    /// Most heartbeats in flight to one follower. A further one would be answered too late to extend the lease.
+    /// Returns the maximum number of heartbeats in flight to one follower. A further heartbeat would be answered too late to extend the
+    /// lease.
     pub(crate) fn heartbeats_in_flight_max(&self) -> usize {
         self.lease.div_duration_f64(self.step).round() as usize
     }

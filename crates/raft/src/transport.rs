@@ -1,4 +1,4 @@
-//! Connections between servers.
+//! Defines the traits through which the application gives Raft its connections to other servers.
 use std::io;
 
 use futures_util::future::BoxFuture;

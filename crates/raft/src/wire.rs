@@ -59,13 +59,13 @@ pub struct AppendEntriesRequest {
     /// The leader.
     #[wire(embed)]
     pub header: Header,
-    /// Its term.
+    /// The leader's term.
     pub term: u64,
-    /// Its address once more, for older versions of hashicorp/raft.
+    /// The leader's address, repeated outside the header for older versions of hashicorp/raft.
     pub leader: String,
-    /// Index of the entry before the first one here.
+    /// Index of the log entry that precedes this request's entries.
     pub prev_log_entry: u64,
-    /// Term of that entry.
+    /// Term of the log entry that precedes this request's entries.
     pub prev_log_term: u64,
     /// The entries.
     #[wire(nil_when_empty)]
@@ -80,13 +80,13 @@ pub struct AppendEntriesResponse {
     /// The follower.
     #[wire(embed)]
     pub header: Header,
-    /// Its term.
+    /// The follower's current term.
     pub term: u64,
-    /// Index of its last entry.
+    /// Index of the follower's last log entry.
     pub last_log: u64,
-    /// The entries are on its disk.
+    /// True if the follower has accepted the request, and the request's entries are on its disk.
     pub success: bool,
-    /// It failed only because it lacks the previous entry.
+    /// True if the request failed only because the follower lacks the previous entry, so the leader may retry without backoff.
     pub no_retry_backoff: bool,
 }
 
@@ -96,13 +96,13 @@ pub struct VoteRequest {
     /// The candidate.
     #[wire(embed)]
     pub header: Header,
-    /// Term that it wants to lead.
+    /// The term that the candidate wants to lead.
     pub term: u64,
-    /// Its address once more, for older versions of hashicorp/raft.
+    /// The candidate's address, repeated outside the header for older versions of hashicorp/raft.
     pub candidate: String,
-    /// Index of its last entry.
+    /// Index of the candidate's last log entry.
     pub last_log_index: u64,
-    /// Term of that entry.
+    /// Term of the candidate's last log entry.
     pub last_log_term: u64,
     /// The leader asked for this election, so voters grant their vote even if they have heard from the leader recently.
     pub leadership_transfer: bool,
@@ -114,7 +114,7 @@ pub struct VoteResponse {
     /// The voter.
     #[wire(embed)]
     pub header: Header,
-    /// Its term. The answer to a pre-vote may repeat the proposed one instead.
+    /// The voter's current term. The response to a pre-vote may repeat the candidate's proposed term instead.
     pub term: u64,
     /// The vote is granted.
     pub granted: bool,
@@ -130,20 +130,20 @@ pub struct InstallSnapshotRequest {
     pub snapshot_version: i64,
     /// The leader's term.
     pub term: u64,
-    /// Its address once more, for older versions of hashicorp/raft.
+    /// The leader's address, repeated outside the header for older versions of hashicorp/raft.
     pub leader: String,
     /// Index of the last entry in the snapshot.
     pub last_log_index: u64,
-    /// Term of that entry.
+    /// Term of the last entry in the snapshot.
     pub last_log_term: u64,
-    /// Servers in the form of version 0; not read.
+    /// The list of servers in the legacy format of snapshot version 0. This crate does not read it.
     #[wire(nil_when_empty)]
     pub peers: Bytes,
-    /// The encoded [`Configuration`](crate::Configuration) at that entry.
+    /// The encoded [`Configuration`](crate::Configuration) as of the snapshot's last entry.
     pub configuration: Bytes,
-    /// Index of the entry that set it.
+    /// Index of the log entry that introduced the snapshot's configuration.
     pub configuration_index: u64,
-    /// Bytes of the snapshot.
+    /// The size of the snapshot in bytes.
     pub size: i64,
 }
 
@@ -153,7 +153,7 @@ pub struct InstallSnapshotResponse {
     /// The follower.
     #[wire(embed)]
     pub header: Header,
-    /// Its term.
+    /// The follower's current term.
     pub term: u64,
     /// The follower has installed the snapshot, or already had all its entries.
     pub success: bool,
@@ -206,7 +206,7 @@ pub fn encode_reply(to: &mut Vec<u8>, error: &str, response: &impl Serialize) ->
 }
 
 impl AppendEntriesRequest {
-    /// Position of the entry before the first one here.
+    /// Returns the position of the log entry that precedes this request's entries.
     pub fn previous(&self) -> Position {
         Position { term: self.prev_log_term, index: self.prev_log_entry }
     }

@@ -1,4 +1,4 @@
-//! Committed entries and snapshots for the state machine.
+//! Implements openraft's state machine interface, which hands committed entries and snapshots to the application's state machine.
 use std::{collections::VecDeque, io, sync::Arc};
 
 use futures_util::{Stream, TryStreamExt};
@@ -13,15 +13,15 @@ use tokio::task::yield_now;
 use super::{Adapter, Types, log_id, membership};
 use crate::{Configuration, Image, Output, Position, storage::SnapshotMeta};
 
-/// Most entries that are applied in one batch. The read of the log also limits a batch's bytes. The task yields between
+/// The maximum number of entries that are applied in one batch. The read of the log also limits a batch's bytes. The task yields between
 /// two batches, so that heartbeats go out.
 const APPLY_ENTRIES_MAX: u64 = 256;
 
 /// A snapshot that is on disk.
 pub(crate) struct Saved {
-    /// `None`: the empty state before the first entry, which needs no file.
+    /// The snapshot's metadata, or `None` for the empty state before the first entry, which needs no file.
     pub(super) meta: Option<SnapshotMeta>,
-    /// Its content, if it is to be installed.
+    /// The snapshot's parsed content, if the snapshot is to be installed in the state machine.
     image: Option<Arc<dyn Image>>,
 }
 

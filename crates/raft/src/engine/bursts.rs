@@ -5,19 +5,22 @@
 //! writes twice, and a batch job writes continuously. So, like a branch predictor, this module keeps a saturating
 //! counter for each position in a burst, of how often another write has followed.
 
-/// Number of positions in a burst that have their own score. Later positions share the last score.
+/// Number of positions in a burst of writes (first write, second write, and so on) that have a separate prediction score. Later positions
+/// share the last score.
 const PLACES: usize = 4;
 
-/// Score from which another write is expected.
+/// The minimum score at which the predictor expects another write to follow at once.
 const SCORE_EXPECTING: u8 = 4;
 
 const SCORE_MAX: u8 = 8;
 
-/// Points that a position loses when the burst ends there. It gains one point when another write follows. So its score
-/// rises only if more than three of four writes are followed by another.
+/// Points that a position in a burst of writes loses from its prediction score when the burst ends there. It gains one point when another
+/// write follows.
+///
+/// So its score rises only if more than three of four writes are followed by another.
 const END_PENALTY: u8 = 3;
 
-/// The bursts of requests with entries to one follower.
+/// Predicts, from the lengths of earlier bursts of requests to one follower, whether another request with entries will follow at once.
 #[derive(Debug)]
 pub(super) struct Bursts {
     scores: [u8; PLACES],
@@ -26,7 +29,7 @@ pub(super) struct Bursts {
 }
 
 impl Default for Bursts {
-    /// Until it has seen bursts end, it expects more after three writes in a row.
+    /// Creates a predictor that, until it has learnt from real bursts, expects another write after three writes in a row.
     fn default() -> Self {
         Self { scores: [0, 0, SCORE_EXPECTING, SCORE_EXPECTING], place: None }
     }
@@ -41,7 +44,7 @@ impl Bursts {
         self.place = Some(self.place.map_or(0, |place| (place + 1).min(PLACES - 1)));
     }
 
-    /// Records that no entries came in time.
+    /// Records that the current burst of writes has ended, because no further entries came in time.
     pub(super) fn record_end(&mut self) {
         if let Some(place) = self.place.take() {
             self.scores[place] = self.scores[place].saturating_sub(END_PENALTY);

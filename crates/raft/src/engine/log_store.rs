@@ -1,4 +1,4 @@
-//! The log and the vote, as openraft asks for them.
+//! Implements openraft's log storage interface, through which openraft reads and writes the log and the vote.
 use std::{
     fmt::Debug,
     io,
@@ -16,7 +16,7 @@ use openraft::{
 use super::{Adapter, EngineVote, Payload, Types, log_id, position};
 use crate::{Entry, PROPOSALS_MAX, Position, node::Operation, storage};
 
-/// Most unapplied entries that can have a waiting proposer: a leader's proposals, and one change of its servers.
+/// The maximum number of unapplied entries for which a caller can be waiting: a leader's proposals, and one membership change.
 const AWAITED_MAX: u64 = PROPOSALS_MAX as u64 + 1;
 
 impl RaftLogReader<Types> for Adapter {

@@ -1,4 +1,4 @@
-//! openraft's requests, sent as hashicorp/raft's.
+//! Implements openraft's network interface, by translating its requests into hashicorp/raft's wire protocol.
 use std::{io, sync::Arc};
 
 use futures_util::{

@@ -40,15 +40,15 @@ const COMMIT_DELAY: Duration = Duration::from_millis(1);
 /// distant follower does not pause either, as its batches are [paced](crate::pacing).
 const SURPLUS_PAUSE: Duration = Duration::from_millis(2);
 
-/// Longest average time between two entries of a flood.
+/// The maximum average interval between log entries at which writes count as a flood, that is, as sustained heavy load.
 const FLOOD_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Number of consecutive requests at that rate that count as a flood. A shorter burst reaches every follower without a
-/// pause.
+/// Number of consecutive requests at the rate of [`FLOOD_INTERVAL`] that count as a flood of writes. A shorter burst reaches every
+/// follower without a pause.
 const FLOOD_REQUESTS_MIN: u32 = 8;
 
-/// Bytes of entries from which a request is large enough, so that a pause would only slow down a follower that is
-/// catching up.
+/// A request with at least this many bytes of entries is not followed by a pause for batching, which would only slow down a follower that
+/// is catching up.
 const LARGE_REQUEST_BYTES: usize = 64 << 10;
 
 /// Detector of a flood of writes, from the requests to one follower.
@@ -83,9 +83,9 @@ struct IdleProbe {
 impl IdleProbe {
     /// Returns true if the follower has accepted the same probe, and heartbeats have stood in for probes since then.
     ///
-    /// A follower that restarts or loses entries ends its run of heartbeats, and so gets the next probe. If no
-    /// heartbeat was answered in the last step, probes keep up the contact and the lease. One probe in each timeout
-    /// checks the connection for entries.
+    /// A follower that restarts or loses entries ends its unbroken series of accepted heartbeats, and so gets the next probe. If no
+    /// heartbeat was answered in the last heartbeat interval, probes keep up the contact and the lease. One probe in each timeout checks
+    /// the connection for entries.
     fn is_redundant(self, accepted: Option<Self>, heartbeats: Option<HeartbeatRun>, timing: Timing) -> bool {
         let (Some(accepted), Some(heartbeats)) = (accepted, heartbeats) else { return false };
         (self.previous, self.commit) == (accepted.previous, accepted.commit)
@@ -111,16 +111,17 @@ type EngineRequest = AppendEntriesRequest<Types>;
 /// Result of a request, for openraft.
 type RequestResult = io::Result<AppendResult<Types>>;
 
-/// A stream of requests on its way to a follower.
+/// The state of one stream of openraft's AppendEntries requests while they are pipelined to a follower.
 pub(super) struct Replication<'l, S> {
     link: &'l mut Link,
     requests: Fuse<S>,
     pipeline: Pipeline<RequestPurpose>,
     /// A request that was taken from the stream, and is not sent yet.
     held: Option<EngineRequest>,
-    /// The held request has only a commit index, and until this time the next request replaces it.
+    /// Set if the unsent request in `held` carries only a commit index. It is sent at this time, unless the next request replaces it
+    /// first.
     commit_due: Option<Instant>,
-    /// Last entry that was reported to openraft.
+    /// The last entry that openraft has been told the follower has stored.
     delivered: Option<Position>,
     /// Time at which the last request ended, if it had no entries.
     idle_since: Option<Instant>,
@@ -193,7 +194,7 @@ impl<'l, S: Stream<Item = EngineRequest> + Unpin> Replication<'l, S> {
         None
     }
 
-    /// Ends the stream if it keeps the log from being compacted.
+    /// Ends this replication stream with an error if the follower still needs entries that are due to be compacted.
     fn make_way(&mut self) -> Option<RequestResult> {
         let upto = *self.link.compactions.borrow_and_update();
         self.pipeline.start().filter(|acknowledged| acknowledged.index < upto)?;
@@ -327,7 +328,7 @@ fn conflict(log_id: LogIdOf<Types>) -> AppendError<Types> {
     AppendError::Conflict { log_id, hint: None }
 }
 
-/// Waits until `time`, or forever.
+/// Waits until `time`, or forever if `time` is `None`.
 async fn reach(time: Option<Instant>) {
     match time {
         Some(time) => sleep_until(time).await,

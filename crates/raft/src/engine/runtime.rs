@@ -78,14 +78,15 @@ impl Watch for Runtime {
     }
 }
 
-/// Sending half. `value` is dropped first, so that the receivers wake to a closed channel.
+/// The sending half of a watch channel. The field `value` is dropped first, so that the receivers wake to a closed channel.
 #[derive(Clone)]
 pub(crate) struct Sender<S> {
     value: S,
     changed: NotifyOnDrop,
 }
 
-/// Receiving half. It never waits on `value`.
+/// The receiving half of a watch channel. It reads from `value` but never waits on it, because tokio would wake receivers in a random
+/// order.
 #[derive(Clone)]
 pub(crate) struct Receiver<R> {
     value: R,

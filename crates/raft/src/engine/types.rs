@@ -23,7 +23,7 @@ pub(crate) struct Types;
 
 impl openraft::RaftTypeConfig for Types {
     type D = Payload;
-    /// In a mutex, because openraft wants it to be `Sync`.
+    /// The state machine's output for an entry. It is in a mutex because openraft requires the type to be `Sync`.
     type R = Mutex<Output>;
     type NodeId = Id;
     type Node = EmptyNode;
@@ -91,7 +91,8 @@ impl RaftPayload for Payload {
 /// The channel on which a proposer gets its result.
 pub(crate) struct Responder<T> {
     pub(crate) to: oneshot::Sender<T>,
-    /// The proposal's share of the leader's budget. It is held until the entry is applied, also if the proposer has gone.
+    /// The proposal's share of the leader's byte budget for pending proposals. It is held until the entry is applied, even if the
+    /// proposer has stopped waiting.
     pub(crate) _share: OwnedSemaphorePermit,
 }
 

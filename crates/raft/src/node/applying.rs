@@ -20,15 +20,16 @@ use crate::{
     storage::SnapshotMeta,
 };
 
-/// Content of the snapshot that is held back, if there is one.
+/// The content of a snapshot that is withheld from the state machine until it is known to be committed, if there is such a snapshot.
 pub(super) type HeldBack = Option<Arc<dyn Image>>;
 
 impl Node {
     /// Applies committed entries, and calls `respond` on the same thread with their outputs. An error or a panic of the state machine
     /// stops the server.
     ///
-    /// Light entries at the end of the log are applied on Raft's thread, which has nothing else to do then. All others are applied where the
-    /// state machine schedules them, in parallel with the sync of the next entries.
+    /// Entries that the state machine reports as cheap to apply, and that are at the end of the log are applied on Raft's thread, which
+    /// has nothing else to do then. All others are applied where the state machine schedules them, in parallel with the sync of the next
+    /// entries.
     pub(crate) async fn apply(
         self: &Arc<Self>,
         entries: Vec<Entry>,
@@ -113,7 +114,8 @@ impl Node {
         self.free(former);
     }
 
-    /// Gives the state machine the snapshot that is held back, if it ends at or before the committed `index`.
+    /// Loads the snapshot that was withheld as possibly uncommitted into the state machine, if it ends at or before the committed
+    /// `index`.
     pub(super) async fn release_up_to(&self, index: u64) {
         // Checked before taking the lock, so that a follower's appends do not wait for entries that are being applied.
         let is_due =

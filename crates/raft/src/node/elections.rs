@@ -115,7 +115,8 @@ impl Node {
             } else if !state.is_eligible() || state.disk_error.is_some() && state.configuration().voters().count() > 2 {
                 TimerAction::HandOver(term)
             } else if tenure.followers.is_empty() && state.is_alone() {
-                // No quorum can fall silent, and a new server changes the view, which wakes the timer.
+                // A leader without followers cannot lose its quorum, so it may sleep longer. Adding a server changes the view, which
+                // wakes the timer.
                 TimerAction::Nothing { until: now + timing.heartbeat.max(LONE_LEADER_PAUSE) }
             } else {
                 TimerAction::Nothing { until: now + timing.heartbeat }
@@ -130,7 +131,8 @@ impl Node {
         }
         state.forget_leader();
         state.campaign_in(timing.step / 2, timing.step * 2);
-        // A reluctant server leaves the election to the others, unless they have failed to elect a leader for a long time.
+        // A server that the application has marked as reluctant to lead leaves the election to the others, unless they have failed to
+        // elect a leader for a long time.
         let yields = state.reluctant && !state.is_long_without_leader();
         if yields && !state.is_alone() {
             return TimerAction::Nothing { until: state.campaign_at };

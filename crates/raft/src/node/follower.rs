@@ -20,9 +20,9 @@ use crate::{
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum StoreOutcome {
     Success,
-    /// The log lacks the entry before them.
+    /// The log lacks the entry that precedes the leader's entries.
     Conflict,
-    /// There is a later term.
+    /// This server is in a later term than the leader.
     HigherVote,
 }
 
@@ -98,7 +98,7 @@ impl Node {
         Ok(hear())
     }
 
-    /// Answers a leader that is known to be of this cluster.
+    /// Handles an AppendEntries request from a leader that is known to belong to this cluster.
     pub(super) async fn on_append(
         self: &Arc<Self>,
         request: AppendEntriesRequest,

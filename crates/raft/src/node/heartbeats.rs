@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl Node {
-    /// Starts the heartbeats of followers that get none yet.
+    /// Starts a heartbeat task for each follower that has none yet.
     pub(super) fn start_heartbeats(self: &Arc<Self>) {
         let mut state = self.state();
         let term = state.vote.term;
@@ -58,7 +58,7 @@ impl Node {
     }
 }
 
-/// Sends a heartbeat at each step, and earlier if a consistent read has `wanted` one and none is in flight.
+/// Sends a heartbeat at each heartbeat interval, and earlier if a consistent read has `wanted` one and none is in flight.
 async fn beat_on_one_connection(peer: &mut Peer, term: u64, wanted: &Notify) -> io::Result<Infallible> {
     let mut connection = peer.take_connection().await?;
     let (mut in_flight, timing) = (VecDeque::<Stamp>::new(), peer.node.timing);

@@ -1,4 +1,4 @@
-//! A leader's confirmations and transfers.
+//! Leader operations: confirming with a quorum that this server still leads, pausing proposals, and transferring leadership.
 use std::sync::Arc;
 
 use tokio::time::timeout;
@@ -6,7 +6,8 @@ use tokio::time::timeout;
 use super::{Node, Peer, proposals::not_leading};
 use crate::{Error, PROPOSED_BYTES_MAX, state::State};
 
-/// Guard that keeps a leader paused. When it is dropped, the server resumes serving if it still leads the same term.
+/// Guard that keeps a leader from accepting commands and reads. When it is dropped, the server resumes serving if it still leads the same
+/// term.
 pub(super) struct Pause<'n> {
     node: &'n Node,
     pub(super) term: u64,
@@ -19,7 +20,7 @@ impl Drop for Pause<'_> {
 }
 
 impl Node {
-    /// Waits until a leader that was just elected serves, and returns its term.
+    /// Waits until a newly elected leader has applied an entry of its own term and can serve requests, and returns that term.
     pub(crate) async fn serving_term(&self) -> Result<u64, Error> {
         let mut term = None;
         let settled = |state: &mut State| {
@@ -53,14 +54,13 @@ impl Node {
             Some((Arc::clone(&tenure.budget), tenure.lost.clone()))
         });
         let (budget, lost) = paused.ok_or(Error::NotLeader)?;
-        // Each pending proposal holds a share of the budget, so all have completed when the whole budget can be
-        // acquired.
+        // Each pending proposal holds a share of the leader's byte budget, so all have completed when the whole budget can be acquired.
         let drained =
             timeout(self.timing.timeout * 2, lost.until(budget.acquire_many(PROPOSED_BYTES_MAX as u32))).await;
         drained.map_err(|_| Error::Overloaded)?.map(|_| pause).ok_or(Error::NotLeader)
     }
 
-    /// Hands leadership to another voter, and waits until that has begun its election.
+    /// Transfers leadership to another voter, and waits until that voter has begun its election.
     pub(crate) async fn transfer(self: Arc<Self>, to: Option<String>) -> Result<(), Error> {
         let _administration = self.administration.lock().await;
         self.serving_term().await?;
@@ -83,7 +83,7 @@ impl Node {
         };
         let late = |_| Error::Refused("leadership transfer timeout".to_owned());
         timeout(self.timing.timeout, handed).await.map_err(late)??;
-        // The election may need this server's vote, so its caller should not stop it yet.
+        // The successor may need this server's vote, so wait briefly before returning to a caller that may shut this server down.
         let _ = timeout(self.timing.lease, self.wait_for(|state| state.leader.is_some())).await;
         Ok(())
     }

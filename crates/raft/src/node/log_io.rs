@@ -14,7 +14,7 @@ use crate::{
     storage::{Log, LogReader, Vote},
 };
 
-/// Bytes of entries in one read, and so in one request to a follower. The last entry may exceed them.
+/// The size limit in bytes for the entries of one read of the log, and so of one request to a follower. The last entry may exceed it.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 
 /// Bytes of the newest entries that stay in memory although every server has them and this one has applied them. After an election
@@ -39,9 +39,10 @@ pub(crate) enum Operation {
 
 type Done = Box<dyn FnOnce() + Send>;
 
-/// The writer's queue, and a reader of the same log.
+/// The queue of the task that writes the log, and a reader of the same log.
 pub(super) struct LogIo {
-    /// Bounded by the senders: the engine awaits votes and truncations, and entries are refused while too many wait.
+    /// The pending writes with their completion callbacks. The queue is bounded by its senders: the engine awaits votes and truncations,
+    /// and entries are refused while too many wait.
     queue: Mutex<VecDeque<(Operation, Vec<Done>)>>,
     queued: Notify,
     reader: LogReader,

@@ -1,4 +1,4 @@
-//! Handles of a server's metrics.
+//! Registers the metrics that a Raft server reports, and holds their handles.
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 use parking_lot::Mutex;
 use proconsul_types::internal::metric;

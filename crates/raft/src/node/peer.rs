@@ -1,4 +1,4 @@
-//! Requests to another server.
+//! The client side of the Raft protocol: sends entries, vote requests and `TimeoutNow` to one other server, and checks the responses.
 use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
@@ -34,21 +34,23 @@ pub(super) fn slowest_transfer(bytes: u64) -> Duration {
 pub(crate) struct Peer {
     pub(crate) node: Arc<Node>,
     pub(crate) id: String,
-    /// Its address in the last configuration that listed it.
+    /// The peer's address in the last configuration that listed the peer.
     pub(super) address: String,
-    /// In a mutex, because openraft wants its links to be `Sync`.
+    /// The idle connection to the peer, if there is one. It is in a mutex because openraft requires its network links to be `Sync`.
     connection: Mutex<Option<Connection>>,
-    /// Registered at the first response to a leader, so that a candidate creates no series.
+    /// The replication metrics for this peer. They are registered at its first response to this server as leader, so that a candidate
+    /// creates no time series.
     metrics: Option<ReplicationMetrics>,
 }
 
-/// A follower's answer to entries.
+/// A follower's response to an AppendEntries request.
 pub(super) enum Appended {
-    /// Its log equals the leader's up to their end.
+    /// The follower's log matches the leader's up to the last entry of the request.
     Matched,
-    /// It lacks the previous entry, or has compacted it.
+    /// The follower lacks the entry that precedes the request's entries, or has compacted it.
     Lacking { last_index: u64 },
-    /// It does not know this leader, and asks for the entry after this index as evidence.
+    /// The follower does not recognize this leader, and asks for the entry after `last_index` as evidence that both belong to the same
+    /// cluster.
     Unrecognized { last_index: u64 },
 }
 
@@ -141,7 +143,8 @@ impl Peer {
         self.record_response(term, stamp, last, 0, response).await
     }
 
-    /// Makes and stamps a request with entries. With the default position and no entries, the request is a heartbeat.
+    /// Builds an AppendEntries request, and a stamp with its sequence number and send time. With the default position and no entries, the
+    /// request is a heartbeat.
     pub(super) fn append_request(
         &self,
         term: u64,

@@ -19,13 +19,14 @@ use crate::{
     tenure::Stamp,
 };
 
-/// Most requests in flight to one follower: the largest window of batches, and a commit index for each.
+/// The maximum number of requests in flight to one follower. It allows for the largest window of batches, each followed by a request with
+/// only a commit index.
 const REQUESTS_IN_FLIGHT_MAX: usize = 128;
 
 /// Bytes of entries in flight to one follower at which no further request is sent. The last request may exceed them.
 const BYTES_IN_FLIGHT_MAX: usize = 8 << 20;
 
-/// Entries for a follower, or only a commit index.
+/// The content of one AppendEntries request: entries for a follower, or only a commit index.
 pub(crate) struct Append {
     pub(crate) term: u64,
     pub(crate) previous: Position,
@@ -42,7 +43,7 @@ impl Append {
 
 /// A request that awaits its response.
 pub(super) struct InFlight<T> {
-    /// Returned to the sender with the response.
+    /// The caller's tag for this request, which is returned with the response.
     pub(super) tag: T,
     pub(super) previous: Position,
     pub(super) last: Position,
@@ -54,13 +55,13 @@ pub(super) struct InFlight<T> {
 
 /// Requests in flight on one connection. After an error, it must be replaced.
 pub(crate) struct Pipeline<T> {
-    /// It is `None` while no request is in flight. The [`Peer`] holds the idle connection then.
+    /// The connection, or `None` while no request is in flight. The [`Peer`] holds the idle connection then.
     connection: Option<Connection>,
     in_flight: VecDeque<InFlight<T>>,
-    /// Requests in flight that have entries.
+    /// The number of requests in flight that carry entries.
     batches: u32,
     bytes: usize,
-    /// The pace at the time of the newest batch.
+    /// The pacing limits (minimum interval and window) that applied when the newest batch of entries was sent.
     pace: Pace,
     last_response: Instant,
 }
@@ -89,12 +90,12 @@ impl<T> Pipeline<T> {
         self.in_flight.back().map(|request| &request.tag)
     }
 
-    /// Entry that the oldest request in flight follows; `None`: there is none.
+    /// Returns the position that precedes the oldest request in flight, or `None` if no request is in flight.
     pub(crate) fn start(&self) -> Option<Position> {
         self.in_flight.front().map(|request| request.previous)
     }
 
-    /// Last entry that the follower has if it accepts all requests in flight; `None`: there are none.
+    /// Returns the last entry that the follower has if it accepts all requests in flight, or `None` if no request is in flight.
     pub(crate) fn last(&self) -> Option<Position> {
         self.in_flight.back().map(|request| request.last)
     }

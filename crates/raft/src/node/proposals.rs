@@ -26,7 +26,8 @@ pub(super) struct Proposal {
     term: u64,
     entry: Entry,
     responder: Responder<ClientWriteResult<Types>>,
-    /// `Some` if the leader was not established yet when it took the proposal.
+    /// `Some` if the proposal arrived before the newly elected leader had applied an entry of its own term. The proposal must wait for
+    /// that.
     early: Option<EarlyProposal>,
 }
 
@@ -35,7 +36,8 @@ pub(super) struct Proposal {
 struct EarlyProposal {
     established: Latch,
     lost: Latch,
-    /// Both clones must come to the same decision. A full disk sets `lost` too, and the leader may still become established after that.
+    /// The decision whether to append the proposal, stored so that proposer and queue agree. A full disk sets `lost` too, and the leader
+    /// may still become ready for proposals after that.
     is_released: Arc<OnceLock<bool>>,
 }
 
@@ -44,7 +46,8 @@ impl EarlyProposal {
         Self { established: tenure.established.clone(), lost: tenure.lost.clone(), is_released: Arc::default() }
     }
 
-    /// Waits until the leader is established or gives up its proposals. Returns true if the proposal may be appended.
+    /// Waits until the new leader has applied an entry of its own term, or gives up its proposals. Returns true if the proposal may be
+    /// appended.
     async fn is_released(&self) -> bool {
         self.lost.until(self.established.wait()).await;
         *self.is_released.get_or_init(|| self.established.is_set())

@@ -21,7 +21,7 @@ pub(crate) struct Replica {
     error: Option<io::ErrorKind>,
 }
 
-/// Result of a search for the last common entry.
+/// Result of a search for the last entry that the leader's and the follower's logs have in common.
 pub(super) enum CommonEntry {
     At(Position),
     /// The common entry lies before the start of the leader's log, so the follower needs a snapshot. `last_index` is
@@ -34,9 +34,9 @@ pub(super) enum CommonEntry {
 /// Result of handing a request to a [`Replica`].
 pub(crate) enum Sent {
     InFlight,
-    /// The follower is known to have all its entries.
+    /// The follower is known to have all entries of the request already.
     AlreadyStored,
-    /// The follower lacks the entry before them.
+    /// The follower lacks the entry that precedes the request's entries.
     LacksPrevious,
 }
 
@@ -118,7 +118,8 @@ impl Replica {
             } else if append.entries.last().is_some_and(|last| last.index <= matched.index) {
                 return Ok(Sent::AlreadyStored);
             }
-            // Entries that it has are not sent again: it may have compacted the entry before them.
+            // Skip the entries that the follower already has, because it may have compacted the entry before them and would reject the
+            // request.
             append.previous = matched.max(append.previous);
             append.entries.retain(|entry| entry.index > append.previous.index);
         }

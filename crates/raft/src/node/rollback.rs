@@ -1,9 +1,9 @@
 //! Abandons the snapshot of a restore or a `peers.json` recovery that the cluster did not commit.
 //!
-//! Such a snapshot is like an uncommitted entry: a server that has it may win the next election and commit it, or a majority without
-//! it may go on. In the second case it must be truncated, but it has replaced the log. So the server starts over with an empty log,
-//! and gets the leader's. A server with an empty log could elect a leader that lacks entries which it once acknowledged; the vote
-//! floor prevents that, as the server goes on voting as if it still had the snapshot.
+//! Such a snapshot is like an uncommitted entry: a server that has it may win the next election and commit it, or a majority without it
+//! may go on. In the second case it must be truncated, but it has replaced the log. So the server starts over with an empty log, and gets
+//! the leader's. A server with an empty log could elect a leader that lacks entries which it once acknowledged; to prevent that, the
+//! server goes on voting as if it still had the snapshot (its *vote floor*).
 use std::{io, sync::Arc};
 
 use super::{Node, Operation, offload};

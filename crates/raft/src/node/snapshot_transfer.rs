@@ -25,17 +25,17 @@ use crate::{
     wire::{AppendEntriesRequest, InstallSnapshotRequest, InstallSnapshotResponse, Request},
 };
 
-/// Bytes of a snapshot that are in memory at a time.
+/// The size of the chunks in which a snapshot is transferred, in bytes. One chunk is in memory at a time.
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// Most bytes of a snapshot that are assumed to wait in buffers on their way: twice Linux's largest send buffer.
+/// The maximum number of snapshot bytes that are assumed to wait in network buffers: twice Linux's largest send buffer.
 const BUFFERED_BYTES_MAX: u64 = 8 << 20;
 
 /// A follower is assumed to load a snapshot from its disk this many times faster than the slowest supported network
 /// delivers it. That sets the timeout for its response.
 const INSTALL_SPEED_UP: u64 = 100;
 
-/// Number of snapshots in a row from which the leader warns that a follower does not catch up.
+/// The leader warns that a follower does not catch up once it has sent that follower this many snapshots in a row.
 const SNAPSHOTS_IN_A_ROW_WARNED: u32 = 3;
 
 /// Guard of a snapshot transfer. While it lives, compaction keeps the entries that the follower needs after the
@@ -285,7 +285,7 @@ impl Node {
     }
 }
 
-/// Lengths of the pieces of `size` bytes.
+/// Returns the lengths of the chunks in which a snapshot of `size` bytes is transferred.
 fn pieces(size: u64) -> impl Iterator<Item = usize> {
     (0..size).step_by(PIECE_BYTES as usize).map(move |at| (size - at).min(PIECE_BYTES) as usize)
 }

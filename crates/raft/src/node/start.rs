@@ -1,4 +1,4 @@
-//! Recovery of a server from its directory, and the start and end of its tasks.
+//! Starts a server: recovers its state from its directory, spawns its tasks, and ends them when the server stops.
 use std::{io, panic::AssertUnwindSafe, path::PathBuf, sync::Arc, time::Duration};
 
 use futures_util::{
@@ -55,9 +55,9 @@ pub enum StartError {
     /// `peers.json` cannot be used. Nothing was changed.
     #[error("recovery by {} failed: {reason}", path.display())]
     Peers {
-        /// The file.
+        /// The path of `peers.json`.
         path: PathBuf,
-        /// What is wrong with it.
+        /// What is wrong with the file.
         reason: String,
     },
 }
@@ -68,7 +68,7 @@ struct Opened {
     recovered: Recovered,
     snapshots: Snapshots,
     floor: Floor,
-    /// Lease that the server may have granted before this start.
+    /// The duration of the leader lease that this server may have granted before this start.
     lease: Duration,
     /// Configuration in `peers.json`.
     peers: Option<Configuration>,

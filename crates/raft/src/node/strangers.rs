@@ -14,11 +14,11 @@ use crate::{
     wire::{AppendEntriesRequest, AppendEntriesResponse, Header},
 };
 
-/// Term in the response to a stranger. No leader has this term, so the stranger neither steps down nor counts the
-/// response for its lease.
+/// The term in a response to a leader that this server does not recognize. No leader has this term, so that leader neither steps down nor
+/// counts the response for its lease.
 pub(super) const UNRECOGNIZED: u64 = 0;
 
-/// Shortest time between two warnings about strangers.
+/// The minimum time between two warnings about leaders that this server does not recognize as members of its cluster.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Node {
@@ -28,14 +28,14 @@ impl Node {
         state.trusts(&sender.id) || state.vote.term == term && state.vote.candidate == sender.id
     }
 
-    /// True if one of a stranger's entries shows that it is of this cluster.
+    /// True if one of the entries that an unrecognized leader has sent proves that it belongs to this cluster.
     pub(super) async fn has_evidence(&self, entries: &[Entry]) -> io::Result<bool> {
         let candidate = {
             let state = self.state();
             if entries.iter().filter_map(Entry::configuration).any(|theirs| state.shares_voter(&theirs)) {
                 return Ok(true);
             }
-            // A first configuration has no time, and is judged by its voters alone.
+            // A cluster's bootstrap configuration has no timestamp to compare, so it is judged by its voters alone.
             entries
                 .iter()
                 .find(|entry| entry.index > state.tail.start().index.max(1) && state.tail.has(entry.position()))
@@ -44,12 +44,13 @@ impl Node {
         Ok(self.read_batch(theirs.index..theirs.index + 1).await?.first() == Some(theirs))
     }
 
-    /// True if the configuration in a stranger's snapshot shows that it is of this cluster.
+    /// True if the configuration in an unrecognized leader's snapshot proves that the leader belongs to this cluster.
     pub(super) fn snapshot_has_evidence(&self, configuration: &[u8]) -> bool {
         Configuration::decode(configuration).is_ok_and(|theirs| self.state().shares_voter(&theirs))
     }
 
-    /// Asks a stranger for the last entry that is known to be committed here, or else for its log from the start.
+    /// Builds the rejection that makes an unrecognized leader send evidence of belonging to this cluster: the last entry that this server
+    /// knows to be committed, or else its log from the start.
     pub(super) fn ask_for_evidence(&self, request: &AppendEntriesRequest) -> AppendEntriesResponse {
         let (start, committed) = {
             let state = self.state();
@@ -68,7 +69,7 @@ impl Node {
         }
     }
 
-    /// Counts and logs a stranger whose evidence does not hold.
+    /// Counts and logs an unrecognized leader that has failed to prove that it belongs to this cluster.
     pub(super) fn warn_of(&self, stranger: &Header) {
         self.metrics.strangers.increment(1);
         let now = self.state().now;

@@ -70,7 +70,7 @@ pub struct Summary {
     /// The term and the vote in it. Consul stores the candidate's address. If no server in the configuration has that
     /// address, the vote keeps the address instead of an id.
     pub vote: Vote,
-    /// The entry before the first one of the log.
+    /// The position that precedes the first entry of the log.
     pub start: Position,
     /// The last entry; `start` in an empty log.
     pub last: Position,

@@ -1,4 +1,4 @@
-//! File operations, and durable changes that are built from these operations.
+//! Abstracts the file system behind a trait, and builds crash-safe operations on it, such as replacing a file atomically.
 use std::{
     any::Any,
     fs,
@@ -300,7 +300,7 @@ impl File for SystemFile {
 
 struct Lock(fs::File);
 
-/// Closing alone would leave the lock with a child process that is between fork and exec.
+/// Unlocks the file explicitly. Closing alone would leave the lock with a child process that is between fork and exec.
 impl Drop for Lock {
     fn drop(&mut self) {
         let _ = self.0.unlock();

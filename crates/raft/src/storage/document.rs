@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Disk, StorageError, disk, error::At};
 
-/// Number of the format of vote, manifest and segments.
+/// The version of the on-disk format of the vote, the manifest and the segments.
 const FORMAT: u32 = 1;
 /// Length of [`checksum_line`].
 const CHECKSUM_BYTES: usize = 10;

@@ -18,7 +18,7 @@ pub enum StorageError {
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The refusal.
+        /// The operating system's error.
         error: io::Error,
     },
     /// Data that was durable has changed.
@@ -37,7 +37,7 @@ pub enum StorageError {
     Format {
         /// The file.
         path: PathBuf,
-        /// Number of its format.
+        /// The format version that the file declares.
         format: u32,
     },
     /// The directory holds a log of Consul that was not [imported](super::consul::import).
@@ -63,12 +63,12 @@ pub enum StorageError {
     CannotSwitch {
         /// The file or directory.
         path: PathBuf,
-        /// The obstacle.
+        /// Why the directory cannot be converted.
         cause: String,
         /// What the operator can do.
         remedy: String,
     },
-    /// The directory has a log of each program, and only the operator can know which is current.
+    /// The directory has logs of both Consul and proconsul, and only the operator can know which is current.
     #[error(
         "{0} has a log of proconsul and a log of Consul, because Consul was started here without `proconsul migrate to-consul`. \
          Neither may be complete. {REPLACE}"

@@ -1,4 +1,4 @@
-//! Bytes of one append: a header, then a record for each entry. Numbers are little-endian.
+//! Defines a frame, the on-disk form of one append to the log: a header, then a record for each entry. Numbers are little-endian.
 //!
 //! A frame begins with its segment's salt, a random number that no client knows. A salt is written only after
 //! everything before it has been synced. So if a salt occurs anywhere after an invalid frame, that frame was durable
@@ -13,14 +13,15 @@ use proconsul_msgpack::Time;
 use crate::{Entry, Position};
 
 pub(super) const SALT_BYTES: usize = 8;
-/// Salt, checksum of all that follows, length of the records, commit hint.
+/// The size of a frame's header: the segment's salt, a checksum of all that follows, the length of the records, and the commit index.
 pub(super) const HEADER_BYTES: usize = SALT_BYTES + 4 + 8 + 8;
-/// Checksum of all that follows, index, term, kind, and the lengths of time, data and extensions.
+/// The size of a record's header: a checksum of all that follows, the entry's index, term and kind, and the lengths of its time, data and
+/// extensions.
 const RECORD_HEADER_BYTES: usize = 4 + 8 + 8 + 1 + 1 + 4 + 4;
 
 pub(super) type Salt = [u8; SALT_BYTES];
 
-/// Encodes a frame with zeros in place of the salt.
+/// Encodes the entries of one append as a frame, with zeros in place of the segment's random marker (its salt).
 pub(super) fn encode(entries: &[Entry], committed: u64) -> io::Result<Vec<u8>> {
     let length =
         |bytes: &Bytes| u32::try_from(bytes.len()).map_err(|_| io::Error::other("an entry is larger than 4 GiB"));

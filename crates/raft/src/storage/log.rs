@@ -1,7 +1,7 @@
-//! Changes of log and vote.
+//! Writes the log and the vote to disk.
 //!
-//! An append writes a frame after the last one. Every other change to the log replaces the manifest, which makes it
-//! atomic.
+//! An append adds one checksummed frame of entries to the newest segment file. Every other change to the log replaces the manifest, the
+//! list of the segments, which makes that change atomic.
 use std::{
     any::Any,
     io::{self, ErrorKind},
@@ -33,7 +33,7 @@ const PREALLOCATING_FRAME_BYTES_MAX: u64 = 32 << 10;
 pub struct Vote {
     /// The term.
     pub term: u64,
-    /// Id of the server that got the vote; empty: none did.
+    /// Id of the server that got the vote, or an empty string if no vote was cast in this term.
     pub candidate: String,
 }
 

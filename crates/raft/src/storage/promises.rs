@@ -1,5 +1,6 @@
-//! Two promises that a server must keep across restarts, besides its vote: the vote floor after a rollback, and the
-//! lease that it grants.
+//! Stores two facts that a server must honour after a restart, besides its vote.
+//!
+//! They are the end of a log that it has rolled back, which still limits whom it votes for, and the leader lease that it grants.
 use std::{path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};

@@ -21,7 +21,7 @@ const LOCK: &str = "lock";
 pub struct Recovered {
     /// The vote that was saved last.
     pub vote: Vote,
-    /// The entry before the first one; the default in a new log.
+    /// The position that precedes the log's first entry. It is the default position in a new log.
     pub start: Position,
     /// The last entry; `start` in an empty log.
     pub last: Position,
@@ -64,7 +64,8 @@ pub(crate) fn reconcile(
     Ok(saved)
 }
 
-/// Refuses a directory that has a log of Consul, or an unfinished switch between the programs, before anything in it is changed.
+/// Refuses a directory that has a log of Consul, or an unfinished conversion between Consul's and proconsul's formats, before anything in
+/// it is changed.
 pub(super) fn refuse_consul(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
     match names(disk, raft)?.iter().find(|name| super::consul::FOREIGN_NAMES.contains(&name.as_str())) {
         Some(name) => Err(StorageError::Consul(raft.join(name))),

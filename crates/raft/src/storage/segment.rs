@@ -1,4 +1,4 @@
-//! Files of entries, the manifest that lists them, and their reader.
+//! Implements the segment files that hold the log's entries, the manifest that lists those files, and the reader of the log.
 use std::{
     hash::{BuildHasher, RandomState},
     io,
@@ -19,7 +19,8 @@ use crate::{Entry, Position};
 
 pub(super) const MANIFEST: &str = "manifest";
 pub(super) const SEGMENT_ENDING: &str = ".seg";
-/// Least distance between two entries whose offsets are kept in memory, and so the size of a read.
+/// The minimum distance in bytes between two entries in a segment's sparse in-memory index of offsets. It also determines the size of a
+/// read.
 const MARK_DISTANCE_BYTES: u64 = 32 << 10;
 
 /// List of the segments, oldest first. Each ends where the next begins, whatever else its file holds.
@@ -47,7 +48,7 @@ impl Descriptor {
         Self { number, after_term: start.term, after_index: start.index, size, salt }
     }
 
-    /// The entry before the first one.
+    /// Returns the position that precedes the segment's first entry.
     pub(super) fn start(&self) -> Position {
         Position { term: self.after_term, index: self.after_index }
     }
@@ -71,7 +72,7 @@ pub(super) struct Segment {
 
 /// Sparse index of the durable entries of a segment.
 pub(super) struct Contents {
-    /// Index and offset of some entries, among them the first.
+    /// The sparse index: log index and file offset of some of the segment's entries, including the first.
     marks: Vec<(u64, u64)>,
     pub(super) last: Position,
     /// Offset behind the last entry.
@@ -98,7 +99,8 @@ impl Contents {
         Some(())
     }
 
-    /// Returns the range of indexes and the range of offsets between the two marks that surround the entry at `index`.
+    /// Returns the range of indexes and the range of offsets between the two points of the sparse index that surround the entry at
+    /// `index`.
     fn span(&self, index: u64) -> Option<(Range<u64>, Range<u64>)> {
         let next = self.marks.partition_point(|mark| mark.0 <= index);
         let from = self.marks[..next].last().filter(|_| index <= self.last.index)?;
@@ -136,8 +138,8 @@ impl Segment {
         }
     }
 
-    /// Writes and syncs a frame, and then writes the salt after it. That salt proves to a later recovery that the frame
-    /// was durable.
+    /// Writes and syncs a frame, and then writes the segment's random marker (its salt) after it. That salt proves to a later recovery
+    /// that the frame was durable.
     pub(super) fn write(&self, offset: u64, frame: &[u8]) -> Result<(), StorageError> {
         self.file.write_at(offset, frame).at(&self.path)?;
         self.file.sync().map_err(disk::failed_sync).at(&self.path)?;
@@ -150,7 +152,7 @@ impl Segment {
         StorageError::damaged(&self.path, format!("the checksum does not match at entry {index}"))
     }
 
-    /// Returns the wanted entries up to the next mark.
+    /// Reads entries from the start of `wanted`, up to the next entry that is in the segment's sparse index.
     fn read(&self, wanted: Range<u64>) -> Result<Vec<Entry>, StorageError> {
         let Some((indexes, offsets)) = self.contents.read().span(wanted.start) else { return Ok(Vec::new()) };
         let mut bytes = vec![0; (offsets.end - offsets.start) as usize];
@@ -210,7 +212,7 @@ impl LogReader {
             let contents = segment.contents.read();
             if segment.descriptor.after_index < first {
                 let Some((indexes, offsets)) = contents.span(first) else { break };
-                // Every entry between two marks begins within this distance, however long the last of them is.
+                // Every entry between two points of the sparse index begins within this distance, however long the last of them is.
                 let near_mark = (offsets.end - offsets.start).min(MARK_DISTANCE_BYTES);
                 let skipped = near_mark * (first - indexes.start) / (indexes.end - indexes.start);
                 return bytes + contents.end - offsets.start - skipped;
@@ -228,7 +230,7 @@ impl LogReader {
         self.0.read().clone()
     }
 
-    /// Returns the former list.
+    /// Replaces the list of segments that readers see, and returns the former list.
     pub(super) fn replace(&self, segments: &[Arc<Segment>]) -> Arc<[Arc<Segment>]> {
         std::mem::replace(&mut self.0.write(), segments.into())
     }

@@ -15,7 +15,7 @@ const VERSION: u32 = 1;
 pub struct SnapshotMeta {
     /// Last entry that the state includes.
     pub last: Position,
-    /// Servers as of that entry.
+    /// The cluster's configuration as of the snapshot's last entry.
     pub configuration: Configuration,
     /// Entry that held the configuration.
     pub configuration_at: Position,

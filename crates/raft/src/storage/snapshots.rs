@@ -24,7 +24,8 @@ use crate::{Configuration, Position};
 pub(super) const SNAPSHOTS: &str = "snapshots";
 pub(super) const META: &str = "meta.json";
 pub(super) const STATE: &str = "state.bin";
-/// Suffix of the most recently abandoned snapshot. The server never reads it.
+/// Suffix of the directory of the last snapshot that was set aside because the cluster did not commit it. The server never reads that
+/// directory.
 #[cfg(feature = "engine")]
 const ABANDONED: &str = ".abandoned";
 /// Number of snapshots that are kept.
@@ -44,7 +45,7 @@ struct Store {
     next_number: AtomicU64,
     /// Finished snapshots, oldest first. Locked while one is finished or opened.
     finished: Mutex<Vec<Name>>,
-    /// Never locked during a disk operation.
+    /// The metadata of the newest snapshot. This lock is never held during a disk operation.
     newest: Mutex<Option<SnapshotMeta>>,
 }
 
@@ -204,7 +205,7 @@ impl Store {
     }
 }
 
-/// Directory that is removed unless it was renamed.
+/// The directory of an unfinished snapshot. It is removed on drop, unless it has been renamed to its final name.
 struct Unfinished {
     store: Arc<Store>,
     path: PathBuf,
@@ -218,7 +219,7 @@ impl Drop for Unfinished {
 
 /// Buffered writer of a snapshot's state. Dropping it before [`finish`](Self::finish) removes the snapshot.
 pub struct SnapshotWriter {
-    /// Its size and checksum cover the file, without the buffer.
+    /// The snapshot's metadata. Its size and checksum cover the bytes written to the file, and not the bytes still in the buffer.
     meta: SnapshotMeta,
     file: Arc<dyn File>,
     path: PathBuf,

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 
 use super::{APPEND_ENTRIES, INSTALL_SNAPSHOT, REQUEST_PRE_VOTE, REQUEST_VOTE, Request, TIMEOUT_NOW};
 
-/// Longest message in bytes. Consul's leaders send at most 64 entries of 512 KiB in one.
+/// The maximum size of a message in bytes. Consul's leaders send at most 64 entries of 512 KiB in one message.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 /// Reason why a stream holds no message. Nothing after it can be read.

@@ -1,4 +1,4 @@
-//! Keys that proconsul adds to hashicorp/raft's messages. Go's servers skip them, and never send them.
+//! Defines the extra fields that proconsul adds to hashicorp/raft's messages. Go servers ignore these fields, and never send them.
 use proconsul_msgpack::{EncodeError, Wire, encode_into};
 
 use super::{

@@ -3,10 +3,10 @@
 use super::{AppendEntriesRequest, InstallSnapshotRequest, PROTOCOL_VERSION, Request};
 use crate::{Configuration, Entry, Position};
 
-/// Highest term and index. It is far below `u64::MAX`, so adding to a peer's value cannot overflow.
+/// The highest term or index that is accepted in a request. It is far below `u64::MAX`, so adding to a peer's value cannot overflow.
 pub const COUNTER_MAX: u64 = 1 << 62;
 
-/// Longest id or address of a server, in bytes.
+/// The maximum length of a server's id or address, in bytes.
 const NAME_BYTES_MAX: usize = 512;
 
 impl Request {

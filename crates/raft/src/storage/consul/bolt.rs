@@ -10,21 +10,23 @@ use crate::storage::{Disk, File, StorageError, disk, error::At};
 
 pub(super) const MAGIC: u32 = 0xED0C_DAED;
 pub(super) const VERSION: u32 = 2;
-/// Page number (8), kind (2), number of elements (2), number of further pages (4).
+/// The size of a Bolt page's header: page number (8 bytes), kind (2), number of elements (2), number of overflow pages (4).
 pub(super) const PAGE_HEADER_BYTES: usize = 16;
-/// In a branch: offset (4) and length (4) of the key, child page (8). In a leaf: flags, offset, key length, value length (4 each).
+/// The size of one element in a Bolt page. In a branch page it has the key's offset (4 bytes) and length (4), and the child page (8).
+///
+/// In a leaf page it has flags, offset, key length and value length (4 each).
 pub(super) const ELEMENT_BYTES: usize = 16;
 pub(super) const BRANCH: u16 = 0x01;
 pub(super) const LEAF: u16 = 0x02;
 /// Flag of a leaf's element whose value describes a bucket.
 pub(super) const BUCKET: u32 = 0x01;
-/// Root page (8) and sequence (8). With root 0, the bucket's only page follows.
+/// The size of a bucket's header: root page (8 bytes) and sequence (8). If the root page is 0, the bucket's only page follows inline.
 const BUCKET_HEADER_BYTES: usize = 16;
-/// Fields of a meta page before their checksum.
+/// The size in bytes of the fields of a Bolt meta page that precede its checksum.
 const META_BYTES: usize = 56;
 /// Page sizes at which the second meta page is sought. Bolt uses the size of the machine's memory pages.
 const PAGE_SIZES: [u64; 8] = [4096, 16_384, 65_536, 8192, 32_768, 2048, 1024, 512];
-/// Most levels of a tree. Each level at least doubles the number of keys.
+/// The maximum depth of a B+ tree that is accepted. Each level at least doubles the number of keys.
 const DEPTH_MAX: usize = 64;
 
 /// FNV-1a with 64 bits, the checksum of a meta page.
@@ -47,7 +49,7 @@ struct Meta {
     transaction: u64,
 }
 
-/// Key and value of a leaf, and whether the value describes a bucket.
+/// A callback that gets each key and value of a leaf page, and whether the value describes a bucket.
 type VisitLeaf<'a> = &'a mut dyn FnMut(Bytes, Bytes, bool) -> Result<(), StorageError>;
 
 impl Bolt {

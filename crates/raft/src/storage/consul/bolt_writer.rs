@@ -11,9 +11,9 @@ const META: u16 = 0x04;
 const FREE_LIST: u16 = 0x10;
 /// Page of the empty free list. The meta pages come before it, and the trees after it.
 const FREE_LIST_PAGE: u64 = 2;
-/// Children of a branch. With keys of up to 16 bytes, they fill at most one page.
+/// The maximum number of children of a branch page. With keys of up to 16 bytes, they fill at most one page.
 const CHILDREN: usize = 120;
-/// Bytes of one write to the file.
+/// The size of the buffer for writes to the file, in bytes.
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// A Bolt file that is being written. Buckets are written one after the other.

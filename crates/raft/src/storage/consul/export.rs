@@ -18,22 +18,26 @@ use crate::storage::{
     recovery, snapshots::SNAPSHOTS,
 };
 
-/// Bytes of entries that are in memory at a time.
+/// The number of bytes of entries that the export reads into memory at a time.
 const BATCH_BYTES: usize = 4 << 20;
-/// Length of a segment that opening the log may have to create. It is set aside empty.
+/// The size of the segment file that opening the log may have to create. It is small because the export moves it aside without writing to
+/// it.
 const SEGMENT_BYTES: u64 = 4096;
 
 const PEERS_INFO_TEXT: &str = "With this file in place, Consul recovers a lost quorum from a peers.json beside it.\n";
 
-/// Replaces the log and the snapshots of a stopped proconsul server by a log store and a snapshot that Consul opens,
-/// and sets proconsul's aside as `NAME.proconsul`. It finishes a switch that a crash has interrupted. Returns `None` if
-/// the directory has no log of proconsul, as after an earlier export. This function blocks.
+/// Replaces the log and the snapshots of a stopped proconsul server by a log store and a snapshot that Consul opens, and sets proconsul's
+/// aside as `NAME.proconsul`.
+///
+/// It finishes a conversion that a crash has interrupted. Returns `None` if the directory has no log of proconsul, as after an earlier
+/// export. This function blocks.
 ///
 /// `wait` is called with the lease that the server may have granted to a leader. It must sleep for that long, because
 /// Consul would not honour that lease.
 ///
 /// # Errors
-/// The server runs, its files are damaged, it is below its vote floor, or the disk failed. Nothing is lost, and the call may be repeated.
+/// The server runs, its files are damaged, its log is shorter than what it acknowledged before a rollback, or the disk failed.
+/// Nothing is lost, and the call may be repeated.
 pub fn export(
     disk: &Arc<dyn Disk>,
     raft: &Path,

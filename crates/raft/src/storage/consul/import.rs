@@ -26,17 +26,19 @@ use crate::{
 /// Progress is logged if Consul's files have at least this many bytes.
 const PROGRESS_BYTES_MIN: u64 = 128 << 20;
 
-/// Returns true if the directory has a log or only snapshots of Consul, or will have them when an interrupted switch is finished.
+/// Returns true if the directory has a log or only snapshots of Consul, or will have them when an interrupted conversion between the two
+/// formats is finished.
 ///
 /// # Errors
-/// It has a log of each program, or the disk failed.
+/// The directory has logs of both Consul and proconsul, or the disk failed.
 pub fn is_consuls(disk: &dyn Disk, raft: &Path) -> Result<bool, StorageError> {
     Ok(switch::owner(disk, raft)? == Some(Program::Consul))
 }
 
-/// Verifies all that [`import`] would read, and changes no file. It fills `machine` from the snapshot and all later
-/// entries, committed or not. Returns `None` if the directory has no log of Consul, or if a switch is unfinished. This
-/// function blocks.
+/// Verifies all that [`import`] would read, and changes no file. It fills `machine` from the snapshot and all later entries, committed or
+/// not.
+///
+/// Returns `None` if the directory has no log of Consul, or if a conversion is unfinished. This function blocks.
 ///
 /// Consul may be running. It may then replace what is being read, so an error is certain only if it comes again.
 ///
@@ -87,9 +89,10 @@ pub(super) fn apply(machine: &dyn StateMachine, entry: Entry) -> io::Result<()> 
     machine.apply(&[entry]).map(drop).map_err(io::Error::other)
 }
 
-/// Replaces the log store and the snapshots of a stopped Consul server by proconsul's, and sets Consul's aside as
-/// `NAME.consul`. It finishes a switch that a crash has interrupted. Returns `None` if there was nothing to import.
-/// This function blocks.
+/// Replaces the log store and the snapshots of a stopped Consul server by proconsul's, and sets Consul's aside as `NAME.consul`. It
+/// finishes a conversion that a crash has interrupted.
+///
+/// Returns `None` if there was nothing to import. This function blocks.
 ///
 /// `before_switch` runs when the new files are durable and Consul's are still in place. It must durably keep Consul from starting, as
 /// Consul would afterwards find no log here, and would vote as if it never had one.
@@ -145,7 +148,7 @@ pub fn import(
     Ok(Some(summary))
 }
 
-/// Logs each tenth of a long import.
+/// Logs the progress of a long import in steps of 10 %.
 struct ImportProgress {
     total_bytes: u64,
     done_bytes: u64,
@@ -169,7 +172,7 @@ struct LogBuilder<'a> {
     directory: PathBuf,
     segment_bytes: u64,
     segments: Vec<Descriptor>,
-    /// The entry before `pending`.
+    /// The position of the last entry that has been written, which precedes the entries in `pending`.
     written: Position,
     pending: Vec<Entry>,
     pending_bytes: u64,

@@ -17,7 +17,7 @@ pub(super) struct EntryAction {
     pub(super) is_kept: bool,
 }
 
-/// The log so far. Stored entries are added in the order of their indexes.
+/// Tracks the log that is being assembled from Consul's log store. Stored entries are added in the order of their indexes.
 #[derive(Debug)]
 pub(super) struct Sequence {
     snapshot: Position,
@@ -25,7 +25,7 @@ pub(super) struct Sequence {
     conflict: Option<String>,
 }
 
-/// The end of the log.
+/// The result of assembling the log, after the last entry of Consul's log store was added.
 #[derive(Debug)]
 pub(super) struct Finished {
     /// Position of the snapshot, whose term may have been lowered.
@@ -86,7 +86,8 @@ impl Sequence {
         }
     }
 
-    /// Gives up the entries so far, none of which is beyond the snapshot.
+    /// Records a conflict between the terms of the log and the snapshot, and drops the entries so far, none of which is beyond the
+    /// snapshot.
     fn note_conflict(&mut self, describe: impl FnOnce() -> String) {
         self.conflict.get_or_insert_with(describe);
         self.last = Position::default();

@@ -15,7 +15,7 @@ use crate::storage::{
     snapshots::{META, Name, SNAPSHOTS, STATE},
 };
 
-/// Bytes of one read of the state.
+/// The size of one read of a snapshot's state file, in bytes.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// Lists Consul's snapshots in its own order, the newest last: by term, by index, and then by name as a text.

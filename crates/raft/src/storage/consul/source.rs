@@ -25,13 +25,13 @@ use crate::{
     },
 };
 
-/// Kinds of the entries with which Raft protocols before version 3 changed the servers.
+/// The entry types with which Raft protocols before version 3 added and removed servers.
 const PEER_CHANGES: [u8; 2] = [2, 3];
 
-/// Receiver of a stored entry, with the file that has it.
+/// A callback that gets each stored entry, and the path of the file that contains it.
 pub(super) type Visit<'a> = &'a mut dyn FnMut(Entry, &Path) -> Result<(), StorageError>;
 
-/// Change of the log that is being read.
+/// A step that builds up the log while Consul's log store is being read.
 pub(super) enum LogChange {
     /// The entries so far are dropped, and the log begins after this position.
     Restart(Position),
@@ -76,7 +76,7 @@ pub(super) struct Source {
     entries: Entries,
     stable: StableStore,
     pub(super) snapshot: Option<SnapshotMeta>,
-    /// Name of a snapshot with a higher index, which Consul ranks lower because of its term.
+    /// Name of another snapshot that has a higher index than the chosen one, but that Consul ranks lower because of its term.
     outranked: Option<String>,
     peers: Option<Configuration>,
 }

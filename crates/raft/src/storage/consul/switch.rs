@@ -24,7 +24,7 @@ use crate::storage::{
 pub(super) const JOURNAL: &str = "switch";
 const STAGED: &str = ".new";
 
-/// Owner of a set of files.
+/// The program, Consul or proconsul, whose format a set of files has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Program {
@@ -45,7 +45,7 @@ impl Program {
         if self == Self::Consul { Self::Proconsul } else { Self::Consul }
     }
 
-    /// Suffix of this program's files once they are set aside.
+    /// The suffix that this program's files get when a conversion renames them to make way for the other program's.
     fn ending(self) -> &'static str {
         if self == Self::Consul { ".consul" } else { ".proconsul" }
     }
@@ -63,7 +63,7 @@ pub(super) fn staged_snapshots(disk: &dyn Disk, raft: &Path) -> PathBuf {
     staged(if stays { &snapshots } else { raft }, SNAPSHOTS)
 }
 
-/// Refuses a layout on which a switch to the program `to` would go wrong.
+/// Refuses a directory layout in which the files could not be safely swapped for the files of the program `to`.
 pub(super) fn check(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> {
     for name in to.other().names().iter().chain(&[SNAPSHOTS]) {
         let path = raft.join(name);
@@ -85,7 +85,7 @@ pub(super) fn check(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), Sto
     Ok(())
 }
 
-/// Returns the program whose log the directory has. An unfinished switch counts as finished.
+/// Returns the program, Consul or proconsul, whose log the directory has. An interrupted conversion counts as finished.
 pub(super) fn owner(disk: &dyn Disk, raft: &Path) -> Result<Option<Program>, StorageError> {
     let listed = names(disk, raft)?;
     let has = |name: &&str| listed.iter().any(|listed| listed == name);
@@ -104,7 +104,7 @@ pub(super) fn owner(disk: &dyn Disk, raft: &Path) -> Result<Option<Program>, Sto
     }
 }
 
-/// Returns true if a crash has interrupted a switch.
+/// Returns true if a crash has interrupted the swap of Consul's and proconsul's files.
 ///
 /// # Errors
 /// The disk failed.
@@ -112,34 +112,37 @@ pub fn is_unfinished(disk: &dyn Disk, raft: &Path) -> Result<bool, StorageError>
     Ok(names(disk, raft)?.iter().any(|name| name == JOURNAL))
 }
 
-/// Runs step 1, which is `write`. After a failure the staged files are removed, so that they take no space.
+/// Calls `write`, which writes the new files under temporary names. After a failure those files are removed, so that they take no space.
 pub(super) fn stage<T>(
     disk: &dyn Disk,
     raft: &Path,
     write: impl FnOnce() -> Result<T, StorageError>,
 ) -> Result<T, StorageError> {
-    // A process that was killed while it took a switch back may have removed the journal without a sync.
+    // A process that was killed while it undid a swap of the files may have removed the journal without a sync.
     disk::sync_directory(disk, raft).at(raft)?;
     remove_all(disk, raft, STAGED)?;
     let written = write().and_then(|written| disk::sync_directory(disk, raft).at(raft).map(|()| written));
     written.inspect_err(|_| drop(remove_all(disk, raft, STAGED)))
 }
 
-/// Runs steps 2 to 4. The caller holds the directory's lock. After an error there is a journal, or the old files are in place.
+/// Swaps the staged files in: writes the journal, renames the old and the new files, and removes the journal. The caller holds the
+/// directory's lock.
+///
+/// After an error there is a journal, or the old files are in place.
 pub(super) fn commit(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> {
     let begun = begin(disk, raft, to);
     // The sync makes sure that no power cut brings back a journal whose staged files are gone.
     if begun.is_err() && !is_unfinished(disk, raft)? && disk::sync_directory(disk, raft).is_ok() {
-        // If this fails, the next attempt removes them.
+        // If this fails, the next attempt removes the staged files.
         let _ = remove_all(disk, raft, STAGED);
     }
     begun.and_then(|()| finish(disk, raft))
 }
 
-/// Writes the journal, and sets the old files aside. After a failure it undoes that, in an order such that [`finish`]
-/// can complete the switch after a crash at any point.
+/// Writes the journal, and sets the old files aside. After a failure it undoes that, in an order such that [`finish`] can complete the
+/// swap of the files after a crash at any point.
 fn begin(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> {
-    // Files that an earlier switch in this direction has set aside are two switches old, and their names are needed.
+    // Files that an earlier conversion in this direction has set aside are two conversions old, and their names are needed.
     remove_all(disk, raft, to.other().ending())?;
     let Renames { outgoing, .. } = Renames::remaining(disk, raft, to)?;
     document::save(disk, &raft.join(JOURNAL), &to)?;
@@ -154,7 +157,8 @@ fn begin(disk: &dyn Disk, raft: &Path, to: Program) -> Result<(), StorageError> 
     Ok(())
 }
 
-/// Runs the steps that remain of 3 and 4, if there is a journal. The caller holds the directory's lock.
+/// If there is a journal, completes the swap that it records: does the remaining renames, and removes the journal. The caller holds the
+/// directory's lock.
 pub(super) fn finish(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
     let Some(to) = document::load::<Program>(disk, &raft.join(JOURNAL))? else { return Ok(()) };
     // A process that was killed may have left renames, the journal's too, that a power cut would still undo.
@@ -172,7 +176,7 @@ pub(super) fn finish(disk: &dyn Disk, raft: &Path) -> Result<(), StorageError> {
     remove_journal(disk, raft)
 }
 
-/// The renames of step 3, each from a path to a path.
+/// The renames that move the old program's files aside and the new program's files into place, as pairs of source and destination.
 struct Renames {
     outgoing: Vec<(PathBuf, PathBuf)>,
     incoming: Vec<(PathBuf, PathBuf)>,

@@ -25,9 +25,10 @@ pub(super) const META_FILE: &str = "wal-meta.db";
 const MAGIC: u64 = 0x58EB_6B0D;
 /// The only encoding of entries that Consul uses.
 const BINARY_CODEC: u64 = 1;
-/// Magic, first index, ID, codec.
+/// The size of a raft-wal segment's header, which has the magic number, the first index, the segment ID and the codec.
 const FILE_HEADER_BYTES: usize = 32;
-/// Kind (1), unused (3), length or checksum (4). Frames are padded to a multiple of it.
+/// The size of a raft-wal frame's header: kind (1 byte), unused (3), length or checksum (4). Frames are padded to a multiple of this
+/// size.
 const FRAME_HEADER_BYTES: usize = 8;
 const ENTRY: u32 = 1;
 const INDEX: u32 = 2;
@@ -143,7 +144,7 @@ impl WalSegment {
                         continue;
                     }
                     _ if is_in_snapshot(last_wanted) => return Ok(()),
-                    // The end, or an append that a crash has torn, and that Consul never acknowledged.
+                    // This is the end of the open segment, or an append that a crash has torn and that Consul never acknowledged.
                     None if !self.is_sealed() => break,
                     _ => return Err(damaged(format!("the checksum does not match at entry {next_index}"))),
                 }
