@@ -7,7 +7,7 @@ use foldhash::{HashMap, HashMapExt};
 /// Sort key of the queue: messages that were sent less often come first, then longer ones, then newer ones.
 type QueueKey = (u32, Reverse<usize>, Reverse<u64>);
 
-/// Number of subjects for which `by_subject` always keeps its capacity.
+/// Number of entries for which the map `by_subject` always retains capacity when it is shrunk after a burst of messages.
 const SUBJECTS_KEPT: usize = 8;
 
 /// An id that a caller attaches to a message, to learn when the message has left the queue.
@@ -16,7 +16,7 @@ pub(crate) type Ticket = u64;
 #[derive(Debug)]
 struct Queued {
     message: Bytes,
-    /// A later message with the same subject replaces this one.
+    /// What the message is about, such as a member's name. A later message with the same subject replaces this message in the queue.
     subject: Option<Arc<str>>,
     ticket: Option<Ticket>,
 }
@@ -121,7 +121,7 @@ impl Broadcasts {
         }
     }
 
-    /// Tickets of messages that have left the queue since the last call.
+    /// Returns the tickets (ids chosen by the caller) of the messages that have left the gossip queue since the last call.
     pub(crate) fn finished(&mut self) -> std::vec::Drain<'_, Ticket> {
         self.finished.drain(..)
     }

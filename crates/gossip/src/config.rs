@@ -35,28 +35,28 @@ pub struct Config {
     pub suspicion_max_timeout_mult: u32,
     /// Largest factor by which a bad health score slows this member's probes.
     pub awareness_max: u32,
-    /// Time limit of a stream.
+    /// The timeout for one exchange with another member over a TCP stream.
     pub stream_timeout: Duration,
     /// Time after which a failed member's name may come back from another address; zero: never.
     pub dead_node_reclaim: Duration,
     /// Size in bytes up to which a UDP packet is filled with gossip.
     pub packet_bytes_max: usize,
-    /// Most members in the pool. Further ones are refused.
+    /// The maximum number of members in the pool. Further members are refused.
     pub members_max: usize,
-    /// Networks that members may have addresses in, each with the length of its prefix; empty: all.
+    /// The networks from which member addresses are accepted, each as an address and a prefix length. An empty list allows all addresses.
     pub allowed: Vec<(IpAddr, u8)>,
     /// Shares the records of members with other memberlists in this process, to save memory in simulations.
     pub interner: Option<Interner>,
     /// Encryption keys. With an empty keyring, gossip is not encrypted.
     pub keyring: Keyring,
-    /// Refuses gossip in clear if there are keys.
+    /// If true and the keyring has keys, incoming gossip that is not encrypted is refused.
     pub verify_incoming: bool,
-    /// Encrypts gossip if there are keys.
+    /// If true and the keyring has keys, outgoing gossip is encrypted.
     pub verify_outgoing: bool,
 }
 
 impl Config {
-    /// For a pool within a datacenter.
+    /// Returns the defaults for a LAN pool, whose members are in one datacenter.
     pub fn lan() -> Self {
         Self {
             probe_interval: Duration::from_secs(1),
@@ -84,7 +84,7 @@ impl Config {
         }
     }
 
-    /// For a pool between datacenters.
+    /// Returns the defaults for a WAN pool, whose members are in different datacenters.
     pub fn wan() -> Self {
         Self {
             probe_interval: Duration::from_secs(5),

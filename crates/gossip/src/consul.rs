@@ -1,4 +1,4 @@
-//! Consul's pools: tags of servers and clients, and rules for who may join.
+//! Defines the tags that Consul's servers and clients advertise in gossip, and the rules for who may join Consul's LAN and WAN pools.
 //!
 //! Source: Consul 1.21.4, `agent/consul` and `agent/metadata`.
 mod rules; // rules for admission to a pool

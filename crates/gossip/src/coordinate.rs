@@ -17,7 +17,7 @@ const ADJUSTMENT_SAMPLES: usize = 20;
 const LATENCY_SAMPLES: usize = 3;
 /// Distance from the origin, in seconds, at which the pull towards it becomes strong.
 const GRAVITY: f64 = 150.0;
-/// Longest round-trip time that counts.
+/// The maximum round-trip time that is accepted as a sample for the network coordinate.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
 
 /// The latest round-trip times to a member in seconds, oldest first. Slots without a sample are 0.
@@ -158,7 +158,7 @@ mod tests {
         }
     }
 
-    /// Single precision of the latencies is the only difference.
+    /// The coordinates match Serf's, except for rounding: latencies are stored here in single precision.
     #[test]
     fn a_member_learns_from_its_probes_as_serfs_members_do() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/router.jsonl");

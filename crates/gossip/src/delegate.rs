@@ -1,4 +1,5 @@
-//! Interface between memberlist and the layer above it.
+//! Defines the hooks through which memberlist calls the layer above it, such as Serf, for metadata, custom messages and membership
+//! changes.
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -14,13 +15,13 @@ use crate::{
 /// Change of a member's state, as a [`Delegate`] learns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A new member, or one that had failed or left.
+    /// The member is new, or has returned after it had failed or left.
     Joined,
-    /// Its metadata changed.
+    /// The member's metadata has changed.
     Updated,
-    /// It failed.
+    /// The member has failed.
     Failed,
-    /// It announced that it is leaving.
+    /// The member has announced that it is leaving.
     Left,
 }
 

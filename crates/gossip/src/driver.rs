@@ -1,4 +1,4 @@
-//! A member on real sockets: UDP for packets, TCP for streams, tokio for time.
+//! Runs a gossip member on real sockets. It drives the I/O-free Serf state machine with UDP packets, TCP streams and tokio's timers.
 mod commands; // the methods of `Pool`
 mod resolve; // parsing and resolving join addresses
 pub(crate) mod servers; // the cached list of Consul's servers, and the samples for their metrics
@@ -39,20 +39,20 @@ use crate::{
     Event, KeySummary, QueryId, Serf, SerfConfig, StreamId, TagsTooLong, Transmit, Trouble, internal::Measurement,
 };
 
-/// Most events that are queued for the application. Further events are dropped with a warning, so reconcile with
+/// The maximum number of events that are queued for the application. Further events are dropped with a warning, so reconcile with
 /// [`Pool::members`] periodically.
 pub const EVENTS_QUEUED_MAX: usize = 4096;
 
-/// Most samples that are queued for `PoolInternals::take_samples`. Further ones are dropped.
+/// The maximum number of histogram samples that are queued for `PoolInternals::take_samples`. Further samples are dropped.
 const SAMPLES_MAX: usize = 256;
 
-/// Most packets that are received in a row before the member sends again, so that receiving cannot starve sending.
+/// The maximum number of packets that are received in a row before the member sends again, so that receiving cannot starve sending.
 const PACKETS_AT_ONCE: usize = 64;
 
-/// Interval at which refusals are logged, one line for each cause with its count.
+/// Interval at which refused packets, streams and members are logged, one line for each cause with its count.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Largest UDP packet.
+/// The size of the buffer for receiving one UDP packet, in bytes. It fits the largest possible packet.
 const PACKET_BYTES: usize = 65_536;
 
 /// Sockets and files of a member.
@@ -76,7 +76,7 @@ pub struct PoolOptions {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PoolError {
-    /// Its port cannot be bound.
+    /// The member's port cannot be bound.
     #[error("cannot listen on {address} for gossip")]
     Bind {
         /// The address.
@@ -85,10 +85,10 @@ pub enum PoolError {
         #[source]
         source: io::Error,
     },
-    /// It would advertise an unspecified address, at which no other member can reach it.
+    /// The member would advertise an unspecified address, at which no other member can reach it.
     #[error("cannot advertise {0} for gossip: set `advertise` to the address at which other members reach this one")]
     UnspecifiedAddress(IpAddr),
-    /// Its tags are too long.
+    /// The member's tags are too long.
     #[error(transparent)]
     Tags(#[from] TagsTooLong),
 }
@@ -98,7 +98,7 @@ pub enum PoolError {
 #[derive(Clone)]
 pub struct Pool(Arc<ShutdownGuard>);
 
-/// Shuts the member down when it is dropped. The clones of a [`Pool`] share one, and the driver's task holds another.
+/// Shuts the member down when it is dropped. The clones of a [`Pool`] share one, and the member's background task holds another.
 struct ShutdownGuard {
     shared: Arc<PoolShared>,
 }
@@ -113,13 +113,13 @@ impl Drop for ShutdownGuard {
 struct PoolShared {
     serf: Mutex<Serf>,
     servers: Mutex<Option<CachedServers>>,
-    /// `None` once the member is shut down.
+    /// The commands that wait for their results, or `None` once the member is shut down.
     waiting: Mutex<Option<PendingCommands>>,
     sockets: Sockets,
     /// Address that others reach the member at.
     address: SocketAddr,
     label: &'static str,
-    /// Wakes the driver when a command or a stream left something to send.
+    /// Wakes the member's background task when a command or a stream has queued something to send.
     wake: Notify,
     counters: Counters,
     samples: Mutex<Vec<(Measurement, Duration)>>,
@@ -175,7 +175,7 @@ pub struct Counters {
     pub udp_sent_bytes: AtomicU64,
     /// Bytes in packets that arrived.
     pub udp_received_bytes: AtomicU64,
-    /// Streams that others opened.
+    /// Number of TCP streams that other members have opened to this member.
     pub tcp_accepted: AtomicU64,
     /// Streams that this member opened.
     pub tcp_connected: AtomicU64,

@@ -14,7 +14,7 @@ const TAG_BYTES: usize = 16;
 /// Block size that version 0 pads to, in bytes.
 const BLOCK_BYTES: usize = 16;
 
-/// Version of the encrypted form.
+/// The version of memberlist's format for encrypted messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SealVersion {
     /// Padded to whole blocks. Members with protocol version 1 write it.
@@ -24,7 +24,7 @@ pub(crate) enum SealVersion {
 }
 
 impl SealVersion {
-    /// Most bytes that encryption adds to a message.
+    /// Returns the maximum number of bytes that encryption adds to a message.
     pub(crate) const fn overhead(self) -> usize {
         let padding = match self {
             Self::Padded => BLOCK_BYTES,
@@ -86,17 +86,17 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Reason for refusing a change of a keyring. Members see the texts, which are memberlist's.
+/// Reason for refusing a change of a keyring. The error messages are sent to other members, and match memberlist's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyError {
-    /// The key has another length.
+    /// The key is not 16, 24 or 32 bytes long.
     #[error("key size must be 16, 24 or 32 bytes")]
     Size,
     /// The key to use is not installed.
     #[error("Requested key is not in the keyring")]
     Missing,
-    /// The key to remove is in use.
+    /// The key to remove is the primary key, which is used for encryption.
     #[error("Removing the primary key is not allowed")]
     Primary,
     /// The keyring has [`KEYS_MAX`] keys.

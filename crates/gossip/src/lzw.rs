@@ -67,7 +67,7 @@ mod tests {
     fn text_comes_back() {
         let numbers: Vec<u8> = (0..40_000_u32).flat_map(|number| number.to_string().into_bytes()).collect();
         for plain in [&b""[..], b"a", b"ababababab", &[7; 100_000], &numbers] {
-            // A dictionary is full, and begins anew, at some of these lengths.
+            // At some of these lengths the LZW dictionary fills up and is reset.
             for length in (0..plain.len()).step_by(997).chain([plain.len()]) {
                 let packed = compress(&plain[..length]);
                 assert_eq!(decompress(&packed, length).as_deref(), Ok(&plain[..length]), "{length}");

@@ -49,14 +49,14 @@ pub use self::{
     send::TRANSMITS_MAX,
 };
 
-/// Something for a driver to send.
+/// A packet or stream that the caller must send on behalf of the memberlist, which does no I/O itself.
 #[derive(Debug)]
 pub enum Transmit {
     /// A packet.
     Packet {
         /// Its destination.
         to: SocketAddr,
-        /// Name of the member there, if it is known.
+        /// Name of the member at the destination address, if it is known.
         name: Option<Arc<str>>,
         /// Content.
         bytes: Vec<u8>,
@@ -67,7 +67,7 @@ pub enum Transmit {
         id: StreamId,
         /// Its destination.
         to: SocketAddr,
-        /// Name of the member there, if it is known.
+        /// Name of the member at the destination address, if it is known.
         name: Option<Arc<str>>,
         /// Bytes to send on it.
         bytes: Vec<u8>,
@@ -96,7 +96,7 @@ enum Timer {
     PushPull,
     /// The direct probe with this sequence number has timed out, so indirect probes begin.
     ProbeLate(u32),
-    /// The probe with this sequence number has timed out for good.
+    /// The probe with this sequence number has reached its final deadline, which includes the indirect probes.
     ProbeOver(u32),
     /// An indirect probe on behalf of another member has timed out.
     RelayOver(u32),
@@ -143,9 +143,9 @@ pub struct Memberlist<D> {
     next_stream: u64,
     has_left: bool,
     counts: Counts,
-    /// Duration of the last probe, until the driver takes it.
+    /// Duration of the last probe, until it is collected as a sample for the metrics.
     pub(crate) probe_time: Option<Duration>,
-    /// A round of gossip has run since the driver last cleared this.
+    /// True if a round of gossip has run since the samples for the metrics were last collected.
     pub(crate) has_gossiped: bool,
 }
 
@@ -288,7 +288,8 @@ impl<D: Delegate> Memberlist<D> {
         next
     }
 
-    /// Tickets of announcements that were gossiped since the last call.
+    /// Returns the tickets (ids chosen by the caller) of this member's alive and leave announcements whose gossip has finished since the
+    /// last call.
     pub fn finished(&mut self) -> std::vec::Drain<'_, Ticket> {
         self.broadcasts.finished()
     }
@@ -335,7 +336,7 @@ impl<D: Delegate> Memberlist<D> {
         self.sequence
     }
 
-    /// Queues a message about a member, in place of an older one.
+    /// Queues a message about a member for gossip. It replaces any older queued message about the same member.
     fn broadcast(&mut self, about: &str, message: Vec<u8>, ticket: Option<Ticket>) {
         self.broadcasts.push(Some(about.into()), Bytes::from(message), ticket);
         // The queue may also hold messages about members that were removed, so the size of the table does not limit it.

@@ -27,7 +27,7 @@ pub(crate) enum Kind {
     Nack = 11,
     Checksummed = 12,
     Error = 13,
-    /// First byte of a label. Consul's pools have none.
+    /// The first byte of a label header, which memberlist can prepend to keep pools apart. Consul's pools use no label.
     Labelled = 244,
 }
 
@@ -54,7 +54,7 @@ impl Kind {
     }
 }
 
-/// Direct probe. The answer goes to the source.
+/// A direct probe. The ack is sent to the source address.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Ping<'a> {
     pub(crate) seq_no: u32,
@@ -99,7 +99,7 @@ pub(crate) struct Nack {
     pub(crate) seq_no: u32,
 }
 
-/// Failure that ends a stream.
+/// An error message that a member sends on a stream before it closes the stream.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct ErrorText<'a> {
     pub(crate) error: Cow<'a, str>,
@@ -168,7 +168,7 @@ pub(crate) struct UserHeader {
 /// A compressed message.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Compressed<'a> {
-    /// 0: LZW, the only one there is.
+    /// The compression algorithm. The only defined value is 0, which is LZW.
     pub(crate) algo: u8,
     pub(crate) buf: Cow<'a, [u8]>,
 }

@@ -1,7 +1,7 @@
-//! Times that take half the memory of an [`Instant`].
+//! Stores points in time compactly, as nanoseconds since a shared starting point, in half the memory of an [`Instant`].
 use std::time::{Duration, Instant};
 
-/// Time from which the moments of a pool are counted.
+/// The starting point from which a pool's compact timestamps ([`Moment`]) are counted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Epoch(Instant);
 
@@ -14,7 +14,7 @@ impl Epoch {
         Self(now)
     }
 
-    /// Moment of a time; the epoch itself if the time is before it.
+    /// Converts an instant to a compact timestamp. An instant before the epoch becomes the epoch itself.
     pub(crate) fn moment(self, at: Instant) -> Moment {
         Moment(at.saturating_duration_since(self.0).as_nanos().try_into().unwrap_or(u64::MAX))
     }

@@ -1,4 +1,4 @@
-//! Members, as memberlist knows them.
+//! Defines memberlist's record of a member (name, address, metadata and protocol versions), and the states that a member can be in.
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -15,7 +15,7 @@ pub const META_BYTES_MAX: usize = 512;
 /// Longest name of a member, in bytes. Names, metadata and addresses together fit in a packet.
 pub const NAME_BYTES_MAX: usize = 512;
 
-/// Checks the names in a message.
+/// Checks that none of the member names in a message exceeds the length limit.
 pub(crate) fn check_names<const N: usize>(names: [&str; N]) -> Result<(), Refusal> {
     if names.iter().all(|name| name.len() <= NAME_BYTES_MAX) { Ok(()) } else { Err(Refusal::LongName) }
 }
@@ -82,13 +82,13 @@ impl Node {
 /// State of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// It responds to probes.
+    /// The member responds to probes.
     Alive = 0,
-    /// It has missed a probe, and may still refute the suspicion.
+    /// The member has missed a probe, and may still refute the suspicion.
     Suspect = 1,
-    /// It failed.
+    /// The member has failed.
     Dead = 2,
-    /// It left.
+    /// The member has left the pool gracefully.
     Left = 3,
 }
 

@@ -10,14 +10,14 @@ use crate::{
     trouble::Refusal,
 };
 
-/// Most bytes that a compressed message in a packet may expand to.
+/// The maximum size in bytes to which a compressed message in a packet may expand.
 pub const PACKET_EXPANDED_BYTES_MAX: usize = 256 * 1024;
 
-/// Bytes before the lengths in a compound message.
+/// The size of a compound message's header, which precedes the lengths of its parts.
 pub(crate) const COMPOUND_HEADER_BYTES: usize = 2;
-/// Bytes that each message takes in a compound message, in addition to its length.
+/// The overhead in bytes for each part of a compound message: its length field.
 pub(crate) const COMPOUND_ENTRY_BYTES: usize = 2;
-/// Most messages in a compound one.
+/// The maximum number of parts in one compound message.
 pub(crate) const COMPOUND_MESSAGES_MAX: usize = 255;
 
 /// Combines messages into one compound message. At most [`COMPOUND_MESSAGES_MAX`] are taken, each shorter than 64 KiB.
@@ -115,7 +115,8 @@ fn looks_clear(packet: &[u8]) -> bool {
     packet.windows(SEQ_NO_KEY.len()).any(|window| window == SEQ_NO_KEY)
 }
 
-/// Returns the reason why a message in clear cannot be read, if it looks encrypted.
+/// Returns the refusal reason for a message that cannot be parsed as plaintext: that it is encrypted if it looks so, and otherwise that
+/// it is malformed.
 pub(crate) fn unreadable(first: u8, length: usize) -> Refusal {
     if first <= 1 && length >= SealVersion::Plain.overhead() { Refusal::Encrypted } else { Refusal::Malformed }
 }
@@ -172,7 +173,8 @@ mod tests {
         let ping = encode(Kind::Ping, &crate::message::Ping { seq_no: 1, node: "a".into(), ..Default::default() });
         let indirect = encode(Kind::IndirectPing, &crate::message::IndirectPing::default());
         for (clear, version) in [(ping, SealVersion::Padded), (indirect, SealVersion::Plain)] {
-            // Bytes may follow a probe. With them it is long enough to be taken for an encrypted packet.
+            // Trailing bytes after a probe are allowed. They make this plaintext probe long enough to be mistaken for an encrypted
+            // packet.
             let clear = [clear, vec![0; version.overhead()]].concat();
             assert_eq!(unpack(&clear, &keyring(1), true), Err(Refusal::InClear));
 

@@ -15,7 +15,7 @@ use crate::{
     stream,
 };
 
-/// Most members that are read from an answer. The rest is ignored.
+/// The maximum number of members that are read from a member list response. The rest is ignored.
 pub const PROBED_MEMBERS_MAX: usize = 1024;
 
 /// Sequence number of the ping, which its ack repeats.
@@ -42,7 +42,7 @@ pub enum Reply {
     OtherKey,
     /// The pool has no key, and the probe is encrypted.
     InClear,
-    /// The member refuses with this text.
+    /// The member has refused the request with this error message.
     Error(String),
     /// The bytes are not a response to this probe.
     Foreign,

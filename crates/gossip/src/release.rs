@@ -1,7 +1,7 @@
 //! Shrinks queues after a burst.
 use std::collections::VecDeque;
 
-/// Capacity that an empty queue keeps.
+/// The capacity that an empty queue retains when it is shrunk after a burst.
 const KEPT: usize = 32;
 
 /// Frees the excess capacity of an empty queue.

@@ -278,17 +278,17 @@ impl Serf {
         self.list.failed_probe(name)
     }
 
-    /// Recent refusals.
+    /// Returns the packets, streams and members that this member has recently refused, with the reason and a count for each.
     pub fn troubles(&self, now: Instant) -> impl Iterator<Item = &Trouble> {
         self.list.troubles(now)
     }
 
-    /// Returns the refusals since the last call, each with its count, for logging.
+    /// Returns the packets, streams and members that were refused since the last call, each with its count, for logging.
     pub fn report_troubles(&mut self) -> Vec<(Trouble, u64)> {
         self.list.report_troubles()
     }
 
-    /// Counts a refusal, for example of a stream that ended before it had a message.
+    /// Records that input from `from` was refused, for example a stream that ended before its message was complete.
     pub fn refuse(&mut self, from: SocketAddr, refusal: Refusal, now: Instant) {
         self.list.refuse(from, refusal, now);
     }

@@ -1,4 +1,4 @@
-//! Members in a compact form.
+//! Stores a member's name, address, metadata and versions in a single reference-counted allocation, to save memory in large pools.
 use std::{
     fmt,
     net::{IpAddr, SocketAddr},
@@ -68,7 +68,7 @@ impl SharedNode {
         read_address(self.address_bytes()).unwrap_or(IpAddr::from([0; 4]))
     }
 
-    /// Address as it is sent.
+    /// Returns the bytes of the IP address as they are encoded on the wire.
     pub(crate) fn address_bytes(&self) -> &[u8] {
         self.parts().address
     }

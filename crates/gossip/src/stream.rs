@@ -9,16 +9,16 @@ use crate::{
     trouble::Refusal,
 };
 
-/// Longest message on a stream, in bytes, before it is expanded.
+/// The maximum size of a message on a stream before decompression, in bytes.
 pub const STREAM_BYTES_MAX: usize = 20 * 1024 * 1024;
 
-/// Most bytes that a message on a stream may expand to.
+/// The maximum size of a message on a stream after decompression, in bytes.
 pub const STREAM_EXPANDED_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Bytes before the ciphertext of a stream: type and length.
 const SEALED_HEADER_BYTES: usize = 5;
 
-/// Collects the one message that a side sends on a stream.
+/// Reassembles, from the chunks that are read from a TCP stream, the single message that the peer sends on it.
 #[derive(Debug, Default)]
 pub struct Assembler {
     bytes: Vec<u8>,

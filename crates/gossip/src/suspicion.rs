@@ -16,11 +16,11 @@ pub(crate) struct Suspicion {
     longest: Duration,
     /// Number of confirmations at which the timeout reaches `shortest`.
     wanted: usize,
-    /// Members that suspect it, the first one included.
+    /// The names of the members that suspect this member, including the one that raised the suspicion.
     by: Vec<Arc<str>>,
 }
 
-/// Times and confirmations of a suspicion in a pool of a certain size.
+/// The minimum and maximum suspicion timeout, and the number of confirmations that reaches the minimum, for a pool of a given size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SuspicionTimes {
     pub(crate) shortest: Duration,
@@ -31,7 +31,7 @@ pub(crate) struct SuspicionTimes {
 impl SuspicionTimes {
     pub(crate) fn new(multiplier: u32, longest_multiplier: u32, members: usize, probe_interval: Duration) -> Self {
         let scale = (members.max(1) as f64).log10().max(1.0);
-        // In thousandths, as memberlist computes it.
+        // The scale is truncated to thousandths, as memberlist computes it.
         let shortest = probe_interval * multiplier * ((scale * 1000.0) as u32) / 1000;
         let wanted = (multiplier as usize).saturating_sub(2);
         // Neither this member nor the suspect can confirm. If too few others exist, use the shortest timeout from the
@@ -77,7 +77,7 @@ impl Suspicion {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Awareness {
     score: u32,
-    /// Scores are below this.
+    /// The exclusive upper bound of the health score.
     max: u32,
 }
 

@@ -1,4 +1,4 @@
-//! Timers of a state machine.
+//! A queue of timers for a state machine that has no clock. The caller passes in the current time, and takes the timers that are due.
 use std::{collections::BTreeMap, time::Instant};
 
 /// Identifies a timer that was set.
@@ -26,7 +26,7 @@ impl<T> Timers<T> {
         id
     }
 
-    /// Removes a timer. `None`: it has fired.
+    /// Cancels a timer and returns its value, or `None` if the timer is no longer pending.
     pub(crate) fn cancel(&mut self, id: TimerId) -> Option<T> {
         self.timers.remove(&id)
     }

@@ -1,4 +1,4 @@
-//! Problems of a pool by their cause, for logs and for the explanation of a member's state.
+//! Records why packets, streams and members were refused and why probes failed, for logs and for explaining a member's state.
 use std::{
     collections::VecDeque,
     net::IpAddr,
@@ -8,13 +8,13 @@ use std::{
 
 use crate::node::NAME_BYTES_MAX;
 
-/// Most distinct troubles that are recorded. A new one replaces the oldest.
+/// The maximum number of distinct refusal records. A new record replaces the oldest.
 pub const TROUBLES_MAX: usize = 256;
 
-/// Time after which a trouble is forgotten.
+/// Time after which the record of a refusal is forgotten.
 pub(crate) const TROUBLE_TIME: Duration = Duration::from_secs(600);
 
-/// Most bytes of a peer's error text that are quoted in a refusal.
+/// The maximum number of bytes of a peer's error text that are quoted in a refusal.
 const TEXT_BYTES_MAX: usize = 1024;
 
 /// Truncates a peer's error text, to quote it in a refusal.
@@ -27,43 +27,43 @@ pub(crate) fn beginning(text: &str) -> &str {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// It is in clear, and the pool has a key.
+    /// The message is not encrypted, but the pool has a key.
     #[error("sends plaintext, and this pool is encrypted: give it the same encrypt key")]
     InClear,
-    /// It is encrypted, and the pool has no key.
+    /// The message is encrypted, but the pool has no key.
     #[error("sends encrypted, and this pool has no key: set encrypt here, or remove it there")]
     Encrypted,
-    /// It is encrypted with an unknown key.
+    /// The message is encrypted with an unknown key.
     #[error("encrypts with a key that is not installed here: compare encrypt, or install the key with `keyring`")]
     OtherKey,
-    /// Its checksum does not match.
+    /// The packet's checksum does not match.
     #[error("sends packets that arrive damaged")]
     Checksum,
-    /// It belongs to a labelled pool.
+    /// The message has a memberlist label header, so it belongs to another pool.
     #[error("sends with a label: it belongs to another pool")]
     Labelled,
-    /// It is not a memberlist message.
+    /// The bytes are not a memberlist message.
     #[error("sends data that is not gossip: another program may use this port")]
     Malformed,
-    /// It ends in the middle of a message.
+    /// The bytes end in the middle of a message.
     #[error("sends messages that are cut off")]
     Truncated,
-    /// It is longer than allowed, or expands to more.
+    /// The message exceeds the size limit, before or after decompression.
     #[error("sends more than {0} bytes at once")]
     TooLong(usize),
-    /// It contains a member name that is longer than [`NAME_BYTES_MAX`].
+    /// The message contains a member name that is longer than [`NAME_BYTES_MAX`].
     #[error("names a member with more than {NAME_BYTES_MAX} bytes")]
     LongName,
     /// A probe that is meant for a member of another name.
     #[error("takes this member for {0}: an agent was renamed, or moved to another address")]
     Misdirected(String),
-    /// Its address is in no allowed network.
+    /// The member's address is not in any allowed network.
     #[error("has an address outside of the allowed networks")]
     Network,
-    /// Its protocol versions are incompatible with the pool's.
+    /// The member's protocol versions are incompatible with the pool's.
     #[error("speaks protocol versions that do not fit: {0}")]
     Versions(String),
-    /// The rules of the pool keep it out.
+    /// The pool's admission rules reject the member, for this reason.
     #[error("is refused: {0}")]
     Rule(String),
     /// The pool is full.
@@ -74,7 +74,7 @@ pub enum Refusal {
     Name {
         /// The name.
         name: String,
-        /// Address of the member that has it.
+        /// Address of the member that already has the name.
         known: String,
     },
 }
@@ -88,15 +88,15 @@ pub struct Trouble {
     pub member: Option<Arc<str>>,
     /// Reason.
     pub refusal: Refusal,
-    /// Number of times.
+    /// Number of times that this refusal has occurred.
     pub count: u64,
-    /// Time of the last one.
+    /// Time at which this refusal last occurred.
     pub last: Instant,
-    /// Count at the last report.
+    /// The value of `count` when this refusal was last reported for logging.
     reported: u64,
 }
 
-/// Recent troubles, each once.
+/// The recent refusals of packets, streams and members. Repeated refusals share one record with a count.
 #[derive(Debug, Default)]
 pub(crate) struct Troubles {
     recent: VecDeque<Trouble>,
@@ -129,7 +129,7 @@ impl Troubles {
         self.recent.iter().filter(move |trouble| now.saturating_duration_since(trouble.last) < TROUBLE_TIME)
     }
 
-    /// Returns the troubles that have occurred since the last report, each with its count since then.
+    /// Returns the refusals that have occurred since the last report, each with its count since then.
     pub(crate) fn report(&mut self) -> Vec<(Trouble, u64)> {
         let new = self.recent.iter_mut().filter(|trouble| trouble.count > trouble.reported);
         new.map(|trouble| (trouble.clone(), trouble.count - std::mem::replace(&mut trouble.reported, trouble.count)))
@@ -142,9 +142,9 @@ impl Troubles {
 pub struct FailedProbe {
     /// Time of the probe.
     pub at: Instant,
-    /// Members that were asked to probe it.
+    /// Number of other members that were asked to probe the target indirectly.
     pub asked: usize,
-    /// The members among them that reported getting no response either.
+    /// Number of the members asked for an indirect probe that reported getting no response either.
     pub confirmed: usize,
     /// Result of the probe over TCP.
     pub tcp: TcpProbe,
@@ -153,13 +153,13 @@ pub struct FailedProbe {
 /// Result of a probe over TCP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TcpProbe {
-    /// It was not made.
+    /// No TCP probe was made.
     Off,
-    /// It did not end in time.
+    /// The TCP probe did not finish in time.
     Silent,
-    /// It was answered, so the member is alive and only UDP is being lost.
+    /// The TCP probe was answered, so the member is alive and only UDP is being lost.
     Answered,
-    /// It failed.
+    /// The TCP probe failed with this error.
     Failed(String),
 }
 

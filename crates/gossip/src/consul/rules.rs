@@ -1,4 +1,5 @@
-//! Rules that keep members of other pools out. Their texts are Consul's: both sides show them.
+//! The admission rules that keep members of other pools from joining. Their error messages match Consul's, because both sides of a
+//! refused join display them.
 use std::{collections::HashMap, time::Duration};
 
 use super::{BuildVersion, ServerMeta, build_version, client_datacenter};
@@ -55,7 +56,7 @@ impl Rules for LanRules {
     }
 }
 
-/// Keeps members out that use features of Consul Enterprise.
+/// Rejects a member whose tags show that it uses features of Consul Enterprise.
 fn community_edition(member: &Member) -> Result<(), String> {
     let name = &member.name;
     if !member.tag("fips").is_empty() {

@@ -1,4 +1,4 @@
-//! Tags by which a server describes itself.
+//! Builds the gossip tags with which a Consul server advertises its datacenter, ports and features to other members.
 use crate::Tags;
 
 /// The information in a server's tags.
@@ -10,11 +10,11 @@ pub struct ServerTags {
     pub node_id: String,
     /// Version of Consul that the server is compatible with, as `1.21.4`.
     pub build: String,
-    /// Server port.
+    /// The server's RPC port.
     pub port: u16,
-    /// gRPC port; `None`: off.
+    /// The plaintext gRPC port, or `None` if it is disabled.
     pub grpc_port: Option<u16>,
-    /// gRPC port with TLS; `None`: off.
+    /// The gRPC port with TLS, or `None` if it is disabled.
     pub grpc_tls_port: Option<u16>,
     /// The server's WAN gossip port, which it advertises in the LAN pool.
     pub wan_join_port: Option<u16>,
@@ -22,16 +22,16 @@ pub struct ServerTags {
     pub bootstrap: bool,
     /// Number of servers that bootstrap a cluster together, or 0 if that is not set.
     pub bootstrap_expect: u32,
-    /// Never votes.
+    /// True if the server is a read replica, which never votes in Raft.
     pub read_replica: bool,
-    /// Has a CA for the server port.
+    /// True if the server has a CA configured for TLS on its RPC port.
     pub use_tls: bool,
     /// Enforces ACLs.
     pub acls: bool,
 }
 
 impl ServerTags {
-    /// The tags.
+    /// Returns this information as gossip tags, with the names and formats that Consul uses.
     pub fn tags(&self) -> Tags {
         let mut tags = Tags::new();
         let mut set = |name: &str, value: &str| drop(tags.insert(name.to_owned(), value.to_owned()));

@@ -21,7 +21,7 @@ use crate::{
     QueryOptions, Snapshot, Stats, Tags, TagsTooLong, Trouble, serf::Unread,
 };
 
-/// Longest time that [`Pool::leave`] waits for the leave to be gossiped.
+/// Longest time that [`Pool::leave`] waits for this member's leave to be gossiped.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Reason in a [`JoinError`] after [`Pool::shut_down`].
@@ -45,7 +45,7 @@ impl std::error::Error for JoinError {}
 pub struct QueryAnswers {
     /// Members that acknowledged it.
     pub acks: Vec<String>,
-    /// Answers.
+    /// The payloads of the responses, by the name of the responding member.
     pub answers: BTreeMap<String, Bytes>,
 }
 
@@ -156,12 +156,12 @@ impl Pool {
         self.0.shared.serf.lock().why(name, Instant::now())
     }
 
-    /// Recent refusals.
+    /// Returns the packets, streams and members that this member has recently refused, with the reason and a count for each.
     pub fn troubles(&self) -> Vec<Trouble> {
         self.0.shared.serf.lock().troubles(Instant::now()).cloned().collect()
     }
 
-    /// Coordinate of a member; `None`: none is known.
+    /// Returns a member's network coordinate, or `None` if none is known.
     pub fn coordinate(&self, name: &str) -> Option<Coordinate> {
         self.0.shared.serf.lock().coordinate(name)
     }

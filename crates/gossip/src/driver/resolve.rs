@@ -31,7 +31,7 @@ fn read(text: &str, default_port: u16) -> Result<JoinAddress<'_>, String> {
     if host.is_empty() { Err("it names no host".into()) } else { Ok(JoinAddress { node, host, port }) }
 }
 
-/// Resolves an address. A name may have several.
+/// Resolves a join address to socket addresses. A host name may resolve to several.
 pub(super) async fn resolve(text: &str, default_port: u16) -> Result<(Option<Arc<str>>, Vec<SocketAddr>), String> {
     let JoinAddress { node, host, port } = read(text, default_port)?;
     let addresses = match host.parse::<IpAddr>() {

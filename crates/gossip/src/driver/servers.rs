@@ -1,4 +1,4 @@
-//! Consul's servers among the members. A server lists them several times a second, and they seldom change.
+//! Caches the list of the pool's members that are Consul servers. A server reads that list several times a second, and it seldom changes.
 use std::{sync::Arc, time::Duration};
 
 use super::Pool;
@@ -10,9 +10,10 @@ pub(super) struct CachedServers {
     servers: Arc<[Member]>,
 }
 
-/// What a server reads from its pools.
+/// The methods that a proconsul server uses to read the server members and the metric samples of a gossip pool.
 pub trait PoolInternals {
-    /// Members by name whose role is `consul`. Calls return the same allocation until a member of the pool may have changed.
+    /// Returns the members whose role is `consul`, sorted by name. Calls return the same allocation until a member of the pool may have
+    /// changed.
     fn servers(&self) -> Arc<[Member]>;
 
     /// Takes the samples for histograms since the last call.

@@ -1,4 +1,5 @@
-//! The snapshot file: read at the start, then appended to in the background, since a disk may be slow or full.
+//! Maintains Serf's snapshot file, from which a restarted member rejoins its pool. The file is read at startup and then appended to in
+//! the background, since a disk may be slow or full.
 use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},
@@ -181,7 +182,7 @@ mod tests {
         file.saver.save(move || writer.write().map(drop)).wait_blocking(Duration::from_secs(60))
     }
 
-    /// A long file is written anew with the members of the pool, and those of the last run that are not back.
+    /// Compacting a long file keeps the pool's current members, and also the members from the previous run that have not returned yet.
     #[test]
     fn a_long_file_is_written_anew_and_loses_nobody() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! UDP and TCP on one port.
+//! Binds a member's UDP socket and TCP listener to the same port, and sends, receives and connects through them.
 use std::{
     future::poll_fn,
     io,
@@ -112,7 +112,7 @@ fn open_udp(address: SocketAddr) -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket)
 }
 
-// Other systems have only one loopback address.
+// These tests need several loopback addresses, and systems other than Linux have only one.
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;

@@ -4,7 +4,8 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::time::sleep;
 
-/// Time after which the next attempt starts while earlier attempts continue. With their timeout, it limits the attempts in flight.
+/// Time after which the next attempt starts while earlier attempts continue. Together with the timeout of an attempt, this limits the
+/// attempts in flight.
 const NEXT_ATTEMPT_DELAY: Duration = Duration::from_millis(500);
 
 /// Returns the results in the order in which the attempts finish. A result for which `is_last` holds cancels the other attempts.

@@ -19,11 +19,11 @@ use tokio::{
 use super::{MemberStream, PoolShared, sockets};
 use crate::{Assembler, Refusal, StreamId};
 
-/// Most inbound streams at a time. Further ones are closed.
+/// The maximum number of concurrent inbound streams. Further streams are closed.
 pub const STREAMS_MAX: usize = 128;
-/// Most streams from one address at a time. Further ones are closed.
+/// The maximum number of concurrent inbound streams from one IP address. Further streams are closed.
 pub const STREAMS_PER_PEER_MAX: usize = 32;
-/// Most bytes that all inbound streams buffer together. The stream that would exceed the limit is closed.
+/// The maximum number of bytes that all inbound streams buffer together. The stream that would exceed the limit is closed.
 pub const STREAM_BYTES_TOTAL_MAX: usize = 256 * 1024 * 1024;
 
 /// Pause after an error of the listener, such as too many open files.

@@ -18,9 +18,9 @@ pub trait Transport: Send + Sync + 'static {
     /// Returns true if this transport handles the member with this name. Other members are reached directly.
     fn leads_to(&self, name: &str) -> bool;
 
-    /// Sends a packet to such a member, or drops it. It is called from a tokio task, and must not block.
+    /// Sends a packet to a member that this transport handles, or drops it. It is called from a tokio task, and must not block.
     fn send(&self, name: &Arc<str>, packet: Vec<u8>);
 
-    /// Opens a stream to such a member.
+    /// Opens a stream to a member that this transport handles.
     fn connect(&self, name: &Arc<str>) -> Connecting;
 }

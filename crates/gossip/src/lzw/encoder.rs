@@ -3,9 +3,9 @@
 
 /// Code that empties the dictionary.
 const CLEAR: u32 = 256;
-/// Code that ends the text.
+/// The LZW code that marks the end of the compressed data.
 const END: u32 = 257;
-/// Bits of the first codes, and of the last ones before the dictionary is emptied.
+/// The code width in bits starts at `BITS_MIN`, and grows to `BITS_MAX` before the dictionary is cleared.
 const BITS_MIN: u32 = 9;
 const BITS_MAX: u32 = 12;
 /// The highest code, which is never assigned. When it is reached, the dictionary is cleared instead.
@@ -18,7 +18,7 @@ const EMPTY: u32 = u32::MAX;
 /// With up to this many entries, the dictionary is cleared slot by slot instead of being overwritten as a whole.
 const FEW: usize = 1 << 9;
 
-/// Compresses texts. Its dictionary is empty between two texts.
+/// An LZW compressor that can be reused. Its dictionary is empty between two inputs.
 pub(super) struct Encoder {
     /// A hash table with open addressing. The upper bits of a slot hold its key, which is the code of a prefix and the
     /// next byte. The lower bits hold the code of that longer string.
@@ -27,14 +27,14 @@ pub(super) struct Encoder {
     used: Vec<u16>,
 }
 
-/// Codes of a text, packed from the lowest bit on.
+/// Writes the LZW codes of one input, packed with the least significant bit first.
 struct CodeWriter {
     bytes: Vec<u8>,
     pending: u64,
     pending_bits: u32,
-    /// Bits of the next code.
+    /// The width of the next code in bits.
     bits: u32,
-    /// Last code that the reader knows when the next one arrives.
+    /// The highest code that the decompressor has in its dictionary when it reads the next code.
     highest: u32,
 }
 

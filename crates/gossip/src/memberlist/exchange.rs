@@ -202,7 +202,7 @@ impl<D: Delegate> Memberlist<D> {
     }
 }
 
-/// Text that a Go member shows for a refusal.
+/// Returns the error text that is sent to a peer whose stream is refused, and that a Go member displays.
 fn wire_text(refusal: &Refusal) -> String {
     match refusal {
         Refusal::Encrypted => "Remote state is encrypted and encryption is not configured".into(),

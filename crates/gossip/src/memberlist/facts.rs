@@ -85,17 +85,17 @@ impl<D: Delegate> Memberlist<D> {
         self.failed_probes.get(name)
     }
 
-    /// Recent refusals.
+    /// Returns the packets, streams and members that this member has recently refused, with the reason and a count for each.
     pub fn troubles(&self, now: Instant) -> impl Iterator<Item = &Trouble> {
         self.troubles.recent(now)
     }
 
-    /// Returns the refusals since the last call, each with its count, for logging.
+    /// Returns the packets, streams and members that were refused since the last call, each with its count, for logging.
     pub fn report_troubles(&mut self) -> Vec<(Trouble, u64)> {
         self.troubles.report()
     }
 
-    /// Counts a refusal, for example of a stream that ended before it had a message.
+    /// Records that input from `from` was refused, for example a stream that ended before its message was complete.
     pub fn refuse(&mut self, from: SocketAddr, refusal: Refusal, now: Instant) {
         self.troubles.note(from.ip(), None, refusal, now);
     }

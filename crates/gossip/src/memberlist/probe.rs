@@ -15,7 +15,7 @@ use crate::{
     trouble::{FailedProbe, Refusal, TcpProbe},
 };
 
-/// Most indirect probes on behalf of other members at a time. Further requests are dropped.
+/// The maximum number of concurrent indirect probes on behalf of other members. Further requests are dropped.
 pub const RELAYS_MAX: usize = 1024;
 
 /// A probe in progress.
@@ -36,7 +36,7 @@ pub(super) struct ActiveProbe {
 #[derive(Debug)]
 struct Indirect {
     asked: usize,
-    /// Number of the asked members that will send a nack if they get no ack.
+    /// Number of the members asked for an indirect probe that will send a nack if they get no ack.
     reporting: usize,
     nacks: usize,
     tcp: TcpProbe,
@@ -207,8 +207,8 @@ impl<D: Delegate> Memberlist<D> {
         if reached {
             self.awareness.improve();
         } else {
-            // A missing nack means that the helper did not respond either, so the fault may be this member's
-            // (Lifeguard).
+            // A missing nack means that a member that was asked for an indirect probe did not respond either, so the fault may be this
+            // member's (Lifeguard).
             self.awareness.worsen(if reporting > 0 { reporting - nacks } else { 1 });
             let own = Arc::clone(&self.identity.name);
             self.suspect(name, &own, probe.incarnation, now);
@@ -235,7 +235,7 @@ impl<D: Delegate> Memberlist<D> {
         self.send(to, Some(&*ping.source_node).filter(|name| !name.is_empty()), ack);
     }
 
-    /// Probes a member for another one.
+    /// Handles a request for an indirect probe: pings the target on behalf of the requesting member.
     pub(super) fn relay(&mut self, from: SocketAddr, request: &IndirectPing<'_>, now: Instant) {
         let Some(target) = read_address(&request.target).filter(|_| self.relays.len() < RELAYS_MAX) else { return };
         let port = if request.port == 0 { self.identity.address.port() } else { request.port };

@@ -14,7 +14,7 @@ use crate::{
     shared_node::SharedNode,
 };
 
-/// Most packets and streams that wait to be sent. Further packets are dropped, as a network may drop them.
+/// The maximum number of packets and streams that wait to be sent. Further packets are dropped, as a network may drop them.
 pub const TRANSMITS_MAX: usize = 4096;
 
 /// Bytes that a message of the delegate takes in a packet besides its content: its length and its type byte.
@@ -84,7 +84,7 @@ impl<D: Delegate> Memberlist<D> {
         self.transmits.len() < TRANSMITS_MAX
     }
 
-    /// Bytes for messages in a packet.
+    /// Returns the number of bytes in a packet that are available for messages.
     fn packet_room(&self) -> usize {
         let sealing = if self.config.keyring.is_empty() { 0 } else { self.seal_version().overhead() };
         self.config.packet_bytes_max.saturating_sub(COMPOUND_HEADER_BYTES + sealing)

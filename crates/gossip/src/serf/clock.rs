@@ -1,4 +1,4 @@
-//! Lamport clocks.
+//! Implements the Lamport clock with which Serf orders joins, leaves, user events and queries across members.
 
 /// Clock that orders messages of all members.
 #[derive(Clone, Copy, Debug)]

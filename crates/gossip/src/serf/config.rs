@@ -66,7 +66,7 @@ pub struct SerfConfig {
     pub reconnect_timeout: Duration,
     /// Time after which a member that left is forgotten.
     pub tombstone_timeout: Duration,
-    /// Interval at which members are forgotten.
+    /// Interval at which failed and left members whose timeout has expired are removed from the member list.
     pub reap_interval: Duration,
     /// Interval at which a failed member is tried again.
     pub reconnect_interval: Duration,

@@ -9,8 +9,8 @@ use super::{
     state::{EVENTS_PER_TIME_MAX, SerfState, TIMES_KEPT, encode},
 };
 
-/// Most bytes of user events that are accepted with the same Lamport time. The limit keeps all recent events small
-/// enough for a push/pull exchange.
+/// The maximum total size in bytes of the user events that are accepted with the same Lamport time. The limit keeps all recent events
+/// small enough for a push/pull exchange.
 pub const EVENT_BYTES_PER_TIME_MAX: usize = 32 * 1024;
 
 /// Longest user event that any configuration allows, in bytes.
@@ -61,13 +61,13 @@ pub(super) fn is_too_old(time: u64, now: u64) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EventError {
-    /// Name and payload are longer than configured.
+    /// The event's name and payload together exceed the configured limit of this many bytes.
     #[error("user event exceeds configured limit of {0} bytes before encoding")]
     Configured(usize),
-    /// The whole message is longer than configured.
+    /// The encoded event exceeds the configured limit of this many bytes.
     #[error("encoded user event exceeds configured limit of {0} bytes after encoding")]
     Encoded(usize),
-    /// No configuration allows it.
+    /// The event exceeds the hard size limit, which no configuration can raise.
     #[error("user event exceeds sane limit of {EVENT_BYTES_LIMIT} bytes before encoding")]
     Limit,
     /// The message does not fit a gossip packet, which has room for this many bytes.

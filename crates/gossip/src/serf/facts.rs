@@ -46,7 +46,7 @@ impl Serf {
         self.member(&self.list.identity().name)
     }
 
-    /// Coordinate of a member; `None`: none is known.
+    /// Returns a member's network coordinate, or `None` if none is known.
     pub fn coordinate(&self, name: &str) -> Option<Coordinate> {
         self.list.delegate.coordinate(name)
     }
@@ -56,9 +56,10 @@ impl Serf {
         self.list.delegate.members.len()
     }
 
-    /// Takes the measurements since the last call. This type has no clock, so the driver passes in `turn`, the time
-    /// that its last loop iteration took. If a round of gossip ran in that iteration, this is reported as the round's
-    /// duration.
+    /// Takes the measurements since the last call. This type has no clock, so the caller passes in `turn`, the time that its last loop
+    /// iteration took.
+    ///
+    /// If a round of gossip ran in that iteration, this is reported as the round's duration.
     #[cfg_attr(not(feature = "tokio"), allow(dead_code, reason = "only the driver takes samples"))]
     pub(crate) fn take_samples(&mut self, turn: Duration) -> impl Iterator<Item = (Measurement, Duration)> + use<> {
         let samples = [
@@ -127,7 +128,7 @@ pub struct Stats {
     pub coordinate_resets: u64,
     /// Counts of memberlist's messages that have changed the member list since the start.
     pub messages: Counts,
-    /// Changes of members since the start, in the order of [`MemberChange`](crate::MemberChange).
+    /// Number of member changes of each kind since the start, in the order of the variants of [`MemberChange`](crate::MemberChange).
     pub changes: [u64; 5],
     /// User events accepted since the start.
     pub events: u64,

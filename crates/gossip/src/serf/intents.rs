@@ -12,7 +12,7 @@ use super::{
 };
 use crate::node::NAME_BYTES_MAX;
 
-/// Time for which the join or leave of an unknown member is kept.
+/// Time for which a join or leave intent is buffered if it concerns a member that is not known yet.
 const INTENT_TIME: Duration = Duration::from_secs(300);
 
 impl SerfState {

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{keyring::Key, message::decode};
 
-/// Number of keys whose latest installation or removal is remembered. A rotation changes two.
+/// Number of encryption keys for which the Lamport time of the latest installation or removal is remembered. A rotation changes two keys.
 const CHANGED_KEYS_MAX: usize = 256;
 
 /// Operation on the keys of all members.
@@ -51,9 +51,9 @@ impl KeyOperation {
 pub struct KeySummary {
     /// Number of live members when the operation began.
     pub nodes: usize,
-    /// Members that answered.
+    /// Number of members that have responded.
     pub answers: usize,
-    /// Members that failed.
+    /// Number of members on which the key operation has failed.
     pub errors: usize,
     /// Error and warning messages, by the member's name.
     pub messages: BTreeMap<String, String>,

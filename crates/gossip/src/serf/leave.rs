@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{broadcasts::Ticket, timers::TimerId};
 
-/// Ticket of the messages that a leave waits for.
+/// The id that is attached to this member's leave messages in the gossip queue, to learn when they have been gossiped.
 const LEAVE: Ticket = 1;
 
 /// Step of a leave. Each ends when its message was gossiped, or by its timer.

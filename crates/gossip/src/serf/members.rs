@@ -1,4 +1,4 @@
-//! Members with their tags and states.
+//! Converts memberlist's nodes to Serf's members, and encodes and decodes the tags that Serf stores in a node's metadata.
 use std::{sync::Arc, time::Instant};
 
 pub use proconsul_members::{Member, Status, Tags};

@@ -54,7 +54,7 @@ pub(crate) struct Join<'a> {
 pub(crate) struct Leave<'a> {
     pub(crate) l_time: u64,
     pub(crate) node: Cow<'a, str>,
-    /// Forgets the member at once.
+    /// If true, receivers remove the member from their lists at once, instead of listing it as left.
     pub(crate) prune: bool,
 }
 
@@ -62,11 +62,11 @@ pub(crate) struct Leave<'a> {
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub(crate) struct PushPull {
     pub(crate) l_time: u64,
-    /// Time of each member's last join or leave.
+    /// Lamport time of each member's last join or leave.
     pub(crate) status_l_times: BTreeMap<String, u64>,
     pub(crate) left_members: Vec<String>,
     pub(crate) event_l_time: u64,
-    /// Recent user events by their time.
+    /// Recent user events, grouped by their Lamport time.
     pub(crate) events: Vec<Option<EventsAtTime>>,
     pub(crate) query_l_time: u64,
 }
@@ -93,7 +93,7 @@ pub(crate) struct UserEvent<'a> {
     pub(crate) name: Cow<'a, str>,
     #[wire(nil_when_empty)]
     pub(crate) payload: Cow<'a, [u8]>,
-    /// Events of the same name may be merged.
+    /// If true, a receiver may deliver only the latest of several events with the same name.
     #[wire("CC")]
     pub(crate) coalesce: bool,
 }
@@ -113,7 +113,7 @@ pub(crate) struct QueryMessage<'a> {
     pub(crate) flags: u32,
     /// Number of other members through which each response is also relayed.
     pub(crate) relay_factor: u8,
-    /// Nanoseconds.
+    /// The time for which the sender accepts responses, in nanoseconds.
     pub(crate) timeout: i64,
     pub(crate) name: Cow<'a, str>,
     #[wire(nil_when_empty)]
@@ -125,9 +125,9 @@ pub(crate) const FLAG_ACK: u32 = 1;
 /// Flag of a query that receivers do not gossip further.
 pub(crate) const FLAG_NO_BROADCAST: u32 = 2;
 
-/// Filter by names.
+/// The type byte of a query filter that selects members by name.
 pub(crate) const FILTER_NODES: u8 = 0;
-/// Filter by a tag.
+/// The type byte of a query filter that selects members by a tag.
 pub(crate) const FILTER_TAG: u8 = 1;
 
 /// Filter that selects members whose tag matches an expression.

@@ -21,10 +21,10 @@ use super::{
 };
 use crate::message::{address_bytes, append, decode, source};
 
-/// Most queries of this member that run at a time.
+/// The maximum number of this member's queries that may be open at the same time.
 pub const QUERIES_OPEN_MAX: usize = 64;
 
-/// Most bytes that the compiled regular expressions of one query's filters may take together.
+/// The maximum number of bytes that the compiled regular expressions of one query's filters may take together.
 const EXPRESSION_BYTES_MAX: usize = 256 * 1024;
 
 /// Longest answer that any configuration allows, in bytes. An answer travels in one UDP packet of at most 65,507 bytes, which also holds the
@@ -62,7 +62,7 @@ pub struct Query {
 pub struct QueryOptions {
     /// Names of the members to ask; empty: all.
     pub nodes: Vec<String>,
-    /// Expressions that tags of a member must match.
+    /// A regular expression for each tag. Only members whose tags match all of them are asked.
     pub tags: Tags,
     /// Ask each member to acknowledge that it has received the query.
     pub ack: bool,
@@ -77,7 +77,7 @@ pub struct QueryOptions {
 pub(super) struct OpenQuery {
     acks: HashSet<String>,
     answers: HashSet<String>,
-    /// Most responses that are accepted: the number of live members when the query was sent.
+    /// The maximum number of responses that are accepted: the number of live members when the query was sent.
     answers_max: usize,
     /// Collects the answers of a key operation.
     pub(super) keys: Option<KeyAnswers>,

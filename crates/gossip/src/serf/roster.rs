@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct RosterEntry {
     pub(super) status: Status,
-    /// Lamport time of its last join or leave.
+    /// Lamport time of the member's last join or leave.
     pub(super) status_time: u64,
     /// Time of the last change of its state.
     pub(super) since: Moment,
@@ -56,7 +56,7 @@ impl Eq for ByName {}
 pub(super) struct Roster {
     members: BTreeMap<ByName, RosterEntry>,
     pub(super) epoch: Epoch,
-    /// Rises whenever a [`Member`] may change.
+    /// A counter that is incremented whenever any [`Member`] may change, so that callers can tell whether a cached member list is stale.
     pub(super) revision: u64,
 }
 

@@ -31,10 +31,10 @@ use crate::{
 /// Number of recent Lamport times whose user events and queries are remembered, to drop duplicates.
 pub(super) const TIMES_KEPT: usize = 512;
 
-/// Most user events, and most queries, that are accepted with the same Lamport time. Further ones are dropped.
+/// The maximum number of user events, and of queries, that are accepted with the same Lamport time. Further ones are dropped.
 pub const EVENTS_PER_TIME_MAX: usize = 256;
 
-/// Most join and leave intents that are buffered for members that are not known yet.
+/// The maximum number of join and leave intents that are buffered for members that are not known yet.
 pub(crate) const INTENTS_MAX: usize = 65_536;
 
 /// A join or leave of a member that is not known yet.
@@ -45,7 +45,7 @@ pub(super) struct Intent {
     pub(super) at: Instant,
 }
 
-/// A message for one member.
+/// A message that is sent directly to one member, and not gossiped.
 #[derive(Debug)]
 pub(super) struct Direct {
     pub(super) to: SocketAddr,
@@ -82,16 +82,16 @@ pub(crate) struct SerfState {
     /// User events with a lower Lamport time are dropped.
     pub(super) event_time_min: u64,
     pub(super) query_time_min: u64,
-    /// The next exchange that joins a pool sets `event_time_min`.
+    /// If true, the next push/pull exchange of a join raises `event_time_min`, so that user events from before the join are dropped.
     pub(super) ignore_old_events: bool,
     /// This member's queries that are still collecting responses.
     pub(super) open_queries: HashMap<QueryId, OpenQuery>,
     pub(super) vivaldi: Vivaldi,
-    /// Changes of members since the start, in the order of [`MemberChange`].
+    /// Number of member changes of each kind since the start, in the order of the variants of [`MemberChange`].
     pub(super) changes: [u64; 5],
     pub(super) events_taken: u64,
     pub(super) queries_taken: u64,
-    /// Distance by which the last probe has moved the coordinate, until the driver takes it.
+    /// Distance by which the last probe has moved this member's network coordinate, until it is collected as a sample for the metrics.
     pub(super) adjustment: Option<Duration>,
     /// Messages to send.
     pub(super) direct: Vec<Direct>,
