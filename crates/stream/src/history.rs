@@ -1,4 +1,5 @@
-//! The buffer of a subject's latest batches. All subscribers read from it, each at its own position.
+//! Buffers the latest event batches of one subject (a topic that can be subscribed to). All its subscribers read from this buffer, each
+//! at its own position.
 use std::{collections::VecDeque, sync::Arc, time::Instant};
 
 use crate::{Batch, Limits};
@@ -13,7 +14,7 @@ pub(crate) struct History<B> {
     kept: VecDeque<BufferedBatch<B>>,
     /// Position of the first kept batch.
     start: BatchPosition,
-    /// Weight of all batches published so far.
+    /// Total size in bytes of all batches published so far.
     published_bytes: u64,
     /// A time, and the end of the history at that time. Batches have no timestamps, but all those before that position
     /// are at least that old.
@@ -23,7 +24,7 @@ pub(crate) struct History<B> {
 #[derive(Debug)]
 struct BufferedBatch<B> {
     batch: Arc<B>,
-    /// Weight of all batches published before this one.
+    /// Total size in bytes of all batches published before this one.
     bytes_before: u64,
 }
 

@@ -1,21 +1,21 @@
 //! Limits on the memory of a publisher.
 use std::time::Duration;
 
-/// Number of snapshots of a subject whose index a subscriber can resume from. The oldest is forgotten first.
+/// The maximum number of recent snapshot indexes of a subject from which a subscriber can resume. The oldest is forgotten first.
 pub const RESUMABLE_SNAPSHOTS_MAX: usize = 32;
 
 /// Limits on what a publisher buffers for each subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Most batches that are buffered in addition to the newest one. A subscriber that falls further behind is closed
+    /// The maximum number of batches that are buffered in addition to the newest one. A subscriber that falls further behind is closed
     /// with [`TooSlow`](crate::End::TooSlow).
     pub batches: usize,
-    /// Most bytes in the batches that are buffered in addition to the newest one.
+    /// The maximum total size in bytes of the batches that are buffered in addition to the newest one.
     pub bytes: usize,
     /// Age at which a batch is dropped, unless it is the newest one. [`prune`](crate::Publisher::prune) enforces it,
     /// and may keep a batch for up to twice this time.
     pub history_for: Duration,
-    /// Most snapshots that subscribers can be reading at the same time. When one more is built, the readers of the
+    /// The maximum number of snapshots that subscribers can be reading at the same time. When one more is built, the readers of the
     /// oldest snapshot are closed with [`TooSlow`](crate::End::TooSlow).
     pub snapshots: usize,
     /// Time after a snapshot was built during which new subscribers share it.

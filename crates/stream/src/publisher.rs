@@ -1,4 +1,5 @@
-//! The publisher, which owns all subjects.
+//! Defines the publisher, which routes batches of events to the subscribers of each subject (topic), and serves snapshots to new
+//! subscribers.
 use std::{collections::HashMap, hash::Hash, sync::Arc, time::Instant};
 
 use crate::{Batch, End, Limits, Snapshot, Subscription, Wakes, subject::Subject};

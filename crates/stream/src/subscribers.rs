@@ -107,7 +107,7 @@ mod tests {
     use super::*;
     use crate::Subscription;
 
-    /// Memory of a subscriber that waits: its subscription and its slot, in bytes.
+    /// The limit on the memory of an idle subscriber in bytes: its subscription handle plus its slot in the subscriber table.
     const WAITING_BYTES_MAX: usize = 72;
 
     #[test]

@@ -1,8 +1,8 @@
 //! A materialized view: the subscriber's copy of a subject's state, built from its events.
 //!
-//! A [`View`] reads a snapshot, then live batches. It does no I/O. Its driver subscribes with the index that
-//! [`View::subscribe`] returns, passes every message to [`View::receive`], and wakes readers when the index has
-//! changed. After a [`Violation`] the view is empty, and the driver subscribes again.
+//! A [`View`] reads a snapshot, then live batches. It does no I/O. The caller subscribes with the index that [`View::subscribe`] returns,
+//! passes every message to [`View::receive`], and wakes readers when the index has changed. After a [`Violation`] the view is empty, and
+//! the caller subscribes again.
 //!
 //! The behaviour follows Consul's `agent/submatview`. As there, a new snapshot is accepted even if its index is lower
 //! than the index of the state that it replaces.
@@ -14,11 +14,11 @@ use crate::{Batch, Message};
 
 pub use violation::Violation;
 
-/// Largest snapshot that a view accepts by default, so that a publisher that never ends one cannot exhaust the memory.
-/// Each batch counts as its weight plus [`BATCH_BYTES`].
+/// Largest snapshot that a view accepts by default, so that a publisher that never ends one cannot exhaust the memory. Each batch counts
+/// as its size in bytes plus [`BATCH_BYTES`].
 pub const SNAPSHOT_BYTES_MAX: usize = 512 * 1024 * 1024;
-/// Bytes that each batch of a snapshot counts in addition to its weight, so that an endless series of empty batches
-/// also reaches the limit.
+/// Bytes that each batch of a snapshot counts in addition to its own size, so that an endless series of empty batches also reaches the
+/// limit.
 pub const BATCH_BYTES: usize = 64;
 
 /// A batch whose events a [`View`] can read.
@@ -91,7 +91,7 @@ enum Phase {
 struct SnapshotProgress {
     /// The stream has announced the snapshot.
     is_announced: bool,
-    /// Greatest index of a batch; 0 before the first one.
+    /// The highest index among the snapshot's batches so far, or 0 before the first batch.
     newest: u64,
     bytes: usize,
 }
@@ -103,7 +103,7 @@ pub struct View<F: Fold> {
     phase: Phase,
     /// Index of the state; 0 while there is no complete one.
     index: u64,
-    /// Output for `index`, once somebody has read it.
+    /// The cached result of [`Fold::output`] for the state at `index`. It is computed at the first read.
     output: Option<Arc<F::Output>>,
     snapshot_bytes_max: usize,
 }

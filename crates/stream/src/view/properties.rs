@@ -1,4 +1,5 @@
-//! A view of a publisher, with lost connections and histories, and messages that are repeated or in the wrong order.
+//! Property tests of a view that follows a publisher while connections drop, the publisher loses its history, and messages are repeated
+//! or reordered.
 use std::{
     collections::{BTreeMap, VecDeque},
     task::{Context, Poll, Waker},
@@ -16,7 +17,7 @@ use crate::{End, Limits, Publisher, Snapshot, Subscription};
 /// Event in the life of a subscription.
 #[derive(Clone, Debug)]
 enum Step {
-    /// The server's state changes: keys with values, or without one.
+    /// A write to the server's state. Each key is set to its value, or deleted if the value is `None`.
     Write(Vec<(u8, Option<u8>)>),
     /// The subscriber receives so many messages.
     Deliver(u8),
@@ -122,7 +123,8 @@ fn subscribe(
 }
 
 proptest! {
-    /// A reader sees the server's state at the index that it is told, at any time, and the newest one when the faults are over.
+    /// Every value that a reader gets equals the server's state at the reported index. Once the faults stop, the reader gets the newest
+    /// state.
     #[test]
     fn a_reading_is_the_state_at_its_index(steps in steps()) {
         let mut pair = Pair::new();

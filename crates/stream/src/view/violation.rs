@@ -31,16 +31,16 @@ pub enum Violation {
         /// The reason.
         error: Box<dyn Error + Send + Sync>,
     },
-    /// The end of a snapshot that has not begun.
+    /// An end-of-snapshot message arrived although no snapshot was in progress.
     EndWithoutSnapshot {
-        /// Index of the end.
+        /// The index in the end-of-snapshot message.
         index: u64,
     },
     /// The announcement of a snapshot within a snapshot.
     SnapshotInSnapshot,
     /// The end of a snapshot with a lower index than one of its batches.
     SnapshotBehindBatch {
-        /// Index of the end.
+        /// The index in the end-of-snapshot message.
         index: u64,
         /// Index of the batch.
         batch: u64,
@@ -58,7 +58,7 @@ impl fmt::Display for Violation {
             Self::Duplicate { index } => write!(f, "the events of index {index} came twice"),
             Self::Backwards { index, after } => write!(f, "the events of index {index} came after those of {after}"),
             Self::MixedIndexes { batch, event } => write!(f, "a batch of index {batch} has an event of index {event}"),
-            // The reason is the source.
+            // The cause is left out of this message, because `Error::source` returns it.
             Self::Event { index, .. } => write!(f, "an event of index {index} cannot be applied"),
             Self::EndWithoutSnapshot { index } => write!(f, "a snapshot ended at index {index} that had not begun"),
             Self::SnapshotInSnapshot => write!(f, "a snapshot was announced before the end of the last one"),
