@@ -15,7 +15,7 @@ pub struct Automatic {
     pub cas: Vec<String>,
 }
 
-/// Hides a private key in the text of a CA.
+/// Redacts the CAs' texts where they contain a private key by mistake.
 impl fmt::Debug for Automatic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let cas: Vec<_> = self.cas.iter().map(|pem| hide_keys(pem)).collect();
@@ -29,9 +29,9 @@ pub(crate) struct Mesh {
     /// The mesh's root certificates as PEM. They are trusted only for clients, because any service in the mesh can get
     /// a leaf with a server's host name.
     pub(crate) roots: Vec<String>,
-    /// The server's own leaf.
+    /// The server's own leaf certificate from the service mesh's CA, with its key.
     pub(crate) leaf: Option<Pair>,
-    /// Name under which peers dial the gRPC port.
+    /// The server name (SNI) with which peered clusters dial the gRPC port.
     pub(crate) peering_name: String,
 }
 

@@ -19,7 +19,7 @@ pub(crate) const CHAINS_MAX: usize = 50_000;
 /// SHA-256 of a chain and its usage.
 type Key = [u8; SHA256_OUTPUT_LEN];
 
-/// Chains that one pool has verified, each with the time in which the whole chain is valid.
+/// The certificate chains that one pool of trusted CAs has verified, each with the period in which the whole chain is valid.
 #[derive(Default)]
 pub(crate) struct ChainCache(Mutex<HashMap<Key, Dates>>);
 

@@ -1,5 +1,5 @@
-//! One generation of rustls configurations, built from files and settings. All of them are built before any is used, so
-//! a faulty reload changes nothing.
+//! Builds the complete set of rustls configurations (a *generation*) from files and settings. All of them are built before any is used,
+//! so a faulty reload changes nothing.
 use std::sync::Arc;
 
 use rustls::{ServerConfig, sign::CertifiedKey};
@@ -22,7 +22,7 @@ use crate::{
     provider,
 };
 
-/// Input of a generation: settings and file contents. Equal sources give equal configurations.
+/// The settings and file contents from which all rustls configurations are built. Equal sources give equal configurations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Source {
     pub(crate) settings: Settings,
@@ -48,7 +48,7 @@ pub(crate) struct Configs {
     insecure: Option<Arc<ServerConfig>>,
     native: Option<Arc<ServerConfig>>,
     external: Option<Arc<ServerConfig>>,
-    /// The gRPC port for clients that dial the peering name.
+    /// The gRPC port's configuration for peered clusters, which are recognized by the server name (SNI) that they dial.
     peering: Option<Arc<ServerConfig>>,
 }
 
@@ -238,7 +238,8 @@ impl Configs {
         }
     }
 
-    /// Returns the configuration for a client of the gRPC port that dials the peering name; `None` for any other name.
+    /// Returns the configuration for a client of the gRPC port that dials the server name (SNI) reserved for cluster peering; `None` for
+    /// any other name.
     pub(crate) fn peering_for(&self, server_name: Option<&str>) -> Option<&Arc<ServerConfig>> {
         server_name.filter(|name| name.eq_ignore_ascii_case(&self.source.mesh.peering_name))?;
         self.peering.as_ref()

@@ -1,4 +1,5 @@
-//! Key exchanges: `tls_ecdh_curves`, and the curve P-521, which rustls's provider lacks.
+//! Restricts the TLS key exchange groups to those in the setting `tls_ecdh_curves`, and implements ECDH on P-521, which rustls's provider
+//! lacks.
 use std::sync::Arc;
 
 use aws_lc_rs::{
@@ -28,7 +29,7 @@ pub enum Curve {
     P521,
 }
 
-/// A name in `tls_ecdh_curves` that is no [`Curve`]. Its text is written to follow the option's path.
+/// A name in `tls_ecdh_curves` that is no [`Curve`]. The error message is worded to be printed after the option's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown ECDH curve {0:?}, please specify some of [X25519MLKEM768, X25519, P-256, P-384, P-521]")]
 pub struct UnknownCurve(String);

@@ -6,7 +6,7 @@ use std::{fmt, io, path::PathBuf};
 #[derive(Debug, thiserror::Error)]
 #[error("{place}: {fault}")]
 pub struct LoadError {
-    /// Part of the settings.
+    /// The part of the settings that caused the error.
     pub place: Place,
     /// The fault.
     pub fault: Fault,
@@ -50,9 +50,9 @@ pub enum Fault {
     /// A certificate and its key cannot be used together.
     #[error("Failed to load cert/key pair: {why} (cert_file {}, key_file {})", cert.display(), key.display())]
     KeyPair {
-        /// `cert_file`.
+        /// The path in the setting `cert_file`.
         cert: PathBuf,
-        /// `key_file`.
+        /// The path in the setting `key_file`.
         key: PathBuf,
         /// The reason.
         why: String,
@@ -104,18 +104,18 @@ pub enum Fault {
         /// Description of the content.
         why: String,
     },
-    /// `verify_incoming` without CAs.
+    /// `verify_incoming` is set, but no CA is configured.
     #[error(
         "VerifyIncoming set but no CA certificates were provided; set ca_file or ca_path, or turn verify_incoming off"
     )]
     IncomingWithoutCa,
-    /// `verify_incoming` without a certificate.
+    /// `verify_incoming` is set, but no certificate is configured.
     #[error(
         "VerifyIncoming requires either a Cert and Key pair in the configuration file, or auto_encrypt/auto_config be enabled; \
          set cert_file and key_file"
     )]
     IncomingWithoutCertificate,
-    /// `verify_outgoing` without CAs.
+    /// `verify_outgoing` is set, but no CA is configured.
     #[error(
         "VerifyOutgoing set but no CA certificates were provided; set ca_file or ca_path, or turn verify_outgoing off"
     )]
@@ -129,7 +129,8 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Returns the text for a user's service, which has none of Consul's configuration keys.
+    /// Returns the error message for an application that uses this crate in its own service. It mentions none of Consul's configuration
+    /// keys.
     pub(crate) fn for_service(&self) -> String {
         match self {
             Self::KeyPair { cert, key, why } => {
@@ -149,16 +150,16 @@ impl Fault {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DialError {
-    /// ALPN without a datacenter.
+    /// A dial with ALPN was requested without a datacenter.
     #[error("cannot dial using ALPN-RPC without a target datacenter")]
     NoDatacenter,
-    /// ALPN without a node; `*` stands for any.
+    /// A dial with ALPN was requested without a node name. Use `*` for any server.
     #[error("cannot dial using ALPN-RPC without a target node")]
     NoNode,
-    /// ALPN without a protocol.
+    /// A dial with ALPN was requested without a protocol name.
     #[error("cannot dial using ALPN-RPC without a target alpn protocol")]
     NoProtocol,
-    /// ALPN without CAs or without a certificate.
+    /// A dial with ALPN was requested, but there are no CAs or no certificate.
     #[error(
         "cannot dial via a mesh gateway when outgoing TLS is disabled; set ca_file, cert_file and key_file of tls.internal_rpc"
     )]
@@ -172,7 +173,7 @@ pub enum DialError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("AuthorizeServerConn failed certificate validation for certificate with a SAN.DNSName of {expected}: {why}")]
 pub struct NotAServer {
-    /// Name that its certificate needs.
+    /// The name that the peer's certificate must have.
     pub expected: String,
     /// Reason, with the names of the certificate.
     pub why: String,

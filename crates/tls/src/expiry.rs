@@ -1,11 +1,12 @@
-//! Expiry of the certificates in use.
+//! Reports when the certificates in use expire, and decides when an approaching expiry is logged as a warning or as an error.
 use std::time::{Duration, SystemTime};
 
 use rustls_pki_types::CertificateDer;
 
 use crate::{Place, peer::PeerCertificate};
 
-/// Remaining validities from which on the watch of the files logs a certificate's expiry. The default warns as [`Expiry::soon`] says.
+/// The thresholds of remaining validity below which the file watcher logs that a certificate expires soon. The default warns as
+/// [`Expiry::soon`] says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExpiryThresholds(Option<[Duration; 2]>);
 
@@ -19,7 +20,7 @@ pub(crate) enum Urgency {
 }
 
 impl ExpiryThresholds {
-    /// An expiry is neither logged nor measured.
+    /// Disables both the log messages and the metric about certificate expiry.
     pub const OFF: Self = Self(None);
 
     /// Logs a warning from `warning` on, and an error from `critical` on. For a short-lived certificate they shrink to 30 % and 10 % of
@@ -66,7 +67,8 @@ pub struct Expiry {
 const DAY_SECS: u64 = 24 * 60 * 60;
 
 impl Expiry {
-    /// Longest remaining validity for a warning. It is less for short-lived certificates, see [`Expiry::soon`].
+    /// A warning is logged once a certificate has less than this much validity left. The threshold is lower for short-lived certificates,
+    /// see [`Expiry::soon`].
     pub const WARN_BEFORE: Duration = Duration::from_secs(28 * DAY_SECS);
 
     pub(crate) fn of(place: Place, automatic: bool, chain: &[CertificateDer<'_>]) -> Option<Self> {

@@ -49,7 +49,7 @@ const PKCS7: &str =
 const PUBLIC: &str = "it holds a public key: name the file with the private one";
 const PARAMETERS: &str = "it holds the parameters of a key, and no key: copy the key's block, too";
 
-/// Number of letters of an unknown label that are shown.
+/// The maximum number of characters of an unknown PEM label that an error message quotes.
 const LABEL_LETTERS_MAX: usize = 64;
 
 /// First bytes of Java keystores.

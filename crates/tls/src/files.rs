@@ -1,4 +1,4 @@
-//! Reads the PEM files of a policy, with Consul's checks.
+//! Reads the certificate, key and CA files that a listener's TLS settings name, and checks them as Consul does.
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -20,7 +20,7 @@ use crate::{
 /// Label of a certificate's PEM block.
 pub(crate) const CERTIFICATE: &str = "CERTIFICATE";
 
-/// Certificates and key from one policy's files.
+/// The CAs, certificate and key from the files in one listener's TLS settings.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Material {
     /// Certificates of `ca_file` or `ca_path`; `None` when neither is set.

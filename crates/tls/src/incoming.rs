@@ -1,4 +1,4 @@
-//! rustls configurations of listeners.
+//! Builds the rustls server configurations, one for each kind of incoming connection.
 use std::sync::Arc;
 
 use rustls::{
@@ -13,15 +13,18 @@ use crate::{MinVersion, error::Fault, error_text::in_words, pool::Pool, provider
 /// Kinds of incoming connections, each with its own rustls configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Incoming {
-    /// Byte 3 of the server port: a client certificate is demanded if `verify_incoming`, and otherwise not asked for.
+    /// TLS after the type byte 3 on the server port: a client certificate is demanded if `verify_incoming`, and otherwise not asked for.
     TypeByte,
-    /// Byte 7 of the server port: a client certificate is never asked for.
+    /// TLS after the type byte 7 on the server port: a client certificate is never asked for.
     Insecure,
-    /// A ClientHello on the server port: a client certificate is always demanded. A client without ALPN names completes the
-    /// handshake; the port refuses it afterwards.
+    /// TLS that starts directly with a ClientHello on the server port, and selects its protocol by ALPN: a client certificate is always
+    /// demanded.
+    ///
+    /// A client without ALPN names completes the handshake; the port refuses it afterwards.
     Alpn,
-    /// The external gRPC port: a client certificate is demanded if `verify_incoming` of `tls.grpc`. The ALPN name is
-    /// `h2`, without which current gRPC clients refuse a server; Consul agrees on none.
+    /// The external gRPC port: a client certificate is demanded if `verify_incoming` of `tls.grpc`.
+    ///
+    /// The ALPN name is `h2`, without which current gRPC clients refuse a server; Consul itself negotiates no ALPN protocol there.
     Grpc,
 }
 
@@ -33,7 +36,7 @@ impl Incoming {
 /// The ALPN name of gRPC, which is HTTP/2's.
 pub(crate) const GRPC_ALPN: &str = "h2";
 
-/// Number of tickets that a client gets after a TLS 1.3 handshake; Go's number.
+/// Number of session tickets that a client gets after a TLS 1.3 handshake. Go's servers send the same number.
 pub(crate) const TICKETS: usize = 1;
 
 /// Builds the rustls configuration of one kind of incoming connection.

@@ -15,7 +15,8 @@ pub use crate::{
     verify::{ServerVerifier, proves_tls12, proves_tls13},
 };
 
-/// Returns the text of a fault for a user's service, which has none of Consul's configuration keys.
+/// Returns a fault's error message for an application that uses this crate in its own service. It mentions none of Consul's configuration
+/// keys.
 pub fn fault_for_service(fault: &crate::Fault) -> String {
     fault.for_service()
 }

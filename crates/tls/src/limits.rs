@@ -1,4 +1,5 @@
-//! Validity dates and usages of certificates.
+//! Checks the limits that a certificate places on its own use: its validity period, its extended key usages and, for a CA, its path
+//! length.
 use std::time::Duration;
 
 use rustls::CertificateError;
@@ -31,9 +32,9 @@ pub(crate) struct Dates {
 /// Use of a certificate in a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
-    /// By a server.
+    /// The certificate authenticates a TLS server.
     Server,
-    /// By a client.
+    /// The certificate authenticates a TLS client.
     Client,
 }
 

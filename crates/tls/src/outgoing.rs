@@ -1,4 +1,4 @@
-//! rustls configurations of dials.
+//! Builds the rustls client configurations for outgoing connections to servers.
 use std::sync::Arc;
 
 use rustls::{
@@ -27,9 +27,9 @@ pub enum Outgoing<'a> {
         /// Its datacenter.
         dc: &'a str,
     },
-    /// One route of one server, by ALPN.
+    /// A specific server, dialled with TLS from the first byte. The ALPN name selects the protocol on its server port.
     Alpn {
-        /// The route's name.
+        /// The ALPN protocol name.
         name: &'a str,
         /// The server's datacenter.
         dc: &'a str,
@@ -63,7 +63,7 @@ pub fn unverified_dial(min: MinVersion, server: std::net::IpAddr) -> Result<Dial
     Ok(Dial { config: Arc::new(config), name: ServerName::IpAddress(server.into()) })
 }
 
-/// The client configurations of one generation.
+/// The rustls client configurations that were built from one version of the settings and files.
 #[derive(Debug)]
 pub(crate) struct Dials {
     pub(crate) provider: Arc<CryptoProvider>,

@@ -19,7 +19,7 @@ const ANY_POLICY: &[u8] = &[0x55, 0x1d, 32, 0];
 const REQUIRE_EXPLICIT_POLICY: u8 = 0x80;
 const INHIBIT_POLICY_MAPPING: u8 = 0x81;
 
-/// Reason why the policies of a chain are invalid. Its text follows "the certificate is refused: ".
+/// Reason why the policies of a chain are invalid. Its message is worded to be appended to "the certificate is refused: ".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PolicyFault {
     #[error(

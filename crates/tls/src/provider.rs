@@ -1,4 +1,5 @@
-//! Cryptographic provider and cipher suites. No provider is installed for the process: every configuration has a separate provider.
+//! Selects rustls's cryptographic provider and its cipher suites. No process-wide default provider is installed: each configuration is
+//! given its provider explicitly.
 use std::sync::{Arc, LazyLock};
 
 use rustls::{
@@ -10,7 +11,7 @@ use rustls::{
 
 use crate::{MinVersion, curves::P521, error::Fault};
 
-/// Returns the cryptographic provider of every configuration here, created once.
+/// Returns the cryptographic provider that all of this crate's configurations are based on. It is created once.
 pub fn provider() -> &'static Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         let mut provider = aws_lc_rs::default_provider();

@@ -7,12 +7,12 @@ use std::{sync::Arc, time::SystemTime};
 
 use crate::{configs::Source, error_text::date_of, files::Material, peer::PeerCertificate};
 
-/// A certificate in the files that is not in use.
+/// The reason why a reload has not adopted the certificate in the files, and has kept the previous certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeldBack {
-    /// It becomes valid at this time.
+    /// The new certificate is not valid until this time.
     Early(SystemTime),
-    /// It expired at this time.
+    /// The new certificate expired at this time.
     Expired(SystemTime),
 }
 

@@ -1,4 +1,4 @@
-//! The `tls` stanza: one policy per listener.
+//! Defines the settings of Consul's `tls` configuration block: for each listener, its certificate files and what it verifies.
 use std::{fmt, path::PathBuf};
 
 use proconsul_types::internal::key_text::shown_path;
@@ -108,12 +108,12 @@ pub enum MinVersion {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BadMinVersion {
-    /// An insecure version that Consul still supports.
+    /// A TLS version below 1.2, which Consul still supports but proconsul does not.
     #[error(
         "invalid TLS version: {0} is older than TLS 1.2 and not spoken here, please specify one of [TLSv1_2, TLSv1_3]"
     )]
     TooOld(String),
-    /// An unknown word.
+    /// The value is not the name of any TLS version.
     #[error(
         "invalid TLS version: no matching TLS version found for {0}, please specify one of [TLS_AUTO, TLSv1_2, TLSv1_3]"
     )]

@@ -1,4 +1,5 @@
-//! Current configurations, swapped on reload.
+//! Defines the shared handle that holds the current rustls configurations for all listeners and dials, and swaps them atomically on a
+//! reload.
 use std::{
     path::PathBuf,
     sync::{
@@ -36,7 +37,7 @@ struct Inner {
     /// Held while a new generation is built, so that concurrent changes do not undo each other.
     reloading: Mutex<()>,
     held_back: Mutex<Option<HeldBack>>,
-    /// See [`TlsExt::belong_to_service`].
+    /// True if these certificates belong to an application's own service, and not to a Consul node. See [`TlsExt::belong_to_service`].
     is_of_service: AtomicBool,
     expiry_thresholds: Mutex<crate::ExpiryThresholds>,
     #[cfg(feature = "tokio")]
@@ -49,7 +50,7 @@ struct Inner {
 #[cfg(feature = "tokio")]
 #[derive(Debug, Default)]
 struct ConnectionChecks {
-    /// The settings or the files have changed since the last request.
+    /// True if the settings or the files have changed since the open connections were last asked to recheck their peers.
     is_due: AtomicBool,
     requests: tokio::sync::watch::Sender<()>,
 }
@@ -323,8 +324,8 @@ pub trait TlsExt {
     /// serves as both client and server, or that peers have the same CAs.
     fn belong_to_service(&self);
 
-    /// Returns the configuration that replaces [`Incoming::Grpc`] for a client that dials the peering name, or `None`
-    /// for any other name.
+    /// Returns the configuration that replaces [`Incoming::Grpc`] for a client that dials the server name (SNI) reserved for cluster
+    /// peering, or `None` for any other name.
     ///
     /// It asks for no client certificate, because peered clusters authenticate with secrets.
     fn incoming_peering(&self, server_name: Option<&str>) -> Option<Arc<ServerConfig>>;

@@ -22,7 +22,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Clients {
     pool: Pool,
-    /// A client may also show no certificate.
+    /// If true, a client without a certificate is accepted too.
     is_optional: bool,
 }
 

@@ -123,7 +123,7 @@ pub enum Look {
     Reloaded,
     /// The files are no longer broken, and again match the certificates in use.
     Mended,
-    /// The files were broken in [`SETTLING_LOOKS`] checks. Reported once for each fault; the old certificates stay in use.
+    /// The files could not be loaded in [`SETTLING_LOOKS`] checks. Reported once for each fault; the old certificates stay in use.
     Failed(LoadError),
 }
 

@@ -1,4 +1,4 @@
-//! Checks a request, and has `proconsul-ca` write and sign its certificate.
+//! Creates CAs and certificates: validates the requested names and dates, and has `proconsul-ca` encode and sign the certificate.
 use std::{
     net::Ipv4Addr,
     ops::RangeInclusive,

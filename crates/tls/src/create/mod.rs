@@ -30,7 +30,7 @@ impl fmt::Debug for Pair {
 pub struct CaRequest {
     /// `-domain`: used in the file names, in the name constraint and in the SPIFFE URI.
     pub domain: String,
-    /// `-days`; 0 is read as 365.
+    /// The validity in days (flag `-days`). A value of 0 is treated as 365.
     pub days: u32,
     /// `-common-name`; the default is `Consul Agent CA` and the serial number.
     pub common_name: Option<String>,
@@ -72,17 +72,18 @@ pub fn ca_files(domain: &str) -> (String, String) {
     (format!("{domain}-agent-ca.pem"), format!("{domain}-agent-ca-key.pem"))
 }
 
-/// Kind of a certificate's holder.
+/// The role that a certificate is issued for: server, client agent or command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// `-server`: a certificate that authorizes its holder to act as a server.
     Server {
-        /// `-node`: adds the name `<node>.server.<dc>.<domain>`, which ALPN routes require.
+        /// `-node`: adds the name `<node>.server.<dc>.<domain>`, which a server needs when it is dialled with ALPN through a mesh
+        /// gateway.
         node: Option<String>,
     },
-    /// `-client`.
+    /// `-client`: a certificate for a client agent.
     Client,
-    /// `-cli`.
+    /// `-cli`: a certificate for the command line.
     Cli,
 }
 
@@ -102,15 +103,15 @@ impl Kind {
 pub struct CertRequest {
     /// Kind of the holder.
     pub kind: Kind,
-    /// `-dc`.
+    /// The datacenter in the certificate's name (flag `-dc`).
     pub dc: String,
-    /// `-domain`.
+    /// The Consul domain in the certificate's name (flag `-domain`).
     pub domain: String,
-    /// `-days`.
+    /// The validity in days (flag `-days`).
     pub days: u32,
-    /// `-additional-dnsname`. As in Consul, they are ignored for [`Kind::Cli`].
+    /// Further DNS names for the certificate (flag `-additional-dnsname`). As in Consul, they are ignored for [`Kind::Cli`].
     pub dns_names: Vec<String>,
-    /// `-additional-ipaddress`.
+    /// Further IP addresses for the certificate (flag `-additional-ipaddress`).
     pub addresses: Vec<IpAddr>,
     /// Start of the validity.
     pub now: SystemTime,

@@ -1,4 +1,4 @@
-//! Names in servers' certificates.
+//! Builds the DNS names that Consul servers have in their certificates, such as `server.dc1.consul`.
 //!
 //! Source: `Configurator.ServerSNI` of Consul 1.21.
 
