@@ -1,4 +1,4 @@
-//! gRPC connections of a port.
+//! Serves one accepted gRPC connection, with a timeout for the HTTP/2 preface, and reports why it closed.
 use std::{io::ErrorKind, sync::Arc, time::Duration};
 
 use proconsul_grpc_server::{Connection, ConnectionError, MethodFilter, Surface};

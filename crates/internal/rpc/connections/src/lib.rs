@@ -1,4 +1,5 @@
-//! The open connections of a port, and the reasons that the port reports when they close.
+//! Tracks the open connections of a listening port so that they can be drained or closed together, and classifies why each connection has
+//! closed.
 //!
 //! Both `proconsul-rpc` and `proconsul-server` need this code. It is a separate crate so that an edit of either does
 //! not rebuild the other.

@@ -1,4 +1,5 @@
-//! `pbcommon`: indexes, options and metadata of queries, localities, extensions.
+//! Converts the types of Consul's protobuf package `pbcommon`, such as Raft indexes, query options and query metadata, to and from their
+//! Rust structures.
 
 use proconsul_proto::pbcommon;
 use proconsul_structs::{

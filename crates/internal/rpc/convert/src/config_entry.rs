@@ -1,4 +1,4 @@
-//! `pbconfigentry`: config entries of the kinds that events carry.
+//! Converts config entries to and from the messages of Consul's protobuf package `pbconfigentry`, in which streaming events carry them.
 
 mod api_gateway; // API gateways, their routes and certificates
 mod defaults; // service defaults, exported services, sameness groups

@@ -1,4 +1,4 @@
-//! `pbconnect`: roots and certificates of the mesh.
+//! Converts the service mesh's CA roots and issued certificates to and from the messages of Consul's protobuf package `pbconnect`.
 
 use proconsul_proto::pbconnect;
 use proconsul_structs::connect_ca::{CaRoot, IndexedCaRoots, IssuedCert};

@@ -1,4 +1,4 @@
-//! Macros that define conversions.
+//! Macros that generate the conversions between Rust structures or enums and their protobuf messages.
 
 /// Defines the conversions between a structure and its message, in both directions. Every field of both must be named: a new field on
 /// either side does not compile until it is added here.

@@ -4,7 +4,8 @@ use std::fmt;
 
 use thiserror::Error;
 
-/// A value that the other form cannot represent, and its position.
+/// The error for a value that cannot be converted between its Rust structure and its protobuf message, with the path of the field that
+/// holds it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{}cannot be converted: {reason}", Path(path))]
 pub struct ConvertError {
@@ -36,13 +37,13 @@ pub enum Reason {
     /// A timestamp whose nanoseconds are negative, or a whole second or more.
     #[error("the timestamp's nanoseconds are not within a second")]
     Timestamp,
-    /// A raw value whose bytes are no valid message of its type.
+    /// The bytes of an embedded, encoded protobuf message are not valid for the named message type.
     #[error("the bytes are not a protobuf message {0}")]
     NotAMessage(&'static str),
     /// A message without the field that holds its content.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// An entry of a kind without a protobuf message.
+    /// The config entry is of a kind that has no protobuf message.
     #[error("the protobuf messages have no such kind of entry")]
     Kind,
 }

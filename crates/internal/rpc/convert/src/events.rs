@@ -1,4 +1,4 @@
-//! `pbevents`: keys and sessions, as events of private topics carry them.
+//! Converts KV entries and sessions to and from the messages of `pbevents`, in which proconsul's own streaming topics carry them.
 
 use bytes::Bytes;
 use proconsul_msgpack::GoStr;

@@ -209,7 +209,7 @@ fn integer(number: u32, value: i64, out: &mut Vec<u8>) -> Written {
     Ok(())
 }
 
-/// Writes the texts that are not empty.
+/// Writes each string that is not empty as the protobuf field with the given number.
 fn texts<const N: usize>(fields: [(u32, &GoStr); N], out: &mut Vec<u8>) -> Written {
     fields.iter().filter(|(_, value)| !value.is_empty()).try_for_each(|(number, value)| text(*number, value, out))
 }

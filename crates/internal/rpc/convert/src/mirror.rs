@@ -1,4 +1,5 @@
-//! The conversion trait, with its impls for texts, numbers, times, lists and maps.
+//! Defines the trait that converts between Rust structures and protobuf messages, and implements it for strings, numbers, times, lists
+//! and maps.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ const NANOS_MAX: u32 = 999_999_999;
 /// `proconsul-structs` distinguishes a nil list or map from an empty one, and protobuf does not. `from_proto` chooses
 /// as Consul does: nil if the elements are strings or numbers, and empty if they are messages.
 pub trait Mirror<P>: Sized {
-    /// True if an empty list or map of these becomes nil.
+    /// True if an empty list or map with elements of this type converts from protobuf to nil, and not to an empty collection.
     const NONE_IS_NIL: bool = false;
 
     /// Converts to the protobuf form.
@@ -38,7 +39,7 @@ pub trait Mirror<P>: Sized {
 /// A type that converts from an absent message to its default value.
 pub trait Part: Default {}
 
-/// A mirrored type that may be absent on both sides.
+/// Marks a type whose `Option` converts to and from an optional protobuf message.
 pub trait Optional {}
 
 impl<T: Part + Mirror<P>, P> Mirror<Option<P>> for T {

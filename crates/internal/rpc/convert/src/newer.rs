@@ -1,4 +1,5 @@
-//! Named ports in the protobuf messages of services. Consul has them since 1.22, and the generated types have no field for them.
+//! Adds a service's named ports to encoded protobuf messages, and reads them back. Consul has these ports since 1.22, and the generated
+//! types have no field for them.
 //!
 //! Source: `proto/private/pbservice` of Consul 2.0.
 
@@ -7,17 +8,17 @@ use proconsul_structs::service::{NodeService, ServicePort};
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, encode_key, encode_varint, message, skip_field, string};
 
-/// `CheckServiceNode.Service`.
+/// The protobuf field number of `CheckServiceNode.Service`.
 const SERVICE: u32 = 2;
-/// `NodeService.Proxy`.
+/// The protobuf field number of `NodeService.Proxy`.
 const PROXY: u32 = 11;
-/// `NodeService.Ports`.
+/// The protobuf field number of `NodeService.Ports`.
 const PORTS: u32 = 20;
-/// `ConnectProxyConfig.Upstreams`.
+/// The protobuf field number of `ConnectProxyConfig.Upstreams`.
 const UPSTREAMS: u32 = 6;
-/// `ConnectProxyConfig.LocalServicePorts`.
+/// The protobuf field number of `ConnectProxyConfig.LocalServicePorts`.
 const LOCAL_SERVICE_PORTS: u32 = 14;
-/// `Upstream.DestinationPort`.
+/// The protobuf field number of `Upstream.DestinationPort`.
 const DESTINATION_PORT: u32 = 14;
 
 #[derive(Message)]

@@ -1,4 +1,4 @@
-//! Free-form settings: `google.protobuf.Struct`, which is JSON.
+//! Converts free-form configuration maps to and from `google.protobuf.Struct`, which has JSON's data model.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use proconsul_msgpack::{GoStr, Value};

@@ -1,4 +1,4 @@
-//! `pbservice`: a service's settings in the mesh.
+//! Converts a service's proxy settings for the service mesh to and from the messages of Consul's protobuf package `pbservice`.
 
 use proconsul_proto::pbservice;
 use proconsul_structs::proxy::{

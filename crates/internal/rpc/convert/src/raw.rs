@@ -1,4 +1,5 @@
-//! Messages that net/rpc and the raft log carry as raw values. `proconsul-structs` has their bytes; this module decodes and encodes them.
+//! Converts the protobuf messages that net/rpc and the Raft log embed as encoded bytes. `proconsul-structs` has their bytes; this module
+//! decodes and encodes them.
 
 use bytes::Bytes;
 use proconsul_proto::{pbautoconf, pbpeering, pbstorage};
@@ -15,7 +16,7 @@ use prost::Message;
 
 use crate::{ConvertError, Mirror, Reason};
 
-/// Defines the conversions between raw values and their messages.
+/// Defines the conversions between types that hold an encoded protobuf message and the decoded messages.
 macro_rules! raw {
     ($($raw:ident => $message:ty,)+) => {$(
         impl Mirror<$message> for $raw {

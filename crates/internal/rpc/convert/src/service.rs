@@ -1,4 +1,4 @@
-//! `pbservice`: nodes, services and checks.
+//! Converts nodes, services and health checks to and from the messages of Consul's protobuf package `pbservice`.
 
 use proconsul_msgpack::GoStr;
 use proconsul_proto::pbservice;
@@ -71,7 +71,7 @@ mirror!(CheckType => pbservice::CheckType {
     proxy_grpc, deregister_critical_service_after, output_max_size,
 } renamed { h2ping_use_tls => h2_ping_use_tls } filled { session_name: String::new() });
 
-/// Values of a header.
+/// Converts the values of one HTTP header of a health check.
 impl Mirror<pbservice::HeaderValue> for List<GoStr> {
     fn to_proto(&self) -> Result<pbservice::HeaderValue, ConvertError> {
         Ok(pbservice::HeaderValue { value: self.to_proto()? })

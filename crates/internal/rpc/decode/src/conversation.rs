@@ -11,34 +11,34 @@ use crate::{
     layer::{BareValues, EventSink, Http2, Layer, Opaque, Raft, Rpc, Snapshot, Tls, Yamux, looks_like},
 };
 
-/// The most bytes from the server that are buffered until the client's first byte. An HTTP/2 server may send before its
+/// The maximum number of bytes from the server that are buffered until the client's first byte. An HTTP/2 server may send before its
 /// client does.
 const EARLY_BYTES_MAX: usize = 64 * 1024;
 
-/// If this many first bytes have not selected a route, no further bytes will.
+/// The maximum number of a connection's first bytes that are needed to detect its protocol.
 const DETECTION_BYTES: usize = 24;
 
 /// Position of the first recorded byte within its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Begins {
-    /// The beginning of the connection.
+    /// The recording starts at the beginning of the connection.
     Here,
-    /// Somewhere within the connection, also within a message.
+    /// The recording starts somewhere within the connection, possibly in the middle of a message.
     Midway,
-    /// Unknown: the beginning of the connection, or of any message.
+    /// The recording starts at a message boundary, which may or may not be the beginning of the connection.
     Anywhere,
 }
 
-/// One connection.
+/// The decoding state of one recorded connection, for both directions.
 #[derive(Debug)]
 pub(crate) struct Conversation {
     begins: Begins,
-    /// Bytes of each direction, held until the route is known.
+    /// The bytes of each direction, buffered until the connection's protocol is detected.
     early: [BytesMut; 2],
     /// For each direction, the search for the next message if the recording begins in the middle of one.
     resync: [Option<Resync>; 2],
     layer: Option<Box<Layer>>,
-    /// Time of the last event on it.
+    /// Time of the last event on this connection.
     pub(crate) last: Duration,
 }
 
@@ -175,7 +175,7 @@ impl Conversation {
         }
     }
 
-    /// Detects the route from the bytes that are buffered, because no more will arrive.
+    /// Detects the connection's protocol from the bytes that are buffered, because no more will arrive.
     fn give_up_waiting(&mut self, out: &mut EventSink<'_>) {
         for direction in [Direction::ToServer, Direction::ToClient] {
             let (held, resync) = (&self.early[direction.index()], &self.resync[direction.index()]);
@@ -193,22 +193,21 @@ impl Conversation {
     }
 }
 
-/// Result of detecting the route.
+/// Result of detecting a connection's protocol (its route) from its first bytes.
 enum Detection {
     NotYet,
     Route {
         label: &'static str,
         carries: &'static str,
         layer: Box<Layer>,
-        /// The number of bytes that only selected the route, and that are not passed to the layer.
+        /// The number of leading bytes that only select the protocol, and that are not passed to the protocol's decoder.
         skip: usize,
         guessed: bool,
     },
     None,
 }
 
-/// Detects the route from the first bytes of a connection, as a server does. `last` is true if no more bytes will
-/// arrive.
+/// Detects the protocol from the first bytes of a connection, as a server does. `last` is true if no more bytes will arrive.
 fn by_bytes(bytes: &[u8], last: bool) -> Detection {
     // A server decides on the first byte if it can. The decoder can afford to wait for more, so that it can name a
     // foreign protocol such as HTTP/1.
@@ -252,7 +251,7 @@ fn layer_of(route: Route) -> Layer {
     }
 }
 
-/// Guesses the route from the content, for a recording that lacks the beginning of the connection.
+/// Guesses the connection's protocol from the content, for a recording that lacks the beginning of the connection.
 fn by_content(bytes: &[u8], direction: Direction, last: bool) -> Detection {
     let guess =
         |label, carries, layer| Detection::Route { label, carries, layer: Box::new(layer), skip: 0, guessed: true };
@@ -299,7 +298,7 @@ fn bare_value(bytes: &[u8]) -> Detection {
     }
 }
 
-/// Describes bytes that match no route, for an error event.
+/// Describes bytes that match no protocol of the server port, for an error event.
 fn describe_unknown(bytes: &[u8]) -> String {
     let what = match ForeignProtocol::classify(bytes) {
         Some(stray) => format!("no route begins so; this is {}", stray.what()),

@@ -1,4 +1,4 @@
-//! All connections of a recording.
+//! Defines the decoder that turns the recorded bytes of any number of connections into one sequence of events.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -12,7 +12,7 @@ use crate::{
     layer::EventSink,
 };
 
-/// The most connections that are decoded at once. A further connection is reported with a `Trouble` event, and is not
+/// The maximum number of connections that are decoded at once. A further connection is reported with a `Trouble` event, and is not
 /// decoded.
 pub const CONNECTIONS_MAX: usize = 65_536;
 

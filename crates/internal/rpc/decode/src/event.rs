@@ -1,4 +1,4 @@
-//! Events of a recording, in the order in which they took place.
+//! Defines the events that decoding recorded traffic produces, such as opened connections, frames, calls and replies.
 
 use std::{borrow::Cow, net::SocketAddr, time::Duration};
 
@@ -29,14 +29,14 @@ impl Direction {
 /// Event with its connection, stream and time.
 #[derive(Clone, Debug)]
 pub struct Event {
-    /// Its connection.
+    /// The connection on which the event occurred.
     pub conn: ConnId,
     /// The ID of its yamux or HTTP/2 stream. It is `None` for an event about the whole connection, and in protocols
     /// without streams.
     pub stream: Option<u32>,
     /// The time since the start of the recording.
     pub at: Duration,
-    /// Its direction; `None` if it is about both.
+    /// The direction of the bytes, or `None` if the event concerns both directions.
     pub direction: Option<Direction>,
     /// The event itself.
     pub what: EventKind,
@@ -50,14 +50,14 @@ pub enum EventKind {
     Opened {
         /// Client and server, if the recording has their addresses.
         between: Option<(SocketAddr, SocketAddr)>,
-        /// Its beginning is not in the recording.
+        /// True if the recording lacks the beginning of the connection.
         midway: bool,
     },
-    /// The route is known.
+    /// The connection's route, which is the protocol that its first bytes select, has been detected.
     Route {
         /// The route's label in the table of `proconsul-mux`, or `tls` if the connection begins with a TLS handshake.
         label: &'static str,
-        /// Its protocol, in a few words.
+        /// A short description of the protocol that the connection carries.
         carries: &'static str,
         /// True if the recording lacks the bytes that select the route, so that it was guessed from the content.
         guessed: bool,
@@ -112,7 +112,7 @@ pub enum EventKind {
     },
     /// Request or reply of a snapshot connection.
     Snapshot {
-        /// This is the reply.
+        /// True for the reply, and false for the request.
         reply: bool,
         /// Its content.
         body: Body,
@@ -141,7 +141,7 @@ pub enum EventKind {
     GrpcCall {
         /// The path: `/package.Service/Method`.
         path: String,
-        /// Its row in the table of methods, if it is known.
+        /// The method's entry in the table of known gRPC methods, if it has one.
         row: Option<&'static GrpcRow>,
         /// The call's metadata without the headers that every call has. Names are in lower case, and secret values are
         /// hidden.
@@ -193,7 +193,7 @@ pub enum EventKind {
 pub struct Message {
     /// The method's name, as the peer wrote it.
     pub method: String,
-    /// Its row in the table of methods, if it is known.
+    /// The method's entry in the table of known net/rpc methods, if it has one.
     pub row: Option<&'static MethodRow>,
     /// Sequence number, chosen by the client.
     pub seq: u64,
@@ -203,7 +203,7 @@ pub struct Message {
     pub body: Body,
 }
 
-/// Content, with its type if that is known.
+/// The encoded body of a message, with its encoding and, if known, its type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Body {
     /// Consul's name of the type, or the full name of a protobuf message; empty if unknown.
@@ -243,7 +243,7 @@ pub enum Encoding {
     Protobuf,
     /// A protobuf message, compressed as the call's metadata says.
     Compressed,
-    /// Unknown.
+    /// The encoding is unknown.
     Opaque,
 }
 
@@ -328,7 +328,7 @@ pub enum GrpcOutcome {
     Status(u32, String),
     /// A reset of the stream, with HTTP/2's error code.
     Reset(u32),
-    /// The connection, or the recording, ended first.
+    /// The connection or the recording ended before the call did.
     Cut,
 }
 

@@ -74,7 +74,7 @@ pub enum Form {
     Raw,
 }
 
-/// First bytes that [`Form::of`] examines.
+/// The number of bytes at the start of a file that [`Form::of`] examines to detect its format.
 const SNIFF_BYTES: usize = 4096;
 
 /// Bytes read at once.
@@ -140,7 +140,7 @@ pub fn read(source: impl Read + Send, options: &Options, each: &mut dyn FnMut(It
     found.or(why).map_err(InputError::Form)
 }
 
-/// Reads a recording, and returns the explanation to give if it has produced no findings. If `packed` is set, gzip is
+/// Reads a recording, and returns the explanation to give if it has produced no frame, call or message. If `packed` is set, gzip is
 /// unpacked.
 fn open(
     mut source: Box<dyn Read + Send + '_>,

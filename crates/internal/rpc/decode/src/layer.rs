@@ -24,11 +24,11 @@ pub(crate) use {
 
 use crate::{ConnId, Direction, Event, EventKind};
 
-/// The most streams of one connection that are decoded at once. For further streams, only the frames are reported.
+/// The maximum number of streams of one connection that are decoded at once. For further streams, only the frames are reported.
 pub const STREAMS_MAX: usize = 16_384;
 
-/// The most unanswered requests that are remembered for one stream. Older ones are forgotten, so their replies are
-/// reported without a latency.
+/// The maximum number of unanswered requests that are remembered for one stream. Older ones are forgotten, so their replies are reported
+/// without a latency.
 pub const WAITING_MAX: usize = 16_384;
 
 /// Decoder of a connection, by its protocol.
@@ -44,7 +44,7 @@ pub(crate) enum Layer {
     Opaque(Opaque),
 }
 
-/// Runs the same code for every kind of layer.
+/// Runs the same code on the protocol decoder in a [`Layer`], whichever variant it is.
 macro_rules! each {
     ($layer:expr, $inner:ident => $act:expr) => {
         match $layer {

@@ -15,7 +15,7 @@ pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub(crate) struct Values {
     held: BytesMut,
     scanner: Scanner,
-    /// Number of held bytes that the scanner has seen.
+    /// Number of buffered bytes that the msgpack scanner has already examined.
     scanned: usize,
     /// Number of bytes that have been taken out.
     taken: u64,
@@ -26,7 +26,7 @@ impl Values {
         self.held.extend_from_slice(bytes);
     }
 
-    /// Position of the next byte in its direction.
+    /// Returns the offset of the first buffered byte within this direction of the stream.
     pub(crate) fn offset(&self) -> u64 {
         self.taken
     }
@@ -43,12 +43,12 @@ impl Values {
         self.held.first().copied()
     }
 
-    /// All held bytes.
+    /// Returns all buffered bytes.
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.held
     }
 
-    /// Takes all held bytes, complete or not. The next byte pushed begins a new value.
+    /// Takes all buffered bytes, complete or not. The next byte pushed begins a new value.
     pub(crate) fn give_up(&mut self) -> Bytes {
         (self.scanner, self.scanned) = (Scanner::default(), 0);
         self.take(self.held.len())

@@ -27,7 +27,8 @@ const RETURN_LINES_MAX: usize = 20;
 
 #[proconsul_rpc::service]
 trait Greeter {
-    /// Returns the name of the server. A repeatable call may go to another server if the first one does not respond.
+    /// Returns the name of the server. The call is marked `repeatable` (idempotent), so it may go to another server if the first one does
+    /// not respond.
     #[rpc(repeatable)]
     async fn hello(&self) -> Result<String>;
 }

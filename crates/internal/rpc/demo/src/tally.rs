@@ -15,7 +15,7 @@ const COLOURS: [u8; NAMES.len()] = [32, 33, 34];
 
 #[derive(Default)]
 pub(crate) struct Tally {
-    /// Calls of each server since the last line.
+    /// Number of calls that each server has served since the last line of output.
     recent: [AtomicUsize; NAMES.len()],
     ended: AtomicUsize,
     failed: AtomicUsize,

@@ -22,7 +22,7 @@ pub(crate) struct FieldInfo<'a> {
     pub(crate) default: Option<Path>,
 }
 
-/// Form of a field on the wire.
+/// How a field is encoded on the wire.
 pub(crate) enum Role {
     /// Written by its own `Serialize` and `Deserialize`.
     Plain,
@@ -36,7 +36,7 @@ pub(crate) enum Role {
     Embed,
     /// Not on the wire.
     Skip,
-    /// Unknown fields, kept and written back.
+    /// The field collects the structure's unknown fields, which are written back when it is serialized.
     Rest,
 }
 

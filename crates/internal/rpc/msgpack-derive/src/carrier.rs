@@ -6,17 +6,19 @@ use quote::quote;
 
 use crate::attr::{FieldInfo, Role};
 
-/// Parts of a structure's implementations that depend on whether it has a carrier.
+/// Parts of a structure's implementations that depend on whether it has a carrier, a `GoStr` field to which its unknown fields are
+/// attached.
 pub(crate) struct Code {
     /// Implementations of `Carrier` and `ReadKnown`.
     pub(crate) items: TokenStream,
-    /// Start of `serialize`.
+    /// The statements at the start of the generated `serialize` method.
     pub(crate) write: TokenStream,
     /// An expression that reads from `deserializer` into `place`, which must hold the default value.
     pub(crate) read: TokenStream,
 }
 
-/// Generates these parts. `read` is the expression for a structure without a carrier.
+/// Generates the code that depends on whether a field carries the structure's unknown fields. `read` is the expression that reads a
+/// structure without such a field.
 pub(crate) fn code(name: &Ident, fields: &[FieldInfo<'_>], read: TokenStream) -> Code {
     let Some(FieldInfo { name: carrier, .. }) = fields.iter().find(|field| field.is_carrier) else {
         return Code { items: quote!(), write: quote!(), read };

@@ -1,4 +1,4 @@
-//! Generates the implementation of `Shaped`.
+//! Generates the implementation of `Shaped`, which describes a structure's fields and their types at run time.
 
 use proc_macro2::TokenStream;
 use quote::quote;
@@ -45,7 +45,7 @@ pub(crate) fn shaped(input: &DeriveInput) -> Result<TokenStream> {
     })
 }
 
-/// Generates the builder call for one field.
+/// Generates the call that adds one field to the run-time description (the shape) of its structure.
 fn step(field: &FieldInfo<'_>) -> TokenStream {
     let FieldInfo { ty, key, doc, .. } = field;
     let shape = of_type(ty, &field.role);

@@ -1,4 +1,5 @@
-//! `api-gateway`, `bound-api-gateway`, `http-route`, `tcp-route` and the certificates.
+//! Converts the API gateway's config entries to and from protobuf: `api-gateway`, `bound-api-gateway`, `http-route`, `tcp-route` and the
+//! certificate kinds.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +51,7 @@ mirror!(ApiGatewayListener => pbconfigentry::ApiGatewayListener {
 
 mirror!(ApiGatewayPolicy => pbconfigentry::ApiGatewayPolicy { jwt } lost { rest });
 
-// Only Consul Enterprise has providers here.
+// Only Consul Enterprise has JWT providers in this message, so they are not converted.
 mirror!(ApiGatewayJwtRequirement => pbconfigentry::ApiGatewayJwtRequirement {} lost { rest } filled { providers: Vec::new() });
 
 mirror!(ApiGatewayTlsConfiguration => pbconfigentry::ApiGatewayTlsConfiguration {
@@ -133,7 +134,7 @@ mirror!(RetryFilter => pbconfigentry::RetryFilter {
 
 mirror!(TimeoutFilter => pbconfigentry::TimeoutFilter { request_timeout, idle_timeout } lost { rest });
 
-// Only Consul Enterprise has providers here.
+// Only Consul Enterprise has JWT providers in this message, so they are not converted.
 mirror!(JwtFilter => pbconfigentry::JwtFilter {} lost { rest } filled { providers: Vec::new() });
 
 mirror!(HttpService => pbconfigentry::HttpService {

@@ -1,4 +1,4 @@
-//! `service-defaults`, `exported-services` and `sameness-group`.
+//! Converts the config entries `service-defaults`, `exported-services` and `sameness-group` to and from protobuf.
 
 use proconsul_proto::pbconfigentry;
 use proconsul_structs::{

@@ -1,4 +1,4 @@
-//! `ingress-gateway`.
+//! Converts the config entry `ingress-gateway` to and from protobuf.
 
 use proconsul_proto::pbconfigentry;
 use proconsul_structs::config_entry::{

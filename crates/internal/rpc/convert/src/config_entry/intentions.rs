@@ -1,4 +1,4 @@
-//! `service-intentions`.
+//! Converts the config entry `service-intentions` to and from protobuf.
 
 use proconsul_proto::pbconfigentry;
 use proconsul_structs::{

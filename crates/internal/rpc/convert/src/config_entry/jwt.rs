@@ -1,4 +1,4 @@
-//! `jwt-provider`.
+//! Converts the config entry `jwt-provider` to and from protobuf.
 
 use proconsul_proto::pbconfigentry;
 use proconsul_structs::config_entry::{

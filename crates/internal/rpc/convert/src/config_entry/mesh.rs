@@ -1,4 +1,4 @@
-//! `mesh`.
+//! Converts the config entry `mesh` to and from protobuf.
 
 use proconsul_proto::pbconfigentry;
 use proconsul_structs::config_entry::{

@@ -1,4 +1,4 @@
-//! `service-resolver`.
+//! Converts the config entry `service-resolver` to and from protobuf.
 
 use proconsul_proto::pbconfigentry;
 use proconsul_structs::config_entry::{

@@ -13,7 +13,7 @@ pub const BLOCK_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Initial buffer size, enough for tcpdump's largest packet. It grows for larger blocks.
 const BUFFER_BYTES: usize = 1024 * 1024;
 
-/// Most interfaces of one section that are kept.
+/// The maximum number of network interfaces that are tracked for one section of a pcapng file.
 pub const INTERFACES_MAX: usize = 4096;
 
 /// Mask of the link type in a pcap's field; the other bits are about checksums.
@@ -25,7 +25,7 @@ struct Interface {
     link: i32,
     /// The number of timestamp units in one second.
     resolution: u64,
-    /// Seconds to add to its times.
+    /// The offset in seconds that is added to the timestamps of this interface's packets.
     offset: i64,
 }
 

@@ -3,12 +3,12 @@
 use super::{Item, TLS};
 use crate::EventKind;
 
-/// A reader's explanation, which is used if its recording has produced no frame, call or message.
+/// The explanation to show to the user if a recording has produced no frame, call or message.
 #[derive(Debug)]
 pub(super) enum EmptyReason {
-    /// The explanation is always used.
+    /// This explanation is used even if invalid bytes were reported.
     Certain(String),
-    /// The explanation is used unless there was a `Trouble` event, whose reason is more specific.
+    /// This explanation is used unless invalid bytes were reported, whose error is more specific.
     Fallback(String),
 }
 
@@ -18,7 +18,7 @@ pub(super) struct Findings {
     /// There was a frame, a call or a message.
     any: bool,
     tls: bool,
-    /// Reason of the first invalid bytes.
+    /// The error message for the first invalid bytes in the recording, if there were any.
     trouble: Option<String>,
 }
 

@@ -25,7 +25,7 @@ pub(super) enum Packet<'p> {
     Tcp(Segment<'p>),
     /// A TCP segment that the capture has truncated within its header.
     Cut,
-    /// IP, and not TCP.
+    /// An IP packet that does not carry TCP.
     Ip,
     /// Not IP, or of an unknown link layer.
     Other,

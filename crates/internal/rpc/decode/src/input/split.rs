@@ -10,7 +10,7 @@ use proconsul_yamux::internal::{Flags, HEADER_BYTES, Header, Kind};
 
 use crate::{Direction, STREAMS_MAX, layer::looks_like};
 
-/// First bytes of a message that are needed to derive its sender.
+/// The number of bytes at the start of a message that are needed to tell whether the client or the server sent it.
 const SENDER_BYTES: usize = 6;
 
 /// Assigns a direction to the bytes of a stream.

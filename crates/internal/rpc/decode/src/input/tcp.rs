@@ -13,21 +13,21 @@ use super::{
 };
 use crate::{CONNECTIONS_MAX, ConnId, Decoder, Direction, layer::looks_like::sender};
 
-/// The most out-of-order bytes that are buffered for one direction. Beyond this, the missing bytes before them are
-/// reported as lost.
+/// The maximum number of out-of-order bytes that are buffered for one direction. Beyond this, the missing bytes before them are reported
+/// as lost.
 pub const EARLY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The most out-of-order segments that are buffered for one direction.
+/// The maximum number of out-of-order segments that are buffered for one direction.
 pub const EARLY_SEGMENTS_MAX: usize = 4096;
 
 /// A segment that is further ahead of the next expected byte than this is ignored, because it cannot belong to the
 /// connection. This is TCP's largest window.
 const AHEAD_MAX: i64 = 1 << 30;
 
-/// Most other ports that are counted, to suggest one if the given port had no traffic.
+/// The maximum number of other TCP ports whose traffic is counted, in order to suggest a port if the requested ports had no traffic.
 const OTHER_PORTS_MAX: usize = 1024;
 
-/// The most other ports that the error message lists.
+/// The maximum number of other ports that the error message suggests when the requested ports had no traffic.
 const OTHER_PORTS_NAMED: usize = 5;
 
 /// Reassembler of all connections to the server's ports.
@@ -193,7 +193,7 @@ impl PacketStats {
         true
     }
 
-    /// Reason for an empty result.
+    /// Explains, from the packet counts, why the capture contained nothing to decode on `ports`.
     fn why(&self, ports: &[u16]) -> EmptyReason {
         let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
         let ports = ports.join(", ");
@@ -277,7 +277,7 @@ impl Connection {
         half.end(decoder, self.id, at, direction);
     }
 
-    /// Emits all held segments, and reports the gaps between them.
+    /// Emits all buffered out-of-order segments, and reports the gaps between them.
     fn flush(&mut self, decoder: &mut Decoder) {
         for direction in [Direction::ToServer, Direction::ToClient] {
             let half = &mut self.halves[direction.index()];
@@ -299,7 +299,7 @@ impl Half {
         }
     }
 
-    /// Emits held segments that continue the stream.
+    /// Emits the buffered out-of-order segments that have become contiguous with the stream.
     fn hand_on(&mut self, decoder: &mut Decoder, id: ConnId, direction: Direction) {
         while let (Some(next), Some(first)) = (self.next, self.early.first_entry())
             && *first.key() <= next
@@ -314,7 +314,7 @@ impl Half {
         }
     }
 
-    /// Reports the gap before the first held segment as lost, and passes the segment on.
+    /// Reports the gap before the first buffered out-of-order segment as lost, and emits that segment.
     fn skip(&mut self, decoder: &mut Decoder, id: ConnId, direction: Direction) {
         let Some((position, at)) = self.early.first_key_value().map(|(position, (at, _))| (*position, *at)) else {
             return;

@@ -1,4 +1,4 @@
-//! gRPC: calls, each on one stream of HTTP/2.
+//! Decodes gRPC calls, each on one HTTP/2 stream, into events for their metadata, messages and final status.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::{
     values::Values,
 };
 
-/// Most headers of one block that are kept; `FIELD_BYTES_MAX` is the longest.
+/// The maximum number of headers that are kept from one header block. `FIELD_BYTES_MAX` limits the length of each.
 const FIELDS_MAX: usize = 32;
 const FIELD_BYTES_MAX: usize = 4096;
 
@@ -74,7 +74,7 @@ pub(crate) struct Grpc {
     numbers: [u64; 2],
     broken: Broken,
     ended: [bool; 2],
-    /// The event of its end has been emitted.
+    /// True once the event for the end of this call has been emitted.
     told: bool,
 }
 
@@ -171,7 +171,7 @@ impl Grpc {
 const UNKNOWN: u32 = 2;
 
 impl Values {
-    /// Length of the gRPC message that begins here.
+    /// Returns the length of the next gRPC message according to its prefix, or `None` if the prefix is incomplete.
     fn prefix(&self) -> Option<usize> {
         let [_, l0, l1, l2, l3] = self.first()?;
         Some(u32::from_be_bytes([l0, l1, l2, l3]) as usize)

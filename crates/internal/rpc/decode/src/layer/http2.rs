@@ -44,10 +44,10 @@ struct Half {
     held: Values,
     /// Header of the frame whose content follows.
     frame: Option<Frame>,
-    /// The preface is expected.
+    /// True while the HTTP/2 connection preface is still expected in this direction.
     preface: bool,
     hpack: hpack::Decoder,
-    /// The HPACK table equals the peers' one. It does not if the beginning of the connection is missing.
+    /// True if this decoder's HPACK table is in sync with the peers'. It is not if the recording lacks the beginning of the connection.
     headers: bool,
     /// An incomplete block of headers.
     block: Option<Block>,

@@ -13,7 +13,7 @@ pub(crate) const SOUGHT_BYTES: usize = HEADER_BYTES + 6;
 /// A yamux data frame that declares more than this length is not believed to be a real frame.
 const FRAME_BYTES_BELIEVED: u32 = 16 * 1024 * 1024;
 
-/// Frames examined to find their sender.
+/// The maximum number of frames that are examined to tell whether the client or the server sent them.
 const FRAMES_MAX: usize = 64;
 
 /// First bytes of net/rpc headers, with their direction.
@@ -111,7 +111,7 @@ pub(crate) fn http2(bytes: &[u8]) -> bool {
     }
 }
 
-/// Recognises a type byte, followed by a message of its route.
+/// Recognises a type byte, which selects a protocol on the server port, followed by a message of that protocol.
 pub(crate) fn has_type_byte(bytes: &[u8]) -> bool {
     match bytes {
         [0, rest @ ..] => rpc(rest) == Some(Direction::ToServer),
@@ -133,8 +133,8 @@ pub(crate) fn may_have_type_byte(bytes: &[u8]) -> bool {
     }
 }
 
-/// Infers the direction of bytes from their content, if possible. Only a client selects a route, sends requests, and
-/// opens streams with odd IDs.
+/// Infers the direction of bytes from their content, if possible. Only a client sends the type byte that selects a protocol, sends
+/// requests, and opens streams with odd IDs.
 pub(crate) fn sender(bytes: &[u8]) -> Option<Direction> {
     let (to_server, to_client) = (Some(Direction::ToServer), Some(Direction::ToClient));
     match bytes {

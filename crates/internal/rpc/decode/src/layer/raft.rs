@@ -19,11 +19,11 @@ use crate::{
 pub(crate) struct Raft {
     held: [Values; 2],
     broken: Broken,
-    /// The call whose message follows.
+    /// The Raft call whose type byte has been read, and whose message comes next.
     call: Option<RaftCall>,
     /// An incomplete snapshot, and the number of its remaining bytes.
     snapshot: Option<(Archive, u64)>,
-    /// Error of the reply whose message follows.
+    /// The error string of the current reply, which has been read while the reply's message is still to come.
     error: Option<GoStr>,
     waiting: VecDeque<(RaftCall, Duration)>,
 }

@@ -1,4 +1,4 @@
-//! Shapes of the messages of hashicorp/raft's network transport, protocol version 3.
+//! Describes the field names and types of hashicorp/raft's messages in protocol version 3, so that recorded messages can be displayed.
 
 use bytes::Bytes;
 use proconsul_msgpack::{GoStr, Shape, Shaped, Time, Wire};

@@ -25,9 +25,9 @@ pub(crate) struct Rpc {
     /// For each direction, the bytes skipped so far in the search for the next header, or `None` if no search is in
     /// progress.
     resync: [Option<u64>; 2],
-    /// The request whose body follows.
+    /// The request whose header has been decoded, and whose body comes next.
     request: Option<Message>,
-    /// The reply whose body follows, with its error.
+    /// The reply whose header has been decoded and whose body comes next, with its error text.
     reply: Option<(Message, String)>,
     waiting: VecDeque<Waiting>,
     /// Some replies may be missing in the recording.

@@ -1,4 +1,4 @@
-//! yamux: frames, and net/rpc on every stream.
+//! Decodes a yamux session into its frames, and decodes the data of each stream as net/rpc.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ pub(crate) struct Yamux {
     halves: [Half; 2],
     broken: Broken,
     streams: HashMap<u32, Stream>,
-    /// The event for too many streams has been emitted.
+    /// True once it has been reported that the session has more streams than are decoded.
     too_many: bool,
 }
 

@@ -8,7 +8,7 @@ pub(super) fn is(text: &str) -> bool {
     code.find_map(|line| line.split_once('{').map(|(name, _)| name.contains(char::is_alphabetic))).unwrap_or_default()
 }
 
-/// Reads all arrays; each is a piece.
+/// Reads all arrays. Each array becomes a separate run of bytes.
 ///
 /// # Errors
 /// A value is not a byte. The error names its line.

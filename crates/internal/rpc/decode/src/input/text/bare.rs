@@ -6,7 +6,7 @@
 use super::section::{Origin, Piece, Section};
 use crate::Direction;
 
-/// Most characters of a word that an error quotes.
+/// The maximum number of characters of an invalid word that an error message quotes.
 const WORD_CHARS: usize = 40;
 
 /// Reads all lines.
@@ -28,7 +28,7 @@ pub(super) fn read(text: &str) -> Result<Vec<Section>, String> {
     if section.pieces.is_empty() { Err("there is no hex in it".to_owned()) } else { Ok(vec![section]) }
 }
 
-/// Splits the direction mark off a line.
+/// Splits a leading `>` or `<`, which gives the direction of the bytes, off a line.
 pub(super) fn split_mark(line: &str) -> (Origin, &str) {
     match line.trim_start().split_at_checked(1) {
         Some((">", rest)) => (Origin::Stated(Direction::ToServer), rest),

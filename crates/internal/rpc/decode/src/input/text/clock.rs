@@ -1,10 +1,10 @@
-//! Times that programs print before a packet.
+//! Parses the timestamps that tcpdump, tshark and similar tools print before each packet in their text output.
 
 use std::time::Duration;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The most words that may precede the time: a date, and the packet's number.
+/// The maximum number of words that may precede the timestamp in a line: a date, and the packet's number.
 const WORDS_BEFORE_MAX: usize = 2;
 
 /// Parses the timestamp in a line that describes a packet.

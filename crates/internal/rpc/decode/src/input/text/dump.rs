@@ -11,19 +11,19 @@ use super::{
     section::{Origin, Piece, Section},
 };
 
-/// The most bytes that are filled in for repeated rows, which a dump abbreviates as `*`.
+/// The maximum number of bytes that are filled in for repeated rows, which a dump abbreviates as `*`.
 const FILLED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Number bases of offsets, the most common first.
 const BASES: [u32; 3] = [16, 8, 10];
 
-/// Output mode of tshark's "follow".
+/// The format in which tshark prints a TCP stream that it has reassembled with its "follow" option.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Followed {
     Rows,
-    /// A line of digits for each piece.
+    /// Each chunk of the stream is one line of hex digits.
     Digits,
-    /// The length of each piece, then its characters.
+    /// Each chunk of the stream is printed as its length, followed by its bytes as characters.
     Letters,
 }
 
@@ -40,9 +40,9 @@ struct Dump<'t> {
     at: Option<Duration>,
     /// Sender of the next packet, by text2pcap's mark `I` or `O`.
     party: Option<usize>,
-    /// Mode of the followed stream, and the indentation of its header.
+    /// The output format of the stream that tshark has reassembled ("followed"), and the indentation of that stream's header.
     followed: Option<(Followed, usize)>,
-    /// Bytes filled in for squeezed rows.
+    /// Number of bytes that have been filled in for repeated rows, which the dump abbreviates as `*`.
     filled: u64,
 }
 
@@ -188,7 +188,7 @@ impl<'t> Dump<'t> {
         }
     }
 
-    /// Begins a piece.
+    /// Begins a new run of bytes from the sender `by`.
     fn piece(&mut self, by: Origin, bytes: Vec<u8>) {
         if self.sections.is_empty() {
             self.sections.push(Section::default());

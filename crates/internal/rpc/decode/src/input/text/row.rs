@@ -10,7 +10,7 @@ pub(super) struct Row<'t> {
     /// True if the line is certainly a row of a dump. Otherwise its first word counts as an offset only if it fits the
     /// previous rows.
     pub(super) sure: bool,
-    /// Its bytes were printed as words.
+    /// True if the row's bytes were printed as 16-bit words.
     pub(super) words: bool,
     pub(super) bytes: Vec<u8>,
 }

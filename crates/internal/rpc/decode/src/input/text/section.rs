@@ -8,18 +8,18 @@ use crate::{
     layer::looks_like::sender,
 };
 
-/// Bytes of each party examined to find the client.
+/// The number of bytes from each side of a conversation that are examined to tell which side is the client.
 const FIRST_BYTES: usize = 4096;
 
 /// A part of a text, which holds either one conversation or the packets of any number of connections.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Section {
-    /// Addresses of its parties, if the text has them.
+    /// The addresses of the two ends of the conversation, if the text has them.
     pub(super) peers: [Option<SocketAddr>; 2],
     pub(super) pieces: Vec<Piece>,
-    /// True if the pieces are parts of a stream that the tool has already reassembled, and not packets.
+    /// True if the runs of bytes are parts of a stream that the tool has already reassembled, and not packets.
     pub(super) followed: bool,
-    /// Bytes that are not printable are shown as dots.
+    /// True if the text shows unprintable bytes as dots, so that their values are lost.
     pub(super) lossy: bool,
 }
 
@@ -38,13 +38,13 @@ pub(super) enum Origin {
     Unknown,
     /// A mark before the line tells the direction.
     Stated(Direction),
-    /// One of two parties, by number.
+    /// The sender is the first (0) or the second (1) end of the conversation. Which end is the client is determined later.
     Party(usize),
-    /// One of two parties, by the indentation of its rows.
+    /// The sender is told apart from the other end of the conversation by this indentation of its rows.
     Indent(usize),
 }
 
-/// The parties of a section, with their directions.
+/// The two ends of a conversation in a text dump, with the direction in which each sends.
 pub(super) struct Parties {
     /// The direction of each party's bytes.
     directions: [Direction; 2],

@@ -10,7 +10,7 @@ use super::{
     section::{Origin, Piece, Section},
 };
 
-/// Packet; its layers are in `_source`, or with `-T ek` at the top.
+/// One packet in tshark's JSON output. Its layers are under `_source` or, with `-T ek`, at the top level.
 #[derive(Debug, Deserialize)]
 struct Packet {
     #[serde(rename = "_source")]
@@ -27,7 +27,7 @@ struct Source {
 
 #[derive(Debug, Deserialize)]
 struct Layers {
-    /// The bytes in hex, alone or the first in a list.
+    /// The packet's bytes in hex, either as a string or as the first element of a list.
     frame_raw: Option<Value>,
     frame: Option<Value>,
 }

@@ -16,7 +16,7 @@ use super::section::{Origin, Piece, Section};
 pub(super) fn read(text: &str) -> Result<Vec<Section>, String> {
     let followed = || Section { followed: true, ..Section::default() };
     let (mut sections, mut section) = (Vec::new(), followed());
-    // Facts about the next piece, or about a peer.
+    // The sender, host and time that have been read so far for the next peer or chunk of bytes.
     let (mut party, mut host, mut at) = (0, String::new(), None);
     // The key whose value comes next.
     let mut pending: Option<String> = None;
