@@ -1,5 +1,6 @@
-//! The routing diagram, drawn from [`ROUTES`](crate::ROUTES): `cargo xtask routes` writes it into `docs/rpc`, and the admin page
-//! shows it with live counts.
+//! Draws a diagram of how the server port routes a connection to its protocol, from the table [`ROUTES`](crate::ROUTES).
+//!
+//! `cargo xtask routes` writes the diagram into `docs/rpc`, and the admin page shows it with live counts of connections.
 mod mermaid; // as a Mermaid flowchart
 mod svg; // as SVG
 
@@ -18,11 +19,14 @@ pub fn live_id(label: &str) -> String {
     format!("live-{label}")
 }
 
-/// A box of the diagram that describes one of the four ways in which a connection can start.
+/// The texts of one box in the generated picture of how the server port routes connections.
+///
+/// Each box describes one of the four ways in which a client can start a connection, such as with a plaintext type byte or a TLS
+/// ClientHello.
 struct Gate {
     /// What the client sends first.
     begins: &'static str,
-    /// How the port then finds the route.
+    /// How the port then determines the connection's protocol (its route).
     does: &'static str,
     /// The TLS settings and certificates that this way of connecting depends on.
     condition: &'static str,

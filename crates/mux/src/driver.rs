@@ -1,4 +1,4 @@
-//! Accepts connections, detects the route of each, and passes it to its handler.
+//! Accepts connections, detects which protocol (route) each connection carries, and passes it to that protocol's handler.
 //!
 //! This is the low-level API, with Consul's routes and TLS policy. For routes of your own, use a [`Port`](crate::Port).
 //!
@@ -138,7 +138,7 @@ pub struct Settings {
 const NO_LIMIT: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 impl Settings {
-    /// Returns the time in which a client has to choose a route.
+    /// Returns the time that a client has to select a protocol: the handshake timeout, or practically no limit if that timeout is disabled.
     fn detection_timeout(&self) -> Duration {
         if self.handshake_timeout.is_zero() { NO_LIMIT } else { self.handshake_timeout.min(NO_LIMIT) }
     }
@@ -156,7 +156,7 @@ impl Default for Settings {
     }
 }
 
-/// A connection whose route is known.
+/// An accepted connection whose protocol (route) has been detected, as it is passed to a handler.
 #[derive(Debug)]
 pub struct Accepted {
     /// Route of the connection.

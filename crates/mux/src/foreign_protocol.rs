@@ -3,7 +3,8 @@
 /// Maximum number of a connection's first bytes that are examined to recognize a foreign protocol.
 pub const FOREIGN_PROTOCOL_BYTES: usize = 16;
 
-/// Declares the protocols with their descriptions and advice.
+/// Generates the enum `ForeignProtocol` from a table of the protocols that this port does not serve, each with a description and advice for
+/// the operator.
 macro_rules! strays {
     ($($stray:ident = $label:literal, $what:literal, $advice:literal;)*) => {
         /// A protocol that this port does not serve.
@@ -28,7 +29,8 @@ macro_rules! strays {
     };
 }
 
-// Columns: label; description; advice.
+// The protocols that clients may speak to this port by mistake. The columns are the metric label, a description of the client, and advice
+// for the operator.
 strays! {
     Http1 = "stray_http1", "the client speaks HTTP/1: a browser, a health check, or `consul` with this port in its address",
         "use the HTTP API's port, 8500 unless ports.http says otherwise";
@@ -130,7 +132,7 @@ impl ForeignProtocol {
         self.facts().0
     }
 
-    /// Returns a description of the client.
+    /// Returns a description, for the log, of the kind of client that speaks this protocol.
     pub const fn what(self) -> &'static str {
         self.facts().1
     }

@@ -194,7 +194,7 @@ reasons! {
 }
 
 impl Reason {
-    /// Returns every reason, in the order of the docs.
+    /// Returns every reason for closing a connection, in the order in which the documentation lists them.
     pub fn all() -> impl Iterator<Item = Self> {
         PLAIN.iter().copied().chain(ForeignProtocol::ALL.iter().copied().map(Self::Stray))
     }

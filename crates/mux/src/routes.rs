@@ -1,4 +1,6 @@
-//! The route table. Dispatch, the ALPN list, metric labels, the tests and the diagram in `docs/rpc` are derived from it.
+//! Defines the route table, which maps a connection's first byte or ALPN name to the protocol (route) that the connection carries.
+//!
+//! Dispatch, the ALPN list, the metric labels, the tests and the routing diagram in `docs/rpc` are all derived from this table.
 
 /// The protocol that a connection carries, which determines its handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -139,7 +141,8 @@ pub(crate) fn rows() -> impl Iterator<Item = &'static Row> {
 /// The type byte with which a Consul client announces a TLS handshake. After the handshake, the client sends its route's type byte.
 pub const TLS_BYTE: u8 = 3;
 
-/// Highest type byte. A byte above it may begin a TLS ClientHello.
+/// The highest value of a type byte, the first byte with which a Consul client selects a protocol. A higher first byte may begin a TLS
+/// ClientHello.
 pub const LAST_TYPE_BYTE: u8 = 9;
 
 /// Connection preface of an HTTP/2 client.

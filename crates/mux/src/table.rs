@@ -1,4 +1,5 @@
-//! The route table as text, for `proconsul routes` and the diagram.
+//! Formats the server port's route table, which maps first bytes and ALPN names to protocols, as text. The command `proconsul routes` and
+//! the generated routing diagram use it.
 use crate::{Needs, ROUTES, Row, Then, TlsPolicy, routes::LAST_TYPE_BYTE};
 
 /// A row of [`ROUTES`] as text.
@@ -14,7 +15,7 @@ pub struct TableRow {
     pub alpn: &'static str,
     /// What the row requires of a connection, in addition to the port's TLS policy. Empty if it requires nothing more.
     pub needs: &'static str,
-    /// Description of the route or the next step.
+    /// A description of the protocol that the row selects, or of what else the port does, such as a TLS handshake.
     pub leads_to: &'static str,
 }
 
@@ -46,7 +47,7 @@ impl Needs {
 }
 
 impl Then {
-    /// Returns a one-line description of the next step.
+    /// Returns a one-line description of what the port does with the connection, such as which protocol it serves.
     pub const fn leads_to(self) -> &'static str {
         match self {
             Self::Serve(route) => route.handler(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::{Route, Then, routes::HTTP2_PREFACE};
 
-/// Highest message type of the Raft transport. The type is the first byte of each message.
+/// The highest message type in the protocol of HashiCorp's Raft transport. The type is the first byte of each message.
 const RAFT_TYPE_LAST: u8 = 4;
 
 /// Length of a TLS record's header. A client that asks for TLS is not rejected until it has sent this many bytes.

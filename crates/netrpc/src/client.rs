@@ -67,10 +67,10 @@ pub struct Client<IO> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// The server's answer was an error.
+    /// The server responded with this error text.
     #[error("{0}")]
     Answered(GoStr),
-    /// The stream closed before the answer. A write may or may not have taken effect.
+    /// The stream closed before the response arrived. A write may or may not have taken effect.
     #[error("the stream closed before the response to request {0}")]
     Lost(RequestSeq),
     /// The stream failed.
@@ -79,7 +79,7 @@ pub enum CallError {
     /// The request cannot be encoded.
     #[error("the request cannot be encoded: {0}")]
     Encode(#[from] EncodeError),
-    /// The answer cannot be decoded.
+    /// The response cannot be decoded.
     #[error("the response cannot be decoded: {0}")]
     Decode(#[from] DecodeError),
     /// The response has a different sequence number than the request.

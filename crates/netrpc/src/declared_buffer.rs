@@ -1,4 +1,5 @@
-//! The buffer for a large message whose length its sender has declared.
+//! Sizes the receive buffer for a large message whose sender has declared its length, in such a way that a false length cannot force a
+//! large allocation.
 use proconsul_budget::spare::{self, Loan};
 
 /// Makes room in `buffer`, which holds the first bytes of a message whose sender has declared a length of `declared` bytes.

@@ -1,4 +1,4 @@
-//! Request and response headers: one msgpack value each.
+//! Reads and writes the headers of net/rpc requests and responses. Each header is one msgpack value.
 use std::{borrow::Cow, collections::BTreeMap, fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use proconsul_msgpack::{DecodeError, Decoder, GoStr, Value, Wire};
@@ -20,7 +20,7 @@ pub struct RequestHeader<'b> {
     pub method: Cow<'b, [u8]>,
     /// The sequence number, which the client chooses and the response repeats.
     pub seq: RequestSeq,
-    /// Time that the caller will wait, from now. An extension: Go peers neither send nor read it.
+    /// How long the caller will wait for the response. This key is proconsul's extension, which Go peers neither send nor read.
     pub timeout: Option<Duration>,
 }
 
@@ -42,16 +42,16 @@ struct NamedFields {
     caller: GoStr,
     /// The caller's token, for `proconsul-rpc` services. Consul's methods carry their token in the argument instead.
     token: GoStr,
-    /// See [`TokenUse`].
+    /// True if the server may cache the request's token for the stream's next request. See [`TokenUse`].
     keep_token: Value,
     same_token: Value,
     /// A W3C `traceparent`. A value of any other type is ignored.
     traceparent: Value,
     /// The W3C `tracestate` that accompanies `traceparent`.
     tracestate: Value,
-    /// True if the caller wants the spans of its call in the response's header.
+    /// True if the caller wants the server to return the call's trace spans in the response header.
     hops: Value,
-    /// A map of strings, which only services other than Consul's read.
+    /// The call's metadata, a map of strings. Consul's methods do not read it, and only users' services do.
     metadata: Value,
     arguments: Value,
     streams: Value,
@@ -70,7 +70,7 @@ fn typed<T: serde::de::DeserializeOwned>(value: &Value) -> Option<T> {
 /// Length of a W3C `traceparent` in version 0.
 const TRACEPARENT_BYTES: usize = 55;
 
-/// How a request's token relates to the other requests of its stream.
+/// Whether the server caches a request's authentication token for the next request on the same stream, or reuses the cached token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum TokenUse {
     /// The token, if there is one, applies only to this request, and the server does not cache it.

@@ -63,7 +63,7 @@ enum Phase {
     Header,
     /// The header is read, and the body is incomplete. Boxed to keep idle streams small: few are in this phase.
     Partial(Box<Partial>),
-    /// A call is being answered. Further bytes wait.
+    /// A call is pending. Further bytes are not parsed until it has its response.
     Busy,
     /// Nothing more is read.
     Closed,
@@ -96,13 +96,13 @@ enum Body {
 
 /// Result of looking for the end of a body.
 enum Look {
-    /// The body has this length.
+    /// The request's body ends after this many bytes.
     Ends(usize),
     /// More bytes are needed.
     Wait,
-    /// The decoder has to find the end.
+    /// Scanning cannot find the end of the body, so the method's decoder has to be run to find it.
     Measure,
-    /// The body is larger than its bound, or malformed; the text is the error.
+    /// The body exceeds its size limit or is malformed, and the request is rejected with this error text.
     Refused(GoStr),
 }
 
@@ -366,6 +366,7 @@ fn too_large(own_max: Option<usize>) -> Look {
     }))
 }
 
-/// Consul has no such error, because it keeps reading a body until it runs out of memory.
+/// The error text for a request body that exceeds the size limit. Consul has no such error, because it keeps reading a body until it runs
+/// out of memory.
 const TOO_LARGE: &str = "rpc: request body is larger than 16 MiB (netrpc::BODY_BYTES_MAX)";
 const ODD_TOO_LARGE: &str = "rpc: request body has no end after 64 KiB (netrpc::ODD_BODY_BYTES_MAX)";

@@ -22,7 +22,8 @@ const KEPT_TOKENS_MAX: usize = 16;
 /// Limit on the total size of the tokens that the server caches for one connection.
 const KEPT_TOKEN_BYTES_MAX: usize = 32 * 1024;
 
-/// What a stream's client knows about whether its server supports token caching.
+/// What a stream's client knows about whether its server can cache an authentication token, so that later requests need not repeat the
+/// token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Support {
     #[default]

@@ -35,7 +35,7 @@ pub use {
     client::{CallError, Client, MultiplexedClient},
     server::{BoxError, Request, Server},
 };
-// What the API names of other crates, so that a program needs none of them in its manifest.
+// These types and crates appear in this crate's API. They are re-exported so that a program need not depend on their crates directly.
 pub use {
     bytes::Bytes,
     proconsul_msgpack as msgpack,

@@ -1,4 +1,5 @@
-//! Method names that a listener offers, without their handlers.
+//! Defines the method table, which resolves the method name in a request to an index. The table holds the methods that a listener offers,
+//! and not their handlers.
 use std::collections::{HashMap, HashSet};
 
 use foldhash::fast::RandomState;
@@ -54,12 +55,12 @@ impl MethodTable {
         Self { rows, by_name, services, mode: Mode::Consul }
     }
 
-    /// Returns all rows, offered by this listener or not.
+    /// Returns the entries of all methods in the table, including the methods that this listener does not offer.
     pub fn rows(&self) -> &'static [MethodRow] {
         self.rows
     }
 
-    /// Returns the row with this index.
+    /// Returns the table entry of the method with this index.
     pub fn row(&self, index: u16) -> Option<&'static MethodRow> {
         self.rows.get(usize::from(index))
     }

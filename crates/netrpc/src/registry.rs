@@ -1,4 +1,4 @@
-//! Handlers by method.
+//! Maps each method of a server to its handler, and provides the tower service that dispatches a call to that handler.
 use std::{
     future::Future,
     marker::PhantomData,

@@ -259,13 +259,13 @@ pub enum End {
     /// A request took too long from its first byte to its last.
     #[error("a request was still incomplete {limit:?} after its first byte")]
     SlowRequest {
-        /// The limit.
+        /// The timeout for reading a request, which has expired.
         limit: Duration,
     },
     /// The peer read nothing of the written bytes for too long.
     #[error("the peer read nothing for {limit:?}")]
     SlowReader {
-        /// The limit.
+        /// The write timeout, which has expired.
         limit: Duration,
     },
     /// The peer violated the yamux protocol, or stopped answering keepalives.

@@ -37,9 +37,9 @@ pub struct FailedAttempt {
     pub(crate) was_sent: bool,
     /// The server has responded, with a status that does not [count against it](crate::is_server_fault), such as `NOT_FOUND`.
     pub(crate) is_answer: bool,
-    /// The classification of `cause`. If the picker has not filled it in, it is computed at its first use.
+    /// What `cause` means under the call's retry rules. If it was not set when the attempt failed, it is computed at its first use.
     pub(crate) class: OnceLock<Box<Classification>>,
-    /// Set if the picker already knows that the call must not be retried, and why.
+    /// The reason why the call must not be retried, if the code that made the attempt already knows such a reason.
     pub(crate) end: Option<End>,
 }
 

@@ -7,9 +7,9 @@ use proconsul_types::internal::backoff::pause_after;
 /// subtracted, so that clients which fail together do not retry together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    /// The first pause.
+    /// The delay after the first failure, before jitter is subtracted.
     pub first: Duration,
-    /// The longest pause.
+    /// The maximum delay, before jitter is subtracted.
     pub most: Duration,
 }
 

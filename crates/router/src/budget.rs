@@ -9,9 +9,9 @@ pub const QUERY_ACCEPTED_AFTER: Duration = Duration::from_millis(250);
 const RETRIES_PER_CALL: f64 = 0.2;
 /// Default reserve: the number of retry tokens that are available even without any calls.
 const RESERVE: u32 = 10;
-/// Time in which an empty reserve is refilled.
+/// Time in which the retry budget's reserve of tokens refills from empty to full.
 const REFILL_TIME: Duration = Duration::from_secs(10);
-/// Most retries that can be saved up, unless the reserve is larger.
+/// The maximum number of retry tokens that the budget can hold. If the configured reserve is larger, the reserve is the maximum.
 const RETRIES_MAX: f64 = 100.0;
 
 /// A token bucket that limits the retries of all calls to one list of servers. As in tower and Finagle, each call earns a fraction of a

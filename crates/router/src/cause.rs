@@ -63,16 +63,16 @@ pub enum Cause {
     /// The connection accepted no more calls. The request was not sent, or the server has certainly not read it.
     #[error("no stream could be opened")]
     Open(#[source] OpenError),
-    /// The stream closed before the answer.
+    /// The call's stream closed before the response arrived.
     #[error("the stream closed before the response to request {0}")]
     Lost(RequestSeq),
-    /// The stream failed before the answer.
+    /// The call's stream failed with an I/O error before the response arrived.
     #[error("the stream failed before the response")]
     Stream(#[source] Arc<io::Error>),
-    /// The connection ended before the answer.
+    /// The connection ended with an error before the response arrived.
     #[error("the connection closed before the response")]
     Connection(#[source] Arc<ConnectionError>),
-    /// The server closed the connection before the answer.
+    /// The server closed the connection before the response arrived.
     #[error("the server closed the connection before the response")]
     ClosedByPeer,
     /// The connection is open, but the server has sent nothing for this long, not even a response to a ping.
@@ -80,7 +80,7 @@ pub enum Cause {
     /// A write fails with this cause only after the hold time (the time for retries), and may have been applied.
     #[error("the server has not responded for {0:?}, not even to a ping")]
     Frozen(Duration),
-    /// No answer came in time; the server was told to stop.
+    /// No response arrived within this timeout, and the call was cancelled.
     #[error("there was no response within {0:?}")]
     TimedOut(Duration),
     /// This many calls are already waiting, which is the limit. This call was not made.
@@ -101,7 +101,7 @@ pub enum Cause {
     /// The reply does not have the method's type.
     #[error("the response cannot be decoded")]
     Decode(#[source] Arc<DecodeError>),
-    /// The answer breaks the protocol.
+    /// The server's response violates the net/rpc protocol.
     #[error("the response is invalid: {0}")]
     Nonsense(Arc<client::CallError>),
     /// The call was cancelled because its server has no Raft leader while another server has one. Only idempotent calls fail with this
@@ -135,7 +135,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Advice on a retry. A write is not repeated once a server may have applied it.
+    /// Returns whether and where to retry after this failure. A retry of a write is never advised once a server may have applied the write.
     pub fn advice(&self, operation: Operation) -> Advice {
         match (self, operation) {
             (_, Operation::Read) if self.is_lost_elsewhere() => Advice::AskAnother,
@@ -234,7 +234,7 @@ impl Cause {
         self.is_refused() || self.is_closed()
     }
 
-    /// Returns whether the session must not be used for further calls.
+    /// Returns true if this failure shows that the multiplexed connection (the session) must not be used for further calls.
     pub fn ends_the_session(&self) -> bool {
         match self {
             Self::Lost(_) | Self::Connection(_) | Self::ClosedByPeer | Self::Frozen(_) | Self::Nonsense(_) => true,

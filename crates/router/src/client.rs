@@ -59,7 +59,7 @@ struct Inner {
     /// The user has supplied a dialler, so server names are not validated as `host:port`. Such a dialler may accept any name, such as a
     /// path.
     has_own_dialler: bool,
-    /// The task of [`Router::run`].
+    /// The handle that aborts the background task in which [`Router::run`] runs.
     maintenance: AbortHandle,
 }
 

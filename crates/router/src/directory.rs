@@ -1,4 +1,4 @@
-//! Servers of all datacenters, and the choice of one for a call.
+//! The directory holds the known servers of all datacenters with their health, and chooses the server for each attempt of a call.
 mod area; // network areas
 mod choose; // runs the picker's stages over the server lists
 mod connectivity; // whether a service's server has a connection
@@ -76,7 +76,7 @@ pub const DATACENTERS_MAX: usize = 1024;
 /// Calls with a key, and calls under `FirstListed`, still choose among all servers.
 pub const SERVERS_MAX: usize = 256;
 
-/// The user's replacement of [`is_server_fault`].
+/// A user's function that decides, instead of [`is_server_fault`], whether a call's final status counts against its server.
 type FaultTest = dyn Fn(&FinalStatus<'_>) -> bool + Send + Sync;
 
 /// The servers of all datacenters, as gossip reports them, with their health.
@@ -102,7 +102,7 @@ pub struct Directory {
     is_sticky: bool,
     /// True if the servers in use are periodically asked whether they have a Raft leader.
     checks_leaders: bool,
-    /// See [`write_order`].
+    /// True if all writes must go to the same server, so that no write overtakes an earlier write. See [`write_order`].
     keeps_write_order: bool,
     random: Rng,
     /// The seed that selects this directory's [`subset`] of each long server list. It is drawn when the first long list arrives.
@@ -113,10 +113,10 @@ pub struct Directory {
     datacenters: BTreeMap<Arc<str>, Vec<ServerList>>,
     /// The gossip members that cannot be used as servers, by area and name, each with the reason.
     misfits: BTreeMap<(Area, Arc<str>), Misfit>,
-    /// Number of members of each area.
+    /// Number of members of each gossip pool (area).
     members: BTreeMap<Area, usize>,
     next_id: u64,
-    /// Number of dials that [`connectivity`] has begun.
+    /// Number of background dials that [`connectivity`] has begun. It gives each dial its sequence number.
     dials: u64,
 }
 
@@ -125,24 +125,25 @@ pub struct Directory {
 pub struct Pick {
     /// The server.
     pub server: Arc<Peer>,
-    /// Area in which it was found.
+    /// The gossip pool (LAN or WAN) in which the server was found.
     pub area: Area,
     /// The server's ID. Pass it to [`Directory::pick`] in `avoid` so that a retry prefers another server.
     pub id: ServerId,
     pub(crate) began: Instant,
     pub(crate) is_suspected: bool,
-    /// True if the server has alternatives: its list has other servers, or the service has splits.
+    /// True if calls could go to another server: the server's list has other servers, or the service has traffic splits.
     pub(crate) has_peers: bool,
     /// The header changes that the attempt's traffic split configures.
     #[cfg_attr(not(feature = "grpc"), allow(dead_code, reason = "only gRPC has headers"))]
     pub(crate) headers: Option<Arc<crate::routes::SplitHeaders>>,
-    /// The attempt's route, if the list has routes.
+    /// The action of the routing rule that the attempt has matched, if the service has routing rules.
     pub(crate) route: Option<Arc<crate::routes::RouteAction>>,
     /// The server that round robin chose first, but that was skipped because it has no connection. The router dials that server.
     pub(crate) passed_over: Option<ServerId>,
     /// The call has waited for a connection.
     pub(crate) has_waited: bool,
-    /// While this clone is held, the attempt counts among its server's [sticky calls](server_list::ServerUsage::sticky_calls) in flight.
+    /// A token that counts the attempt among its server's [sticky calls](server_list::ServerUsage::sticky_calls) in flight while it is
+    /// held. Sticky calls all go to one server.
     pub(crate) sticky_call: Option<Arc<()>>,
     is_trial: bool,
     /// The attempt counts among [the watches](server_list::ServerUsage::watches) of its server.
@@ -414,7 +415,7 @@ impl Directory {
         servers.map(|listed| &listed.server).find(|server| server.address == address)
     }
 
-    /// Name of the node itself in an area.
+    /// Returns the name under which the local node appears in an area's gossip pool.
     fn own_name_in(&self, area: Area) -> String {
         match area {
             Area::Lan => self.own_name.to_string(),
@@ -499,8 +500,8 @@ impl ServerList {
         let was_left_out = listed.health.is_left_out();
         pick.end(listed, outcome, now);
         let change = BreakerChange::between(was_left_out, listed.health.is_left_out());
-        // A server that fails loses the first position. If the list keeps writes in order, the router decides that instead, because it also
-        // depends on the kind of attempt.
+        // A server that fails loses the first position in its list, so that the next calls try another server. If the list keeps writes in
+        // order, the router decides that instead, because the decision also depends on the kind of attempt.
         if matches!(outcome, AttemptOutcome::Busy | AttemptOutcome::Failed | AttemptOutcome::Frozen)
             && !self.keeps_write_order
         {
@@ -514,7 +515,7 @@ impl ServerList {
 }
 
 impl Pick {
-    /// Creates the pick of this server, and counts the call as in flight there.
+    /// Returns a `Pick` that records the choice of this server for an attempt, and counts the attempt as in flight at that server.
     fn new(area: Area, listed: &mut Listed, now: Instant) -> Self {
         let is_trial = listed.health.begin(now);
         listed.load.begin(now);

@@ -33,14 +33,14 @@ pub(crate) use self::silence::{Standing, Timing};
 #[derive(Debug, Default)]
 pub(crate) struct Liveness {
     state: Mutex<State>,
-    /// True if the standing is not [`Standing::Responsive`]. It duplicates part of `state`, so that calls can read it without taking the
-    /// lock.
+    /// True if the server's state is not [`Standing::Responsive`]. It duplicates part of `state`, so that calls can read it without taking
+    /// the lock.
     is_suspected: AtomicBool,
     /// Wakes the monitor when a new call needs the server's responsiveness to be checked earlier than scheduled.
     begun: Notify,
     changed: Notify,
     lifetime: Arc<()>,
-    /// See [`on_close`](Self::on_close).
+    /// The observer that is notified when the connection closes. See [`on_close`](Self::on_close).
     close_observer: OnceLock<Weak<dyn CloseObserver>>,
 }
 
@@ -98,7 +98,7 @@ impl Liveness {
         InFlight::begin(Arc::clone(self))
     }
 
-    /// Begins a stream that expects no response.
+    /// Counts a stream as in flight on the connection, without expecting a response from the server for it.
     #[cfg(feature = "grpc")]
     pub(crate) fn begin_answered(self: &Arc<Self>) -> InFlight {
         let mut in_flight = self.begin();
@@ -248,7 +248,7 @@ impl<L: Deref<Target = Liveness>> InFlight<L> {
         self.liveness.state.lock().count_response(self.round.take());
     }
 
-    /// Ends a call that has its response.
+    /// Stops counting the call as in flight, and records that it got its response and was not cancelled.
     pub(crate) fn finish(mut self) {
         self.is_finished = true;
     }
@@ -280,7 +280,7 @@ pub(crate) fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }
 
-/// Sleeps until a time, or for ever.
+/// Sleeps until `time`, or for ever if `time` is `None`.
 pub(crate) async fn sleep_until(time: Option<Instant>) {
     match time {
         Some(time) => tokio::time::sleep_until(time.into()).await,

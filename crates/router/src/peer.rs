@@ -1,11 +1,11 @@
-//! Servers as targets of calls.
+//! Defines `Peer`, which describes a server that can be called, and `ServerId`, which identifies that server in the router's directory.
 use std::{fmt, net::SocketAddr, sync::Arc};
 
 /// Identifies a server in a [`Directory`](crate::Directory). A server that comes back at another address gets a new ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerId(pub(crate) u64);
 
-/// A server to call. All fields together are the key of a pooled session.
+/// A server to call. The connection pool keys its connections by all of these fields together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
     /// Datacenter of the server.

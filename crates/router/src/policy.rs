@@ -1,4 +1,5 @@
-//! Everything that depends on who uses the router: a user's service, a program that calls Consul, an agent or a server.
+//! Holds all behaviour that depends on who uses the router: a client of a user's service, a program that calls Consul, a client agent or a
+//! server.
 //!
 //! The other modules never ask which kind of caller they serve. They read one of three values:
 //!
@@ -49,7 +50,7 @@ enum Caller {
     Agent,
     /// A server that forwards to another datacenter.
     Server,
-    /// A server that forwards to its leader.
+    /// A follower: a Consul server that forwards calls to its Raft leader.
     Follower,
     /// A gRPC channel to one of Consul's servers at a time.
     #[cfg(feature = "grpc")]
@@ -61,7 +62,8 @@ impl Caller {
         matches!(self, Self::Program | Self::NamedProgram)
     }
 
-    /// Returns true for the callers that read Consul's error texts.
+    /// Returns true for the callers that interpret the error texts of Consul's servers: all except a client of a user's service and a gRPC
+    /// channel to one server.
     fn is_consuls(self) -> bool {
         self.is_program() || matches!(self, Self::Agent | Self::Server | Self::Follower)
     }

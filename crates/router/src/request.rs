@@ -21,7 +21,7 @@ use crate::{Peer, routes::RequestHead};
 /// A net/rpc call, a gRPC call or a request for a connection, with all the options that its caller has set.
 #[derive(Clone, Copy, Debug)]
 pub struct RpcRequest<'a> {
-    /// The servers that may get it.
+    /// The servers that may get the request.
     pub to: Target<'a>,
     /// The method and, for net/rpc, the other header keys. The method of a gRPC call is its path. A request with an empty method only opens
     /// a connection, and is not counted in the metrics of calls.
@@ -30,11 +30,11 @@ pub struct RpcRequest<'a> {
     pub content: Content<'a>,
     /// Whether the request is a caller's call, a probe or proxied traffic.
     pub purpose: Purpose,
-    /// See [`Outgoing::repeatable`].
+    /// True if the call is idempotent. See [`Outgoing::repeatable`].
     pub is_repeatable: bool,
-    /// See [`Outgoing::waits`].
+    /// True if the call is a blocking query. See [`Outgoing::waits`].
     pub waits: bool,
-    /// See [`Outgoing::timeout`].
+    /// Time limit of all attempts together. See [`Outgoing::timeout`].
     pub timeout: Option<Duration>,
     /// Time limit until the request is sent.
     pub send_within: Option<Duration>,

@@ -98,7 +98,7 @@ pub(crate) struct Inner {
     pub(crate) options: RouterOptions,
     pub(crate) policy: Policy,
     pub(crate) metrics: Metrics,
-    /// See [`RouterExt::observe_calls`].
+    /// The function that creates each call's observer, which records its metrics. See [`RouterExt::observe_calls`].
     observe: OnceLock<Observe>,
     pub(crate) dial_pauses: Mutex<BTreeMap<ServerId, DialPause>>,
     /// Some server seems unresponsive although gossip still reports it as alive.
@@ -129,14 +129,15 @@ pub(crate) struct Inner {
     pub(crate) seen_indexes: Mutex<SeenIndexes>,
     /// Wakes the calls that are in backoff, and the maintenance task, when [`Router::set_servers`] adds a server.
     pub(crate) listed: Notify,
-    /// See [`RouterExt::until_unreachable`].
+    /// Notified when a server is unreachable, or a call finds no server. See [`RouterExt::until_unreachable`].
     pub(crate) unreachable: Notify,
     /// Wakes the watches when any server reports that it is not serving.
     stopped_serving: Notify,
     activity: Arc<Activity>,
-    /// See [`RouterExt::stalls`].
+    /// True while subscriptions are stuck at a server that seems unresponsive. See [`RouterExt::stalls`].
     stalls: watch::Sender<bool>,
-    /// See [`RouterExt::bind_to_runtime`].
+    /// The tokio runtime on which the router's connections run, with a token that is alive while that binding lasts. See
+    /// [`RouterExt::bind_to_runtime`].
     runtime: OnceLock<(Handle, Weak<()>)>,
     random: Mutex<Rng>,
     /// The user's source of random numbers, which takes the place of `random`.
@@ -155,7 +156,8 @@ impl Inner {
     fn suspect_server(&self, server: &Peer, id: ServerId) {
         let mut directory = self.directory.lock();
         let is_new = directory.suspect(&server.datacenter, id, now());
-        // Update the flag even if the suspicion is not new: gossip may have cleared it for a server whose circuit breaker is still open.
+        // Update the flag even if the server was already suspected of being unresponsive: gossip may have cleared the suspicion while the
+        // server's circuit breaker is still open.
         self.has_silent_server.store(directory.has_silent_server(), Relaxed);
         drop(directory);
         if is_new {
@@ -445,7 +447,7 @@ impl Router {
         self.0.directory.lock().view(now())
     }
 
-    /// Returns the sessions with the servers.
+    /// Returns the connection pool, which holds the router's net/rpc sessions with its servers.
     pub fn pool(&self) -> &Pool {
         &self.0.pool
     }

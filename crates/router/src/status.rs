@@ -1,7 +1,7 @@
 //! The final status of a net/rpc or gRPC call, and the function that decides whether a status is the server's fault.
 use std::fmt;
 
-/// Declares the codes once, with their numbers and names.
+/// Defines the enum `Code` and its conversions from one list of the gRPC status codes, with their numbers and names.
 macro_rules! codes {
     ($($(#[$doc:meta])* $code:ident = $number:literal, $name:literal;)*) => {
         /// A status code of gRPC. A net/rpc call has one too, so that both RPC systems share their rules and their metrics.

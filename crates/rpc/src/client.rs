@@ -88,7 +88,7 @@ struct Servers {
     router: Router,
     datacenter: Arc<str>,
     timeout: ClientTimeout,
-    /// See [`ClientBuilder::timeouts_as_defaults`].
+    /// True if a call's own timeout overrides the client's timeout even if it is longer. See [`ClientBuilder::timeouts_as_defaults`].
     replaces_timeouts: bool,
     inheritance: DeadlineInheritance,
     methods: MethodConfigs,

@@ -31,7 +31,7 @@ pub mod reference {}
 #[doc = include_str!("../guide/wire-formats.md")]
 pub mod wire_formats {}
 
-// Its code is the program in `tests/queue`, whose test compares the two.
+// This page's code is taken from the program in `tests/queue`, whose test checks that the two match.
 #[cfg(not(doctest))]
 #[doc = include_str!("../guide/links.md")]
 #[doc = include_str!("../guide/replicated.md")]

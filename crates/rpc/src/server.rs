@@ -1,4 +1,4 @@
-//! A running server.
+//! Defines `Server`, the handle with which a program inspects and stops a running server.
 mod builder; // collects services and settings, and checks them
 mod caller; // what all calls of one connection share
 mod drain; // drains one connection

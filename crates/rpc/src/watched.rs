@@ -49,7 +49,7 @@ struct Form<T> {
 
 struct Published {
     version: Version,
-    /// An encoded [`Current`].
+    /// The encoded reply to the watch's queries, a [`Current`], or the error if encoding has failed.
     reply: Result<Bytes, Fault>,
 }
 

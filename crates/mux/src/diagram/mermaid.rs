@@ -3,7 +3,7 @@ use std::fmt::{self, Write};
 use super::{Gate, INSECURE, NATIVE, PLAIN, TYPE_BYTE};
 use crate::{Needs, TableRow, Then, TlsPolicy, table};
 
-/// Returns the diagram as a Mermaid flowchart.
+/// Returns a Mermaid flowchart of how the server port routes connections to their protocols.
 pub fn mermaid() -> String {
     let mut text = String::new();
     let _written = write(&mut text); // writing to a String cannot fail

@@ -1,4 +1,4 @@
-//! The accept loop.
+//! Binds listening sockets, and runs the accept loop, which applies the connection limits and starts a task for each connection.
 use std::{
     future::{Future, poll_fn},
     io,
@@ -60,7 +60,7 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(1);
 
 /// `ENFILE` and `EMFILE`, which have the same numbers on every Unix.
 const OUT_OF_DESCRIPTORS: &[i32] = if cfg!(windows) { &[10024] } else { &[23, 24] };
-/// `ENOBUFS`.
+/// The operating system's error number for `ENOBUFS` (no buffer space available).
 const OUT_OF_BUFFERS: i32 = if cfg!(windows) {
     10055
 } else if cfg!(any(target_os = "linux", target_os = "android")) {
@@ -140,7 +140,7 @@ pub fn configure_tcp<'s>(socket: impl Into<SockRef<'s>>) -> io::Result<()> {
 /// An error of the operating system.
 pub fn send_promptly<'s>(socket: impl Into<SockRef<'s>>) -> io::Result<()> {
     let socket = socket.into();
-    // Some sandboxes do not have the option.
+    // Set the option only if it can be read, because some sandboxes do not support `TCP_NOTSENT_LOWAT`.
     #[cfg(target_os = "linux")]
     if socket.tcp_notsent_lowat().is_ok_and(|bytes| bytes == 0) {
         socket.set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;

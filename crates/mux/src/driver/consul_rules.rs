@@ -1,4 +1,4 @@
-//! The rules of Consul's server port and gRPC ports.
+//! Applies Consul's table of protocols, its TLS policy and its connection limits to the connections of the server port and the gRPC ports.
 use std::sync::Arc;
 
 use tokio::task::JoinHandle;

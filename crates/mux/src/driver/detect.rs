@@ -103,7 +103,8 @@ pub(super) async fn read_choice<IO: AsyncRead + Unpin>(
             Choice::Refuse(_) | Choice::Row(Row { then: Then::Retired, .. }) => {
                 entry.note(first_bytes(&std::mem::take(&mut ahead)).unwrap_or_default());
             }
-            // HTTP/2's row has no type byte: its first byte is part of the preface.
+            // Keep the first byte for the handler in these cases. HTTP/2, for example, has no type byte: its first byte is part of the
+            // preface.
             Choice::Row(Row { alpn: Some(H2), .. }) | Choice::Own(_) | Choice::Http1(_) | Choice::ClientHello => {}
             Choice::Row(_) | Choice::TypeByte(_) => ahead.advance(1),
         }

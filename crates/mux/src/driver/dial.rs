@@ -160,7 +160,7 @@ fn activity(step: Step, cause: &Cause) -> String {
     if matches!((step, cause), (Step::Resolve, Cause::NoWay(_))) { "dialling".into() } else { step.to_string() }
 }
 
-/// Returns a hint for the operator, where the cause alone is not clear.
+/// Returns a hint for the operator, which is appended to a dial's error message if the cause alone is not clear.
 fn advice(step: Step, cause: &Cause) -> &'static str {
     match (step, cause) {
         (Step::Connect, Cause::Io(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {

@@ -46,7 +46,7 @@ struct ConnectionGuard {
     /// The connection's slot in its client's connection limit. This field is dropped first, so the slot is already free when the
     /// connection disappears from the registry.
     _slot: ClientSlot,
-    /// Entry in the registry.
+    /// Keeps the connection listed in the registry of open connections.
     registration: Registration,
     /// During shutdown, the accept loop waits until every connection has dropped this receiver.
     _alive: watch::Receiver<()>,
@@ -199,8 +199,10 @@ impl<R: PortRules> Dispatcher<R> {
         }
     }
 
-    /// Checks that the client may use this row. Retired rows are always rejected, some rows require TLS, and some require a server's
-    /// certificate if the configuration enables that check.
+    /// Checks that the client may use the protocol of this route table row.
+    ///
+    /// Retired protocols are always rejected, some protocols require TLS, and some require a server's certificate if the configuration
+    /// enables that check.
     #[cfg_attr(not(feature = "tls"), expect(unused_variables, reason = "only TLS has a note"))]
     fn authorize(&self, row: &Row, io: &Stream, entry: &Entry) -> Result<(), Reason> {
         match (row.needs, &self.rules.settings().tls) {

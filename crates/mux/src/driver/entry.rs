@@ -1,4 +1,4 @@
-//! The registry's record of one open connection.
+//! Defines the record that the connection registry keeps for each open connection: its peer, protocol, TLS details and byte counts.
 use std::{
     net::SocketAddr,
     sync::{
@@ -109,7 +109,7 @@ impl Entry {
         self.since
     }
 
-    /// Returns the row of the connection's route; `None` until it is known.
+    /// Returns the route table's row for the connection's protocol, or `None` while the protocol has not been detected.
     pub fn row(&self) -> Option<&'static Row> {
         rows().chain([&OWN_ROW]).nth(usize::from(self.row.load(SeqCst)))
     }

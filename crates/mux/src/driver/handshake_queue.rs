@@ -13,7 +13,7 @@ use super::brief_yield::yield_briefly;
 /// Number of handshakes that each worker thread may start before the other ready tasks get to run. That is about 10 ms of work.
 const HANDSHAKES_PER_ROUND: usize = 32;
 
-/// The queue of one port's handshakes.
+/// A semaphore that limits how many TLS handshakes of one port run before the runtime's other tasks get to run.
 pub(super) struct HandshakeQueue {
     places: Semaphore,
     places_total: usize,

@@ -7,7 +7,8 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Maximum number of keys that are tracked. When a new key would exceed it, all keys and their counts are cleared.
+/// Maximum number of keys (kinds of log line) that the log rate limiter tracks. When a new key would exceed it, all keys and their counts
+/// are cleared.
 const REMEMBERED_MAX: usize = 1024;
 
 /// A rate limiter for log lines. For each key, it allows at most one line a minute, and counts the lines that it suppresses.

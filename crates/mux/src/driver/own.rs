@@ -48,7 +48,7 @@ pub fn is_unserved(protocol: OwnProtocol, on: Posture, serves: impl Fn(Route) ->
             return !(on.http2_preface && serves(Route::InternalGrpc));
         }
         OwnProtocol::TypeByte(byte) => row_of_byte(byte),
-        // TLS cannot carry such a name.
+        // ALPN cannot carry this name, because it is empty or too long.
         OwnProtocol::Alpn(name) if !Match::Alpn(name).is_valid() => return false,
         OwnProtocol::Alpn(name) => row_of_alpn(name),
     };

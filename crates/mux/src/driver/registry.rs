@@ -31,7 +31,7 @@ pub struct Registry {
     next: AtomicU64,
     /// Overrides the server port's configured limit of connections per client, once `set_server_port_limit` has been called.
     pub(super) server_port_limit: Mutex<Option<usize>>,
-    /// Number of connections accepted for each row, in the order of [`rows`].
+    /// Number of connections accepted for each row of the route table, in the order of [`rows`].
     accepted: [AtomicU64; ROW_COUNT],
     left: [AtomicU64; ROW_COUNT],
     past: Mutex<Past>,
@@ -49,7 +49,7 @@ struct Past {
 /// Number of connections of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RouteCounts {
-    /// Row of the route.
+    /// The route table's row for the protocol whose connections are counted.
     pub row: &'static Row,
     /// Connections that have selected this route since the registry was created.
     pub accepted: u64,
@@ -123,7 +123,7 @@ impl Registry {
         let counts = rows().zip(self.accepted.iter().zip(&self.left));
         counts
             .map(|(row, (accepted, left))| {
-                // Loaded in this order, so that `accepted` is never less than `left`.
+                // Load `left`, the count of closed connections, before `accepted`, so that `accepted` is never less than `left`.
                 let (left, accepted) = (left.load(Relaxed), accepted.load(Relaxed));
                 RouteCounts { row, accepted, live: accepted.saturating_sub(left) }
             })

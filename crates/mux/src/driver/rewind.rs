@@ -1,4 +1,5 @@
-//! Replays bytes that were read ahead.
+//! A stream wrapper that returns the bytes that protocol detection has already read, so that a handler sees them before the rest of the
+//! connection.
 use std::{
     io,
     pin::Pin,

@@ -1,4 +1,7 @@
-//! Connection type for handlers: plain or TLS, with replayed bytes and byte counts.
+//! Defines `Stream`, the plaintext or TLS connection that a protocol's handler gets.
+//!
+//! A `Stream` first returns the bytes that were read ahead to detect the protocol, and then reads from the socket. It counts the bytes read
+//! and written.
 use std::{
     any::Any,
     io,

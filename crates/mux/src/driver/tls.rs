@@ -1,4 +1,4 @@
-//! TLS handshakes and the reasons of failed ones.
+//! Performs the server's side of TLS handshakes, and maps a failed handshake to the reason that is recorded for closing the connection.
 use std::{
     future::poll_fn,
     io,
@@ -66,7 +66,7 @@ pub(super) struct Established {
     pub(super) deadline: Deadline,
 }
 
-/// The first message of a client, or the error and the alert with which rustls refuses it.
+/// The result of parsing a client's first TLS message: its ClientHello, or the error and the alert with which rustls rejects the message.
 type FirstMessage = Result<Accepted, (io::Error, Vec<u8>)>;
 
 impl<'q> Handshake<'q> {

@@ -48,8 +48,8 @@ pub(super) fn make_room(arrived: &mut BytesMut, window: usize) -> Option<u32> {
     let step = GROWTH_FACTOR * arrived.len() + window;
     if arrived.capacity() < if length <= step { length } else { arrived.len() + window } {
         let mut buffer = Vec::from(std::mem::take(arrived));
-        // Drop the loan, so that the buffer does not count towards the buffer cache's limit. A client holds at most one such buffer for
-        // each call that it has chosen to make.
+        // Drop the returned `Loan` guard, so that the buffer does not count towards the buffer cache's limit. A client holds at most one
+        // such buffer for each call that it has chosen to make.
         drop(reserve_declared(&mut buffer, length, step));
         *arrived = Bytes::from(buffer).into();
     }

@@ -1,4 +1,4 @@
-//! Concurrent calls on one connection.
+//! Defines `MultiplexedClient`, which makes concurrent net/rpc calls on one connection by giving each call a separate yamux stream.
 use std::{convert::Infallible, fmt, io, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;

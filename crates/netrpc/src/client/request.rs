@@ -30,7 +30,7 @@ const COPY_BYTES_MAX: usize = 4 * 1024;
 pub struct Responded {
     /// The text of an error; empty for a reply.
     pub error: GoStr,
-    /// The reply, or the body of the error.
+    /// The encoded reply or, after an error, the body of the error response.
     pub body: Bytes,
     /// The header says that no handler has run.
     pub is_refusal: bool,

@@ -13,7 +13,8 @@ const ASKED_HOPS_MAX: usize = 32;
 /// Identifies a call by its yamux stream ID, if it has one, and its sequence number.
 pub(super) type CallKey = (Option<u32>, RequestSeq);
 
-/// The span collectors of those calls on a connection that return their trace spans to the caller. The list is allocated on first use.
+/// The buffers that collect trace spans for those calls of a connection whose callers want the spans back in the response. The list is
+/// allocated on first use.
 #[derive(Default)]
 pub(super) struct AskedHops(Option<Box<Collectors>>);
 
@@ -29,8 +30,8 @@ impl AskedHops {
         asked.push((call, hops));
     }
 
-    /// Removes a call's span collector, and returns its spans encoded for the response header. Returns `None` if the caller did not ask for
-    /// spans.
+    /// Stops collecting a call's trace spans, and returns them encoded for the response header. Returns `None` if the caller did not ask
+    /// for spans.
     #[inline]
     pub(super) fn take(&mut self, call: impl FnOnce() -> CallKey) -> Option<String> {
         let asked = self.0.as_mut()?;

@@ -32,7 +32,7 @@ pub(super) struct Buffers {
     pub(super) input: ReadBuffer,
     /// The bytes to write. It is empty between polls.
     pub(super) output: Vec<u8>,
-    /// The end of the thread's [`LARGE_PERIOD`].
+    /// The time until which this thread uses large output buffers. See [`LARGE_PERIOD`].
     large_until: Option<Instant>,
 }
 

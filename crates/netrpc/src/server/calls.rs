@@ -1,4 +1,4 @@
-//! Pending calls of one connection.
+//! Tracks the calls of one connection that have started and have no response yet, so that each can be completed or cancelled.
 use std::{
     future::Future,
     pin::Pin,
@@ -64,13 +64,13 @@ impl<K: Copy> Slot<K> {
 }
 
 enum Held {
-    /// A future of [`Calls::futures`].
+    /// The call is a handler's future in [`Calls::futures`], which this handle aborts.
     Future(AbortHandle),
-    /// A parked call, which is dropped to cancel it.
+    /// The call is parked, which means that another task will deliver its response. Dropping this value cancels the call.
     Parked(Box<dyn Parked>),
 }
 
-/// Stands in a slot until [`Park::park`] has returned the parked call.
+/// A dummy parked call that fills a call's slot until [`Park::park`] has returned the real value.
 struct Placeholder;
 
 impl Parked for Placeholder {
@@ -114,7 +114,7 @@ where
         number
     }
 
-    /// Parks a call. Returns its number.
+    /// Stores a parked call, which is a call whose response another task will deliver. Returns the call's number.
     pub(super) fn park(
         &mut self,
         to: To<K>,
@@ -137,7 +137,7 @@ where
         (u64::from(self.generation) << 32) | index as u64
     }
 
-    /// Returns the destination of a pending call's answer.
+    /// Returns the stream, sequence number and method with which a pending call's response has to be sent.
     pub(super) fn destination(&self, number: u64) -> Option<To<K>> {
         self.slots.get(index(number)).filter(|slot| u64::from(slot.generation) == number >> 32).map(Slot::to)
     }

@@ -25,7 +25,7 @@ use crate::{Fault, answer::SendAnswer};
 /// The flag that requests a diagnostic snapshot. It shares one atomic byte with [`Stop`], so that each poll of the connection needs only
 /// one load.
 const DESCRIBE: u8 = 4;
-/// The flag that [`ConnectionExt::close_if_unused`] sets.
+/// The flag that asks a session to close unless its peer has opened a stream. [`ConnectionExt::close_if_unused`] sets it.
 const CLOSE_IF_UNUSED: u8 = 8;
 /// The flag that the connection's task sets when the peer opens its first yamux stream.
 const USED: u8 = 16;
@@ -171,7 +171,7 @@ impl ConnectionExt for Connection {
     }
 }
 
-/// What a parked call sends to its connection.
+/// A response or notification that another task delivers to a connection for one of that connection's pending calls.
 pub(super) enum Delivery {
     Answer(Result<Bytes, Fault>),
     /// The result of a method that is not in the method table, with the method name that the response header has to repeat.
@@ -187,7 +187,7 @@ pub(super) enum Delivery {
     Progress,
 }
 
-/// Requests to a connection's task from outside.
+/// What other tasks have asked a connection's task to do: stop, take a diagnostic snapshot, or close if unused.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asked {
     pub(super) stop: Stop,

@@ -7,13 +7,13 @@ use parking_lot::Mutex;
 use proconsul_types::RequestSeq;
 use tokio::sync::oneshot;
 
-/// Largest number of streams in a description; those with a pending call come first.
+/// The maximum number of streams that a connection's diagnostic snapshot lists. Streams with a pending call are listed first.
 pub const STREAMS_DESCRIBED_MAX: usize = 4096;
 
-/// Largest number of callers that wait for one connection's description at a time. Further callers get none.
+/// The maximum number of callers that may wait for one connection's diagnostic snapshot at a time. Further callers get no snapshot.
 pub const ASKING_MAX: usize = 16;
 
-/// Snapshot of a connection.
+/// A diagnostic snapshot of a connection's counters, streams and pending calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Description {
     /// Number of whole requests so far, including those refused for an unknown method.
@@ -35,9 +35,9 @@ pub struct Description {
 pub struct StreamDescription {
     /// Stream ID on the wire; `None` on a connection without yamux.
     pub id: Option<u32>,
-    /// As [`Description::calls`], of this stream.
+    /// The number of complete requests on this stream so far.
     pub calls: u32,
-    /// As [`Description::errors`], of this stream.
+    /// The number of error responses on this stream so far.
     pub errors: u32,
     /// The pending call.
     pub current: Option<CallDescription>,
@@ -76,7 +76,7 @@ impl Description {
     }
 }
 
-/// Callers that wait for a connection's description; `None` once the connection is over.
+/// The callers that wait for a connection's diagnostic snapshot. The list is `None` once the connection has closed.
 #[derive(Debug)]
 pub(super) struct DescriptionWaiters(Mutex<Option<Vec<oneshot::Sender<Description>>>>);
 
@@ -87,7 +87,8 @@ impl Default for DescriptionWaiters {
 }
 
 impl DescriptionWaiters {
-    /// Adds a caller. Returns `None` when the connection is over, or [`ASKING_MAX`] callers wait already.
+    /// Registers a caller that waits for the connection's diagnostic snapshot. Returns `None` if the connection has closed, or
+    /// [`ASKING_MAX`] callers are already waiting.
     pub(super) fn join(&self) -> Option<oneshot::Receiver<Description>> {
         let (sender, receiver) = oneshot::channel();
         let mut asking = self.0.lock();
@@ -99,7 +100,7 @@ impl DescriptionWaiters {
         })
     }
 
-    /// Sends the description to all callers that wait.
+    /// Sends the connection's diagnostic snapshot to all callers that are waiting for it.
     pub(super) fn tell(&self, description: Description) {
         let asking = self.0.lock().as_mut().map(mem::take).unwrap_or_default();
         for sender in asking {

@@ -43,9 +43,9 @@ pub(super) struct Pipe {
     input: BytesMut,
     /// While the call waits in [`Duplex::whole`], the length that `input` must reach for the item to be complete.
     asked: Option<usize>,
-    /// The number of items that the call has had to wait for. It identifies the current item to the memory account.
+    /// The number of large items that the call has had to wait for. It identifies the current item to the server's memory limiter.
     asked_count: u32,
-    /// The connection's memory account is tracking a partially received item of this call.
+    /// True if the server's memory limiter is tracking a partially received item of this call.
     is_paced: bool,
     /// The number of bytes in `input` that belong to a complete item that the call was waiting for. They count as handed over to the call,
     /// and so are not charged to the connection's memory account.

@@ -19,13 +19,13 @@ use proconsul_yamux::StreamKey;
 /// The other half of the window may be used up too, because yamux sends a window update only for at least half a window.
 pub(super) const HALF_WINDOW_BYTES: usize = proconsul_yamux::INITIAL_WINDOW_BYTES as usize / 2;
 
-/// Time between two checks of a session with unread responses.
+/// Interval at which a yamux session with unread responses checks whether the server has reached its memory limit.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A function that creates the memory account for a new connection.
 pub type OpenAccount = Arc<dyn Fn() -> Box<dyn MemoryAccount> + Send + Sync>;
 
-/// Identifies a stream in a memory account: a yamux stream, or `None` for the only stream of a connection without yamux.
+/// Identifies a stream to the server's memory limiter: a yamux stream, or `None` for the only stream of a connection without yamux.
 pub type AccountStream = Option<StreamKey>;
 
 /// A guard for the memory that is reserved for a request. Dropping it releases the reservation.

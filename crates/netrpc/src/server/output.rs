@@ -30,7 +30,7 @@ const COPY_BYTES_MAX: usize = 4 * 1024;
 /// Output that the socket did not accept during the poll that produced it.
 #[derive(Debug, Default)]
 pub(super) struct Unsent {
-    /// Output that comes before `bytes`.
+    /// A frame whose payload is written without a copy. It is sent before `bytes`.
     shared: Option<Box<SharedFrame>>,
     bytes: Vec<u8>,
     start: usize,

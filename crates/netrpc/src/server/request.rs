@@ -1,4 +1,4 @@
-//! A call as handlers and layers see it.
+//! Defines `Request`, the received call that a server passes to its tower layers and handlers.
 use std::{
     any::Any,
     fmt,

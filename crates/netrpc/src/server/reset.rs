@@ -21,9 +21,9 @@ pub struct StreamReset {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ResetCause {
-    /// [`BACKLOG_BYTES_STOP_SERVING`](super::BACKLOG_BYTES_STOP_SERVING): answers that their callers do not read.
+    /// The responses that the peer has not read have reached [`BACKLOG_BYTES_STOP_SERVING`](super::BACKLOG_BYTES_STOP_SERVING).
     Unread,
-    /// [`HELD_BYTES_MAX`](super::HELD_BYTES_MAX): requests that their callers do not finish.
+    /// The buffered bytes of incomplete requests have reached [`HELD_BYTES_MAX`](super::HELD_BYTES_MAX).
     Unfinished,
 }
 
@@ -53,7 +53,7 @@ impl fmt::Display for ResetCause {
 #[derive(Clone, Default)]
 pub(super) struct ResetObserver(pub(super) Option<Arc<Observe>>);
 
-/// See [`on_stream_reset`](super::hooks::ServerExt::on_stream_reset).
+/// A callback for each stream that is reset to free memory. See [`on_stream_reset`](super::hooks::ServerExt::on_stream_reset).
 type Observe = dyn Fn(&Connection, &StreamReset) + Send + Sync;
 
 impl ResetObserver {

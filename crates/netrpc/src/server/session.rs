@@ -61,13 +61,13 @@ pub const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// and streams that the client has abandoned are reset. All other calls continue.
 pub const BACKLOG_BYTES_STOP_SERVING: usize = 64 * 1024 * 1024;
 
-/// The queues of streams are not purged of closed streams until they are at least this long.
+/// A session's queues of waiting streams are purged of closed streams only once they have at least this many entries.
 const FORGET_FROM: usize = 64;
 
 /// Number of socket reads in one poll, after which the task yields to other connections.
 const READS_PER_TURN: usize = 16;
 
-/// Type byte of gossip on a stream of a session; Consul's community edition refuses it.
+/// The first byte that marks a yamux stream as carrying gossip instead of net/rpc. Consul's community edition rejects such a stream.
 const GOSSIP: u8 = 6;
 
 /// A connection that carries many net/rpc streams. The future completes when the connection closes.
@@ -116,17 +116,17 @@ struct StreamEntry {
     /// Received bytes that are still buffered, and so have not been credited to the peer's window.
     uncredited: u32,
     charge: Charge,
-    /// The stream's first byte has arrived. That byte tells net/rpc from gossip.
+    /// True once the stream's first byte has arrived. That byte shows whether the stream carries net/rpc or gossip.
     begun: bool,
     /// The peer will send no more.
     ended: bool,
-    /// The stream has an entry in [`SessionServer::slow`].
+    /// True if the stream is in [`SessionServer::slow`], the queue of incomplete requests whose read timeout is running.
     in_slow: bool,
-    /// The stream has an entry in [`SessionServer::blocked_on_peer`].
+    /// True if the stream is in [`SessionServer::blocked_on_peer`], the queue of streams whose buffered requests cannot start yet.
     blocked_on_peer: bool,
     /// The stream belongs to a streaming call whose output waits in the [round-robin queue](deferred) for the socket.
     awaits_turn: bool,
-    /// The stream has an entry in [`SessionServer::large_pending`].
+    /// True if the stream is in [`SessionServer::large_pending`], the queue of streams whose next call may have a large response.
     large_pending: bool,
     /// The server has postponed the stream's buffered request. The sender gets no flow-control credit meanwhile, so the request must not
     /// count as stalled.
@@ -524,7 +524,7 @@ where
         self.unsent.len() + self.session.output_len() >= OUTPUT_BYTES_STOP_SERVING || self.has_excess_backlog()
     }
 
-    /// Returns true while the streams of `blocked_on_peer` have to wait.
+    /// Returns true while the buffered requests of the streams in the queue `blocked_on_peer` must not start yet.
     fn holds_requests(&self) -> bool {
         self.is_behind() || connection_turn_is_over() || self.processor.lookahead.is_on()
     }

@@ -27,7 +27,7 @@ use crate::{Answer, Fault};
 /// The server stops reading from the socket once it has buffered this many bytes of input behind a pending call.
 const PIPELINED_BYTES_MAX: usize = 64 * 1024;
 
-/// Most calls that run at once on a connection of [`Server::serve_single`]. Further requests wait in the socket.
+/// The maximum number of calls that run at once on a connection of [`Server::serve_single`]. Further requests wait in the socket.
 pub const CONCURRENT_CALLS_MAX: usize = 1024;
 
 /// Number of socket reads in one poll, after which the task yields to other connections.
@@ -88,7 +88,7 @@ struct Output<'o> {
     bytes: &'o mut Vec<u8>,
     /// The number of bytes from earlier polls that the socket has not accepted yet.
     unsent: usize,
-    /// See [`SingleServer::long_reply`]. It follows `bytes`.
+    /// The unsent rest of a long reply, which is sent after `bytes`. See [`SingleServer::long_reply`].
     long_reply: &'o mut Bytes,
 }
 
@@ -111,7 +111,7 @@ impl AnswerSink for Output<'_> {
         self.unsent + self.bytes.len() + self.long_reply.len()
     }
 
-    /// Always true: a large answer delays no other stream.
+    /// Always returns true, because this connection has no other stream that a large response could delay.
     fn takes_large(&self, _in_turn: usize) -> bool {
         true
     }

@@ -39,7 +39,7 @@ pub(super) struct Stream {
     errors: u32,
     /// The time from which the read timeout of the incomplete request runs.
     since: Option<Instant>,
-    /// Number of the pending call.
+    /// The number under which the connection tracks this stream's pending call, if there is one.
     pending: Option<u64>,
     /// True if buffered requests have been postponed, usually until the peer has read earlier responses.
     deferred: bool,
@@ -53,7 +53,7 @@ pub(super) struct Stream {
 /// maximum request size in one step. Capacity that is never written uses no physical memory.
 const STEPWISE_BYTES_MAX: usize = 1024 * 1024;
 
-/// Room for the fields that follow a large string in a body.
+/// Extra buffer capacity for the fields that follow a large string in a request body.
 const TAIL_BYTES: usize = 4096;
 
 /// Buffered bytes that count as one unit of work. They are copied to new pages and scanned, which costs more than a plain copy.

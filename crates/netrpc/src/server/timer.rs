@@ -1,4 +1,4 @@
-//! A connection's only timer.
+//! Provides the single timer that a connection uses for all its deadlines. The timer is armed for the earliest of them.
 use std::{
     future::Future,
     pin::Pin,

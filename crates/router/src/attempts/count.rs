@@ -1,4 +1,4 @@
-//! How many attempts a call has had, and how many it has left.
+//! Counts the attempts of one call, and checks them against the call's limits on retries and hedged requests.
 use super::FailedAttempt;
 use crate::{Cause, cause::Pushback, policy::CallPlan};
 

@@ -41,7 +41,7 @@ pub trait Picker: Sync {
     /// Runs `use_budget` with the retry budget, which all calls to these servers share.
     fn with_budget<T>(&self, use_budget: impl FnOnce(&mut RetryBudget) -> T) -> T;
 
-    /// Returns a random number, for the jitter of pauses.
+    /// Returns a random number, for the jitter of retry backoffs.
     fn random(&self) -> u64;
 
     /// Returns the best kind of server that is still available for a retry. If there is none, the picker may replace `failure` with an
@@ -313,7 +313,7 @@ impl<'p> Driver<'p> {
         }
     }
 
-    /// Pauses before another round of attempts. Returns true if a new server has cut the pause short.
+    /// Sleeps for the backoff before another round of attempts. Returns true if a newly added server has cut the backoff short.
     async fn pause(&self, picker: &impl Picker, pause: Duration, remedy: Remedy) -> bool {
         let span = Span::child(if remedy == Remedy::AwaitLeader { "wait for a leader" } else { "pause before retry" });
         let is_new_server = span.instrument(picker.pause(pause.min(self.time_left()))).await;

@@ -1,4 +1,4 @@
-//! Every way in which a call ends.
+//! Defines the reasons why the retry loop stops retrying a call.
 //!
 //! In three cases a call ends without a decision by the retry logic:
 //!
@@ -38,7 +38,7 @@ pub(crate) enum End {
     Throttled,
     /// The next backoff would end after the deadline, and the caller [prefers the last error](CallPlan::reports_last_error) to a timeout.
     PauseTooLong,
-    /// The deadline has passed during a pause.
+    /// The call's deadline has passed during a backoff.
     Deadline,
 }
 

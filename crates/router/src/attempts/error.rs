@@ -20,7 +20,7 @@ pub enum RouteError {
         server: Arc<Peer>,
         /// Number of attempts.
         attempts: u32,
-        /// Cause of its failure.
+        /// The cause of the last attempt's failure.
         #[source]
         cause: Cause,
     },
@@ -47,7 +47,7 @@ pub struct SendError {
 }
 
 impl SendError {
-    /// Returns false only if each attempt was unsent, or was refused before any handler.
+    /// Returns true if a handler may have run. That is ruled out only if every attempt was unsent, or was rejected before any handler.
     pub fn may_have_run(&self) -> bool {
         self.attempts_sent > 0
     }

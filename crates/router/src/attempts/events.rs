@@ -1,5 +1,5 @@
-//! The events that a picker reports to the driver while an attempt is in progress. These methods are the only way in which other modules
-//! can change a call's retry state.
+//! The methods by which an attempt in progress reports events to its call's retry loop, the `Driver`. They are the only way in which other
+//! modules can change a call's retry state.
 use std::time::Instant;
 
 use super::{Driver, End, FailedAttempt};

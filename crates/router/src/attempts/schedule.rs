@@ -1,4 +1,4 @@
-//! When a call's next attempt is due, and for how long the call is retried.
+//! Computes the backoff before a call's next retry or hedged request, and tracks how much longer the call may be retried.
 use std::time::{Duration, Instant};
 
 use crate::{
@@ -26,12 +26,12 @@ enum Hold {
 pub(crate) struct Schedule {
     /// Beginning of the call's first attempt.
     began: Instant,
-    /// Start of the call, or end of its latest pause.
+    /// The start of the current round of attempts: the start of the call, or the end of its latest backoff.
     pub(crate) round_began: Instant,
     /// Estimated start of the latest attempt: the time of the previous failure, or the end of the backoff after it.
     attempted_at: Instant,
     hold: Hold,
-    /// Pauses between rounds so far.
+    /// Number of backoffs between rounds of attempts so far.
     pauses: u32,
     /// Number of backoffs so far under the user's retry policy, or of a failing watch. A server's pushback resets the count.
     backoffs: u32,
@@ -93,14 +93,16 @@ impl Schedule {
         Some(pause)
     }
 
-    /// Returns the next backoff of a watch. A watch has no limit of attempts, and backs off once it has failed as often as an ordinary call
-    /// may.
+    /// Returns the backoff before the next retry of a watch (a blocking query or a subscription), and counts that backoff.
+    ///
+    /// A watch of a user's service has no limit of attempts. It backs off once it has failed 3 times, which is the default limit of
+    /// attempts of other calls.
     pub(super) fn watch_backoff(&mut self, plan: &CallPlan<'_>, random: u64) -> Duration {
         self.backoffs = self.backoffs.saturating_add(1);
         plan.backoff.pause(self.backoffs, random)
     }
 
-    /// Returns the pause after a status that the user's policy lists: the server's pushback, or else the policy's backoff.
+    /// Returns the delay before a retry under the user's retry policy: the server's pushback if there is one, or else the policy's backoff.
     pub(super) fn policy_backoff(&mut self, retry: &RetryPolicy, pushback: Option<Pushback>, random: u64) -> Duration {
         if let Some(Pushback::RetryAfter(pause)) = pushback {
             self.backoffs = 0;

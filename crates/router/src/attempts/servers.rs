@@ -1,9 +1,9 @@
-//! Which servers a call has used.
+//! Records at which servers a call's attempts have failed or are stuck, so that its retries and hedged requests go to other servers.
 use std::time::Instant;
 
 use crate::ServerId;
 
-/// What the picker has to know about a call's earlier attempts.
+/// The servers that a call's earlier attempts have used, grouped by what happened there. The choice of the next server avoids them.
 #[derive(Debug, Default)]
 pub(crate) struct UsedServers {
     /// Servers at which the call has failed since its last backoff. Any other server is preferred to them.

@@ -22,7 +22,7 @@ use crate::{
     policy::{CallPlan, Classification, Commit, Failover, Remedy, Retries, ServerEffect},
 };
 
-/// The attempts of one call so far.
+/// The retry state of one call: how many attempts it has made, at which servers, and when the next attempt is due.
 #[derive(Debug)]
 pub(crate) struct Attempts {
     pub(crate) servers: UsedServers,
@@ -130,7 +130,7 @@ impl Attempts {
         let is_unread = failure.was_sent && class.fact == Fact::Unsent;
         self.servers.failed(failure.server_id(), is_unread || class.is_refusal && !is_about_call, has_rival);
         if class.remedy == Remedy::FindLeader {
-            // A hedged request has excluded its server already, and the next one may start without a backoff.
+            // After a failed hedged request, the server is already in `excluded`, and the next hedged request may start without a backoff.
             self.servers.followers.extend(failure.server_id().filter(|_| !has_rival));
         } else if has_rival {
             self.schedule.hedge_failed(class.is_result || class.is_paced);

@@ -11,8 +11,9 @@ use crate::status::{Code, FinalStatus, is_server_fault};
 /// starts with it.
 const SYSTEM_PREFIX: &str = "rpc: ";
 
-/// The reason with which a server refuses a call that only its leader can serve. It counts only in a response that the server has marked
-/// as a refusal, which no handler can do.
+/// The error text with which a server rejects a call that only its leader can serve.
+///
+/// Clients honour this text only in a response that the server has marked as a rejection. A handler cannot set that mark.
 pub const NOT_LEADER: &str = "the server is not the leader";
 
 /// Error with which a service's `Status.Ping` reports that its server wants no calls.

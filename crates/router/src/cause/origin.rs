@@ -17,7 +17,7 @@ struct NoAnswer {
     may_have_run: bool,
 }
 
-/// What the last attempt has got in place of a handler's response.
+/// What a call's last attempt has received instead of a handler's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum NoAnswerKind {
     #[error("no server has answered")]

@@ -1,4 +1,4 @@
-//! Settings of a client.
+//! The builder of a `Client`, which sets its servers, TLS, timeouts, retries and load balancing.
 use std::{fmt, sync::Arc, time::Duration};
 
 #[cfg(feature = "tls")]

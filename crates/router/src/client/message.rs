@@ -94,13 +94,13 @@ impl Reply {
             .map_err(|error| CallError::of_codec(self.method, Cause::Decode(Arc::new(error))))
     }
 
-    /// Returns the reply as it came: one msgpack value.
+    /// Returns the reply undecoded, as the bytes of one msgpack value.
     pub fn into_bytes(self) -> Bytes {
         self.body
     }
 }
 
-// Bodies hold tokens, so only their sizes are printed.
+// Prints only the size of the body, because a body may contain an ACL token.
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Request").field("method", &self.method).field("bytes", &self.body.len()).finish_non_exhaustive()

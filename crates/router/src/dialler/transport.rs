@@ -35,7 +35,7 @@ pub enum Transport {
         /// The servers' datacenter.
         datacenter: String,
     },
-    /// Dials every route in the given way.
+    /// Dials as the given `Via` says (in plaintext, or with one TLS configuration), whichever protocol the connection will carry.
     Via(Via),
 }
 

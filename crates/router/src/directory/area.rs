@@ -1,4 +1,4 @@
-//! Network areas.
+//! Defines the network areas in which servers are discovered. An area is one of Consul's gossip pools, LAN or WAN.
 use std::fmt;
 
 /// Gossip pool whose members can reach each other.

@@ -15,17 +15,19 @@ use crate::picker::{
     split::{self, Readiness},
 };
 
-/// 2^64 divided by the golden ratio: the step between the points at which successive calls choose a priority. Its multiples cover `u64`
-/// evenly, so even a few calls follow the priorities' shares.
+/// 2^64 divided by the golden ratio. Each call advances by this step the number that selects its failover priority.
+///
+/// The multiples of this step cover `u64` evenly, so even a few calls are divided according to the priorities' shares.
 const GOLDEN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// Number of low bits that are dropped when a call stores its priority point as a `u16` for its retries.
+/// Number of low bits that are dropped from the `u64` that selects a call's failover priority, so that the call can store it as a `u16` for
+/// its retries.
 const POINT_SHIFT: u32 = u64::BITS - u16::BITS;
 
 /// The requirements and the history of a call, from which the server of its next attempt is chosen.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Choice<'a> {
-    /// Any server may answer.
+    /// Any server may answer the call, so the call may be load balanced.
     pub(crate) any_server: bool,
     /// The call is sticky: it goes to the same server as earlier sticky calls, whatever the balancing policy.
     pub(crate) is_sticky: bool,
@@ -44,21 +46,23 @@ pub(crate) struct Choice<'a> {
     pub(crate) method: &'a str,
     /// This is the call's first attempt.
     pub(crate) is_new: bool,
-    /// The group of splits that the call's route leads to.
+    /// The index of the group of traffic splits to which the routing rules send the call.
     pub(crate) group: usize,
-    /// The call's split, from [`Directory::assign_split`].
+    /// The index of the traffic split that [`Directory::assign_split`] has assigned the call to.
     pub(crate) split: Option<usize>,
-    /// The [point](Directory::last_point) at which the call's first attempt has chosen among the priorities.
+    /// The [number](Directory::last_point) that selected the failover priority of the call's first attempt. Retries reuse it.
     pub(crate) point: Option<u16>,
     /// Servers that the call has tried.
     pub(crate) avoid: &'a [ServerId],
-    /// Servers whose responses the user's policy retries. They count as tried within their priority, but do not cause a failover.
+    /// Servers that have responded with a status that the user's retry policy retries. Other servers of the same priority are preferred to
+    /// them, but they do not cause a failover to the next priority.
     pub(crate) answered: &'a [ServerId],
     /// Servers that must not get this attempt.
     pub(crate) exclude: &'a [ServerId],
     /// Servers that have refused the call because they are not the leader.
     pub(crate) followers: &'a [ServerId],
-    /// The presumed leader, if only the leader accepts the call's method. The directory fills this in from its hints.
+    /// The server that is presumed to be the leader, if only the leader accepts the call's method. The directory fills this in from its
+    /// cache of leaders.
     pub(crate) leader: Option<ServerId>,
     /// Servers with an overdue ping or dial must not get this attempt.
     pub(crate) skips_suspected: bool,
@@ -66,7 +70,7 @@ pub(crate) struct Choice<'a> {
     pub(crate) protocol: Option<Protocol>,
     /// When the call began to wait for a connected server. A server whose dial has failed since then is not waited for again.
     pub(crate) waits_since: Option<Instant>,
-    /// The directory's order. The directory fills in this field and the next two.
+    /// The directory's rule for choosing a server. The directory, and not the caller, fills in this field and the next two.
     pub(crate) order: Order,
     /// Circuit breakers are enabled, so a server that has failed several times in a row is avoided.
     pub(crate) has_breaker: bool,
@@ -74,7 +78,7 @@ pub(crate) struct Choice<'a> {
     pub(crate) fails_fast: bool,
 }
 
-/// Why a call gets no server now.
+/// The reason why no server can be chosen for a call at the moment.
 #[derive(Debug)]
 pub(crate) enum NoPick {
     NoRoute(NoRoute),
@@ -94,11 +98,11 @@ impl From<NoRoute> for NoPick {
     }
 }
 
-/// The inputs of the balancer (the picker's stage 4), apart from the [`Choice`].
+/// The inputs of the load balancer, which makes the final choice of a server, apart from the call's own requirements in [`Choice`].
 struct Balancing<'a> {
     /// The balancer chooses among the servers that have this health rank.
     fitness: Fitness,
-    /// See [`balance_for`].
+    /// The load balancing policy for this call. See [`balance_for`].
     balance: Balance,
     own_balancer: Option<&'a dyn Balancer>,
     random: &'a mut Rng,
@@ -120,7 +124,7 @@ impl Choice<'_> {
 }
 
 impl Directory {
-    /// Stage 1: returns the split of an attempt, or `None` if the list has no splits.
+    /// Returns the index of the traffic split that gets an attempt, or `None` if the service has no splits.
     ///
     /// A call is assigned to a split once. Its retries and hedged requests stay in that split while it has a usable server. Otherwise the
     /// errors of one version of a service would shift its calls to another version.
@@ -139,7 +143,8 @@ impl Directory {
         })
     }
 
-    /// Stages 2 to 4: chooses a server of the call's split, and counts the attempt.
+    /// Chooses a server within the call's traffic split, by failover priority, health and load balancing, and counts the attempt as in
+    /// flight.
     pub(crate) fn choose(&mut self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Result<Pick, NoPick> {
         let choice = self.with_settings(datacenter, choice);
         if let Some(protocol) = choice.protocol {
@@ -244,7 +249,7 @@ impl Directory {
         Unready { chosen: (chosen.id, Arc::clone(&chosen.peer)), scope, awaited, failed: failed.map(|it| it.id) }
     }
 
-    /// Returns the fitness of the best server that the call's next attempt could go to. `None`: there is no server.
+    /// Returns the health rank of the best server that the call's next attempt could go to, or `None` if there is no server.
     pub(crate) fn best_fitness(&self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Option<Fitness> {
         let choice = self.with_settings(datacenter, choice);
         let split = self.usable_split(choice, now);
@@ -285,7 +290,8 @@ impl Directory {
         readiness
     }
 
-    /// Returns the point, a fraction of 2^64, whose position among the priorities' shares selects the call's priority.
+    /// Returns the number, a fraction of 2^64, that selects a call's failover priority. The priorities' shares divide the range of this
+    /// "point" among them.
     ///
     /// Calls with the same key, and a client's sticky calls, always get the same point, so they do not alternate between a target and its
     /// failover.
@@ -302,7 +308,8 @@ impl Directory {
         })
     }
 
-    /// Returns the high bits of the priority point of a split's latest call, which that call reuses for its retries.
+    /// Returns the high bits of the number (the "point") that selected the failover priority of a split's latest call. That call reuses the
+    /// number for its retries.
     ///
     /// If retries drew new points, the sequence would advance further after a failing priority, which would distort the priorities' shares.
     pub(crate) fn last_point(&self, split: usize) -> u16 {
@@ -310,7 +317,7 @@ impl Directory {
     }
 }
 
-/// Returns the position of the list with the fittest server, and that fitness. In a tie, the first list wins.
+/// Returns the position of the server list that has the healthiest server, and that server's health rank. In a tie, the first list wins.
 fn best_list<'l>(
     lists: impl Iterator<Item = (usize, &'l ServerList)>,
     choice: Choice<'_>,
@@ -362,7 +369,7 @@ impl ServerList {
         choice.key.is_some() || self.balance == Some(Balance::FirstListed)
     }
 
-    /// Stage 3: returns the position and the health rank of each server that the call may go to.
+    /// Returns the position and the health rank of each server that the call may go to.
     fn rated<'a>(&'a self, choice: Choice<'a>, now: Instant) -> impl Iterator<Item = (usize, Fitness)> + Clone + 'a {
         let routing = match balance_for(self.balance, choice) {
             _ if self.has_fixed_order(choice) => SelectionMode::Fixed,
@@ -394,7 +401,7 @@ impl ServerList {
         best
     }
 
-    /// Returns the positions of the servers of this fitness, without those whose connectivity is worse than `worst`.
+    /// Returns the positions of the servers with this health rank, except for those whose connection state is worse than `worst`.
     fn fittest<'a>(
         &'a self,
         fitness: Fitness,
@@ -418,7 +425,7 @@ impl ServerList {
         }
     }
 
-    /// Stage 4: chooses among the [fittest](Self::fittest) servers.
+    /// Runs the load balancer, which chooses one of the [healthiest](Self::fittest) servers.
     fn select(
         &self,
         Balancing { fitness, balance, own_balancer, random }: &mut Balancing<'_>,
@@ -443,7 +450,7 @@ impl ServerList {
             (None, Balance::RoundRobin, None) => *turn_of.insert(balancer::round_robin(servers)?.position),
             (None, Balance::LatencyAndLoad, None) => {
                 let in_turn = balancer::round_robin(servers.clone())?;
-                // The turn is spent even if another server takes the call.
+                // This server's round-robin turn is used up even if a less loaded server takes the call.
                 turn_of = Some(in_turn.position);
                 balancer::latency_and_load(in_turn, servers, random).position
             }
@@ -495,7 +502,8 @@ impl ServerList {
     fn take(&mut self, selected: Selected, balance: Balance, choice: Choice<'_>, now: Instant) -> &mut Listed {
         let Selected { server: mut at, turn_of } = selected;
         self.count_attempt(at, choice.method, now);
-        // A call that needs the leader spends no turn. Otherwise the calls of other methods would avoid the leader.
+        // A call that must go to the leader does not use up the leader's round-robin turn. Otherwise round robin would skip the leader for
+        // the calls of other methods.
         if let Some(at) = turn_of.filter(|_| !choice.needs_leader()) {
             self.servers[at].turn.take(&mut self.clock);
             self.count_inherited_turn(at);
@@ -529,7 +537,7 @@ impl Listed {
         choice.protocol.is_some_and(|protocol| !self.is_ready(protocol))
     }
 
-    /// See [`Reachability::Failed`].
+    /// Returns true if the call should skip this server because its last dial has failed. See [`Reachability::Failed`].
     fn has_failed_dial(&self, choice: Choice<'_>, now: Instant) -> bool {
         let Some(pause) = &self.health.dial_pause else { return false };
         let was_awaited = choice.waits_since.is_some_and(|since| since <= pause.start);

@@ -1,4 +1,5 @@
-//! Whether a service's server has a connection, and which server is dialled next. A gRPC subchannel has the same states.
+//! Tracks the connection state of each server of a user's service, and decides which server is dialled next. The states are the same as for
+//! a gRPC subchannel.
 //!
 //! ```text
 //!          ┌──────────────── the connection closes, or is silent for long ────────────────┐
@@ -22,7 +23,7 @@ use std::{
 use super::{BreakerChange, Directory, Listed, Peer, SERVERS_MAX, ServerId, ServerList};
 use crate::picker::Balance;
 
-/// A kind of connection. A server has a state for each, because it may speak only one of them.
+/// The protocol of a connection. A server has a separate connection state for each protocol, because it may speak only one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
     NetRpc,

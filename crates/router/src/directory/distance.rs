@@ -1,4 +1,4 @@
-//! Datacenters by distance, and the network coordinates of their servers.
+//! Sorts datacenters by their estimated round-trip time from this node, and lists the network coordinates of their servers.
 use std::{sync::Arc, time::Duration};
 
 use proconsul_members::Coordinate;
@@ -9,9 +9,9 @@ use crate::{Area, directory::ServerList};
 /// Coordinates of a datacenter's servers in one area.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DatacenterMap {
-    /// Datacenter.
+    /// The name of the datacenter.
     pub datacenter: Arc<str>,
-    /// Area.
+    /// The gossip pool in which the coordinates were measured.
     pub area: Area,
     /// The name and the coordinate of each server whose coordinate is known.
     pub coordinates: Vec<(String, Coordinate)>,

@@ -25,20 +25,23 @@ use crate::status::{Code, FinalStatus};
 const EJECTION_TIME: Duration = Duration::from_secs(10);
 /// Longest ejection, as in gRFC A50.
 const EJECTION_TIME_MAX: Duration = Duration::from_secs(300);
-/// A server that is unavailable, or lacks a method, gets a probe call after this many calls per server of its list.
+/// A server that is marked as unavailable, or as lacking a method, gets a probe call after this number of calls multiplied by the number of
+/// servers in its list.
 const TRIAL_AFTER_ROUNDS: u64 = 16;
-/// Weight of each call in the moving average of faults. With this weight, six consecutive faults raise the rate above [`RATE_GAP_MAX`].
+/// Weight of each call in a server's fault rate, the moving average that outlier detection uses. Six consecutive faults raise the rate from
+/// zero to above [`RATE_GAP_MAX`].
 const FAULT_WEIGHT: f64 = 0.125;
 /// A server is an outlier if its fault rate exceeds the lowest fault rate in its list by more than this.
 const RATE_GAP_MAX: f64 = 0.5;
-/// Number of consecutive "unavailable" responses after which sticky calls move to another server.
+/// Number of consecutive "unavailable" responses after which sticky calls, which all go to one server, move to another server.
 const UNAVAILABLE_MAX: u8 = 2;
 /// Number of consecutive "unavailable" responses, from an outlier that may be a proxy, after which even calls with a key or under
 /// `FirstListed` avoid it.
 ///
 /// A working server that fails three calls in ten has such a run once in 20,000 calls.
 const PROXY_FAILURES_MAX: u8 = 8;
-/// Number of calls that time out or are cancelled, with no success between them, after which sticky calls move to another server.
+/// Number of calls that time out or are cancelled, with no success between them, after which sticky calls (which all go to one server) move
+/// to another server.
 const TIMEOUTS_MAX: u8 = 3;
 /// Minimum time that cancelled calls must span before they suggest that the server hangs. A caller may cancel calls for reasons of its own.
 const GIVEN_UP_FOR: Duration = Duration::from_secs(3);

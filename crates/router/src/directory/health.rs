@@ -30,14 +30,15 @@ pub enum AttemptOutcome {
     Failed,
     /// The connection is still open, but the server has stopped reading from it.
     Frozen,
-    /// The caller gave up early.
+    /// The caller cancelled the attempt, so it says nothing about the server's health.
     Abandoned,
 }
 
 /// A change of state of a server's circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BreakerChange {
-    /// The breaker has opened. The server has failed several times in a row, and calls avoid it until it responds.
+    /// The circuit breaker has opened, typically because the server has failed several times in a row. Calls avoid the server until it
+    /// responds.
     LeftOut,
     /// The breaker has closed, because the server responds again.
     Back,
@@ -70,7 +71,7 @@ pub(crate) struct Health {
     pub(crate) dial_pause: Option<Range<Instant>>,
 }
 
-/// An unbroken series of failures.
+/// A series of consecutive failed attempts at one server, with no response between them.
 #[derive(Clone, Copy, Debug)]
 struct FailureRun {
     since: Instant,
@@ -122,7 +123,8 @@ impl Health {
             || self.failing.is_some_and(|failing| !failing.is_refused && (has_failed || failing.is_long()))
     }
 
-    /// Opens the circuit breaker on suspicion, without counting a failure. Returns true if the breaker was closed before.
+    /// Opens the circuit breaker because the server seems unresponsive, without counting a failure. Returns true if the breaker was closed
+    /// before.
     pub(crate) fn suspect(&mut self, now: Instant) -> bool {
         let is_new = !self.is_left_out();
         self.is_suspected = true;

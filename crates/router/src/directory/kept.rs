@@ -40,7 +40,8 @@ impl Demand {
         Self { is_balancing: Default::default(), used_at: None, seed: mix(seed) }
     }
 
-    /// Notes that a call is in flight. `balanced` is its protocol, if the call may go to any server.
+    /// Records that the client has a call in flight, and so is not idle. `balanced` is the call's protocol if the call is load balanced,
+    /// and otherwise `None`.
     pub(super) fn note_call(&mut self, balanced: Option<Protocol>, now: Instant) {
         self.used_at = Some(now);
         if let Some(protocol) = balanced {

@@ -1,4 +1,5 @@
-//! Where the calls go that only the leader of a user's replicated service accepts.
+//! Caches which server is the leader of a user's replicated service, for each method that only the leader accepts. A cache entry is called
+//! a "hint".
 //!
 //! A client learns of such a method when a server refuses one of its calls as "not the leader". From then on it remembers the last server
 //! that has accepted the method, much as Kafka's and TiKV's clients cache their leaders. A hint that is out of date costs one more refusal.
@@ -8,7 +9,8 @@ use std::collections::BTreeMap;
 use super::{Choice, ServerId};
 use crate::picker::Fitness;
 
-/// Most methods that have a hint. The calls of further methods still find their leader, but each of them searches anew.
+/// The maximum number of methods whose leader is cached. A call of any further method still finds the leader, but has to search for it
+/// anew.
 const METHODS_MAX: usize = 1024;
 
 /// The presumed leader for each method that some server has refused. `None`: the leader is not known.
@@ -25,7 +27,8 @@ impl LeaderHints {
         }
     }
 
-    /// Notes that a handler of `server` has accepted a call of `method`. A method that no server has refused gets no hint.
+    /// Caches `server` as the leader for `method`, because its handler has accepted a call. This applies only to a method that some server
+    /// has refused as "not the leader".
     pub(crate) fn accepted(&mut self, method: &str, server: ServerId) {
         if let Some(hint) = self.0.get_mut(method) {
             *hint = Some(server);
@@ -38,13 +41,15 @@ impl LeaderHints {
 }
 
 impl Choice<'_> {
-    /// Returns true if the call follows a hint, or has been refused by a follower.
+    /// Returns true if the call must go to the leader: a leader is cached for its method, or a follower has already refused the call.
     pub(super) fn needs_leader(self) -> bool {
         self.leader.is_some() || !self.followers.is_empty()
     }
 
-    /// Adjusts a server's fitness for a call that needs the leader. Because the hint works through the fitness, the call follows it into
-    /// any split or priority, and leaves it as soon as the hinted server is unreachable.
+    /// Adjusts a server's health rank for a call that must go to the leader, so that the cached leader is preferred to the followers.
+    ///
+    /// Because the preference works through the health rank, the call follows the cached leader into any traffic split or failover
+    /// priority, and leaves that server as soon as it is unreachable.
     pub(super) fn with_leadership(self, server: ServerId, fitness: Fitness) -> Fitness {
         if !self.needs_leader() {
             fitness

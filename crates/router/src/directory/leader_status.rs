@@ -14,24 +14,26 @@
 //! In an ordinary election, all servers learn of the new leader at the same moment, so the last step is not reached and no stream moves.
 use std::time::{Duration, Instant};
 
-/// Time between two leader checks of a server that is in use.
+/// Interval at which a server that is in use is asked whether it has a Raft leader.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
-/// Time between two leader checks while a server may have lost its leader. The router looks for due checks at this interval.
+/// Shorter interval at which a server is asked whether it has a Raft leader, while it may have lost its leader. The router also looks for
+/// due checks at this interval.
 pub const LEADER_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How much earlier than scheduled a check may begin. Without this tolerance, jitter in the router's periodic tick could postpone a check
-/// by a whole tick.
+/// How much earlier than scheduled a server may be asked for its Raft leader. Without this tolerance, jitter in the router's periodic tick
+/// could postpone that check by a whole tick.
 const TICK_TOLERANCE: Duration = Duration::from_millis(500);
 
-/// Time without a leader after which checks return to their usual interval, so that a long outage does not flood the servers.
+/// Once a server has had no Raft leader for this long, it is asked for its leader at the usual, longer interval again, so that a long
+/// outage does not flood the servers.
 const URGENT_FOR: Duration = Duration::from_secs(30);
 
 /// What a client knows about whether one server has a Raft leader. It does no I/O: the caller passes in the time, and makes the checks.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LeaderStatus {
     finding: LeaderReport,
-    /// Start of the latest check.
+    /// When the server was last asked whether it has a Raft leader.
     checked_at: Option<Instant>,
     is_checking: bool,
 }

@@ -8,8 +8,8 @@ use crate::{
     directory::{Listed, ServerList},
 };
 
-/// If a server has had calls in flight for this long, its leader is checked more often. Slow calls may mean that the server is waiting for
-/// a leader.
+/// If a server has had calls in flight for this long, it is asked more often whether it has a Raft leader. Slow calls may mean that the
+/// server is waiting for a leader.
 const HELD_AFTER: Duration = Duration::from_millis(500);
 
 impl Directory {

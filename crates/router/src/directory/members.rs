@@ -6,7 +6,7 @@ use proconsul_members::{Member, MemberChange, ServerMeta, build_version};
 use super::{DATACENTERS_MAX, Directory, SERVERS_MAX};
 use crate::Area;
 
-/// Maximum number of rejected members that are remembered, each with the reason for its rejection.
+/// Maximum number of gossip members that are remembered as unusable as servers, each with the reason.
 const MISFITS_MAX: usize = 256;
 
 /// The reason why a gossip member cannot be used as a server.
@@ -33,10 +33,10 @@ pub enum Misfit {
     /// The member's RPC port is 0.
     #[error("it has no server port")]
     NoPort,
-    /// See [`DATACENTERS_MAX`].
+    /// The directory already has the maximum number of datacenters, [`DATACENTERS_MAX`].
     #[error("there are {DATACENTERS_MAX} datacenters already")]
     TooManyDatacenters,
-    /// See [`SERVERS_MAX`].
+    /// The member's datacenter already has the maximum number of servers, [`SERVERS_MAX`].
     #[error("its datacenter has {SERVERS_MAX} servers already")]
     TooManyServers,
 }
@@ -76,7 +76,8 @@ impl Directory {
         None
     }
 
-    /// Sets the number of members of an area. Lists of large areas are shuffled more rarely.
+    /// Sets the number of members of an area's gossip pool. The larger the pool, the less often its server lists are shuffled to rebalance
+    /// the load.
     pub fn set_members(&mut self, area: Area, count: usize) {
         self.members.insert(area, count);
     }

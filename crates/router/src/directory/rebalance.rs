@@ -13,7 +13,7 @@ use crate::{
     directory::{Listed, ServerList},
 };
 
-/// Minimum time between two rebalances of a list.
+/// Minimum time between two rebalances of a server list. A rebalance shuffles the list, so that calls move to another server.
 const DELAY_MIN: Duration = Duration::from_secs(120);
 /// Maximum random time that is added to `DELAY_MIN`.
 const JITTER: Duration = Duration::from_secs(60);
@@ -24,7 +24,7 @@ const DELAY_PER_MEMBER: Duration = Duration::from_micros(15_625);
 /// A proposed random order for a server list. The caller pings the servers in this order until one responds.
 #[derive(Debug)]
 pub struct Rebalance {
-    /// Area of the list.
+    /// The gossip pool that the server list belongs to.
     pub area: Area,
     /// Datacenter of the list.
     pub datacenter: Arc<str>,
@@ -92,7 +92,7 @@ impl Directory {
         found.map(|(area, listed)| Pick::new(area, listed, now)).ok_or(NoRoute::NoServer)
     }
 
-    /// Returns a pick for each server whose circuit breaker is open and due for a probe. The caller should ping these servers.
+    /// Returns each server whose circuit breaker is open and due for a probe, as a `Pick`. The caller should ping these servers.
     pub fn trials(&mut self, now: Instant) -> Vec<Pick> {
         let servers = listed(self.datacenters.values_mut().flatten());
         let servers = servers.filter(|(_, listed)| self.has_breaker || listed.health.is_suspected);

@@ -1,4 +1,5 @@
-//! Servers of one datacenter in one area, in the order in which they are called.
+//! Defines the ordered list of one datacenter's servers in one gossip pool, and the health, load and connection state that a client tracks
+//! for each server.
 use std::{sync::Arc, time::Instant};
 
 use fastrand::Rng;
@@ -73,7 +74,8 @@ pub(crate) struct ServerList {
     pub(crate) area: Area,
     /// The index of the split that this list belongs to. The lists of one split are stored in priority order.
     pub(crate) split: usize,
-    /// See [`Priority::with_unhealthy`](crate::Priority::with_unhealthy).
+    /// Number of further servers that service discovery has omitted as unhealthy. See
+    /// [`Priority::with_unhealthy`](crate::Priority::with_unhealthy).
     pub(crate) unhealthy: usize,
     /// The servers. Sticky calls go to the first. Servers beyond position [`SERVERS_MAX`] get only calls with a key, and calls under
     /// `FirstListed`.
@@ -82,7 +84,7 @@ pub(crate) struct ServerList {
     pub(crate) is_offline: bool,
     /// When the list is next shuffled, or `None` if that has not been scheduled yet.
     pub(crate) rebalance_at: Option<Instant>,
-    /// `None`: the servers are chosen by Consul's [`Order`](crate::Order).
+    /// The load balancing policy. With `None`, the servers are chosen by Consul's [`Order`](crate::Order).
     pub(crate) balance: Option<Balance>,
     /// The server that the sticky calls currently belong to. Sticky calls are the calls that all go to one server.
     pub(crate) sticky: Option<ServerId>,
@@ -94,7 +96,7 @@ pub(crate) struct ServerList {
     /// Number of attempts so far.
     pub(crate) calls: u64,
     pub(crate) budget: RetryBudget,
-    /// See [`write_order`](super::write_order).
+    /// True if all writes go to the first server, so that no write overtakes an earlier write. See [`write_order`](super::write_order).
     pub(super) keeps_write_order: bool,
     pub(super) given_up: Option<GivenUpWrite>,
 }
@@ -172,7 +174,8 @@ impl ServerList {
         Some(removed.peer)
     }
 
-    /// Records that gossip reports a server as failed, which opens its circuit breaker and takes the first position from it.
+    /// Records that gossip reports a server as failed. That opens the server's circuit breaker, and another server becomes the first of the
+    /// list.
     pub(crate) fn failed(&mut self, name: &str, now: Instant) {
         let Some(at) = self.position(name) else { return };
         self.servers[at].has_failed = true;
@@ -243,7 +246,7 @@ impl ServerList {
         self.active().rotate_left(behind);
     }
 
-    /// Returns the leader status of the servers that callers could move to.
+    /// Returns what is known about the Raft leader of each server that callers could switch to.
     pub(crate) fn alternatives(&self) -> impl Iterator<Item = &LeaderStatus> {
         self.servers.iter().filter(|listed| !listed.health.is_left_out()).map(|listed| &listed.leader)
     }

@@ -1,4 +1,5 @@
-//! Replaces the servers of a service, and keeps the state of its splits.
+//! Applies a new set of servers to a service, and holds the state of the service's traffic splits. A split is a weighted share of the
+//! calls, such as a canary.
 //!
 //! Each priority of each split is a separate [`ServerList`], just as it is a separate cluster in Envoy. So outlier detection, round robin
 //! and sticky calls work within one priority, and need not know about splits. A server that is in several priorities has an entry in each
@@ -23,16 +24,18 @@ pub(super) struct Splits {
     pub(super) all: Vec<SplitState>,
     /// For each group of splits, the virtual clock of the weighted round robin among its splits.
     pub(super) clocks: Vec<u128>,
-    /// The fixed random point, a fraction of 2^64, that selects the priority for all sticky calls of this client.
+    /// A fixed random number, a fraction of 2^64, that selects the failover priority for all sticky calls of this client. Sticky calls all
+    /// go to one server.
     pub(super) sticky_point: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct SplitState {
     pub(super) turn: RoundRobinState,
-    /// The point, a fraction of 2^64, that selected the priority for this split's latest load-balanced call.
+    /// The number, a fraction of 2^64, that selected the failover priority for this split's latest load-balanced call.
     pub(super) point: u64,
-    /// See [`Split::keeping_share`].
+    /// If set, the split never hands its calls to other splits, and fails them with this error while it has no servers. See
+    /// [`Split::keeping_share`].
     pub(super) error_when_empty: Option<Arc<str>>,
     pub(super) headers: Option<Arc<SplitHeaders>>,
     group: Option<SplitGroup>,
@@ -48,7 +51,8 @@ impl SplitState {
 }
 
 impl Splits {
-    /// Returns the number of a split's group. A list without routes has only the group 0.
+    /// Returns the index of the group (the route destination) that a traffic split belongs to. Without routing rules, all splits are in
+    /// group 0.
     pub(super) fn group_of(&self, split: usize) -> usize {
         self.all.get(split).map_or(0, |split| number_of(split.group.as_ref()))
     }
@@ -199,7 +203,7 @@ impl Directory {
         }
     }
 
-    /// Returns the route of a request, if the list has routes.
+    /// Returns the action of the routing rule that matches a request, or `None` if the service has no routing rules.
     pub(crate) fn route<'a>(&self, head: impl FnOnce() -> RequestHead<'a>) -> Option<Arc<RouteAction>> {
         Some(self.splits.all.first()?.group.as_ref()?.table.select(head()))
     }

@@ -1,4 +1,6 @@
-//! The router's queries and updates of the directory while calls are in flight: suspected servers, health reports, alternative servers, and
+//! The methods by which the router reads and updates the state of its servers while calls are in flight.
+//!
+//! They mark a server as unresponsive, record its health reports, find out whether a call has another server to go to, and give access to
 //! the retry budget.
 use std::{
     net::SocketAddr,
@@ -53,7 +55,7 @@ impl Directory {
         })
     }
 
-    /// Returns the fitness of the best server that a call could go to.
+    /// Returns the health rank of the best server that a call could go to.
     pub(crate) fn alternative(&self, datacenter: &str, choice: Choice<'_>, now: Instant) -> Fitness {
         self.best_fitness(datacenter, choice, now).unwrap_or(Fitness::Down)
     }
@@ -76,7 +78,8 @@ impl Directory {
         self.balance == Some(Balance::FirstListed)
     }
 
-    /// Returns true if streams or blocking queries wait at a suspected server that is not the only one of its list.
+    /// Returns true if streams or blocking queries are waiting at a server that seems unresponsive, and that server's list has other
+    /// servers.
     pub(crate) fn has_stalled_streams(&self) -> bool {
         let lists = self.datacenters.values().flatten().filter(|list| list.servers.len() > 1);
         lists.flat_map(|list| &list.servers).any(|listed| listed.usage.waiting > 0 && listed.health.is_suspected)

@@ -22,8 +22,8 @@ pub struct ServerView {
     pub in_flight: u32,
     /// Number of failures since the server's last response.
     pub failures: u32,
-    /// True if the server's circuit breaker is open, so that calls avoid it until a probe succeeds. Always true for a gossip member that
-    /// was rejected as a server.
+    /// True if the server's circuit breaker is open, so that calls avoid it until a probe succeeds. Also true for a gossip member that was
+    /// rejected as a server.
     pub is_left_out: bool,
     /// Why the server gets no calls or few, and since when, such as `it reports that it is not serving (for 12 s)`.
     pub remark: Option<String>,

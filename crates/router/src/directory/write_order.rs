@@ -38,7 +38,8 @@ const PIN_TIME: Duration = Duration::from_secs(40);
 /// How long a Consul server without a leader waits for one before it fails a write, by default. Until then it may still forward the write.
 const LEADERLESS_HOLD: Duration = Duration::from_secs(7);
 
-/// Margin that is added to a server's announced delivery time, which is counted from the loss of its leader.
+/// Safety margin that is added to the time for which a server says it may still deliver a forwarded write. That time is counted from when
+/// the server lost its leader.
 ///
 /// A forwarded write may first wait 0.9 s for a dial, and the kernel starts its timeout only at the first retransmission.
 const DELIVERY_MARGIN: Duration = Duration::from_secs(2);
@@ -54,7 +55,7 @@ pub(crate) struct GivenUpWrite {
 }
 
 impl Directory {
-    /// Makes all server lists keep writes in order, as the module's documentation describes.
+    /// Makes every server list send all writes to its first server, so that no write overtakes an earlier write.
     pub(crate) fn keep_write_order(&mut self) {
         self.keeps_write_order = true;
         self.datacenters.values_mut().flatten().for_each(|list| list.keeps_write_order = true);

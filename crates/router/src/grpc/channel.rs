@@ -1,4 +1,5 @@
-//! The channel for tonic's clients: to the servers of a router, or to one server.
+//! Defines `GrpcChannel`, the transport for tonic's generated clients. It sends calls either to the servers of a router or to a single
+//! server.
 use std::{
     fmt,
     sync::Arc,
@@ -52,15 +53,15 @@ pub const REDIAL: Backoff = Backoff { first: Duration::from_secs(1), most: Durat
 pub struct GrpcOptions {
     /// Time limit for connecting, its TLS handshake included.
     pub dial_timeout: Duration,
-    /// See [`REDIAL`].
+    /// The reconnect backoff after a failed dial. The default is [`REDIAL`].
     pub redial: Backoff,
     /// Retries calls as Consul's agents do, with at most [`ATTEMPTS_MAX`](super::ATTEMPTS_MAX) attempts.
     ///
     /// Every method is retried after `RESOURCE_EXHAUSTED`, and read-only methods are retried after other failures too.
     pub retries: bool,
-    /// See [`CALLS_MAX`]; at least one.
+    /// The maximum number of calls in flight, which is at least one. Further calls wait. The default is [`CALLS_MAX`].
     pub calls_max: usize,
-    /// Source of random numbers for the jitter of pauses; tests replace it.
+    /// Source of random numbers for the jitter of backoffs. Tests replace it.
     pub random: fn() -> u64,
 }
 
@@ -88,7 +89,7 @@ impl Default for GrpcOptions {
 pub struct GrpcChannel(Arc<Inner>, Option<Arc<dyn Fn() -> Secret + Send + Sync>>);
 
 struct Inner {
-    /// The server, or the router's datacenter.
+    /// The name of the channel's only server or, for a channel to a router's servers, the name of their datacenter.
     server: Arc<str>,
     routed: Routed,
     permits: Arc<Semaphore>,
@@ -210,7 +211,7 @@ impl GrpcChannel {
         Ok(())
     }
 
-    /// The server.
+    /// Returns the name of the channel's server or, for a channel to a router's servers, the name of their datacenter.
     pub fn server(&self) -> &Arc<str> {
         &self.0.server
     }

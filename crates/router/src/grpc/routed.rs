@@ -50,7 +50,8 @@ pub(super) struct Routed {
     pub(super) gate: Option<Gate>,
 }
 
-/// See [`GrpcChannelExt::gated`](super::channel::GrpcChannelExt::gated).
+/// Delays a channel's attempts until a server is selected and is not shedding load. See
+/// [`GrpcChannelExt::gated`](super::channel::GrpcChannelExt::gated).
 #[derive(Clone)]
 pub(super) struct Gate {
     pub(super) in_use: Receiver<Option<Overload>>,

@@ -1,4 +1,4 @@
-//! The client span of a call.
+//! Starts the client's tracing span for a gRPC call, and updates the span when the response headers or an error arrive.
 use http::{Response, request::Parts};
 use proconsul_trace::{
     Context, Span,

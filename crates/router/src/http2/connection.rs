@@ -28,8 +28,8 @@ pub(crate) struct Connection {
     pub(crate) shared: Arc<Shared>,
     /// Duration of the dial and the handshake.
     pub(crate) handshake: Duration,
-    /// The server has identified itself as a `proconsul-rpc` server. Its mark on a rejected call can be trusted, because its handlers
-    /// cannot set that mark.
+    /// True if the server has identified itself as a `proconsul-rpc` server. Its `proconsul-not-run` header, which says that no handler
+    /// ran, can then be trusted, because handlers cannot set it.
     pub(crate) marks_refusals: bool,
     /// The peer is neither a server of `proconsul-rpc` nor a port of Consul, and so may be a proxy.
     pub(crate) may_be_proxy: bool,
@@ -140,7 +140,7 @@ impl Shared {
         !self.is_over.load(Relaxed) && !self.liveness.needs_successor()
     }
 
-    /// Changes the session, and then wakes the tasks that have work because of it.
+    /// Applies `change` to the connection's HTTP/2 state under its lock, and then wakes the tasks that have work because of the change.
     fn update<T>(&self, change: impl FnOnce(&mut Session) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state.session);

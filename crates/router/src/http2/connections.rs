@@ -60,7 +60,7 @@ pub(crate) struct State {
     /// The time at which the latest dial failed, or `None` if it succeeded. While this is set, a call queues on a full connection and does
     /// not wait for an additional connection.
     failed_at: Option<Instant>,
-    /// The time at which `reap` first found no call in flight. It is reset by the next call.
+    /// The time at which the periodic sweep for idle connections (`reap`) first found no call in flight. The next call resets it.
     idle_since: Option<Instant>,
 }
 
@@ -119,8 +119,8 @@ impl Connections {
         }
     }
 
-    /// Returns the name that the server reports as `NOT_SERVING` on this connection, if any: `service`, or the empty name for the whole
-    /// server.
+    /// Checks the server's gRPC health status on this connection. Returns `service` if that service is not serving, the empty name if the
+    /// whole server is not serving, and otherwise `None`.
     pub(crate) async fn not_serving<'s>(
         self: &Arc<Self>,
         service: &'s str,

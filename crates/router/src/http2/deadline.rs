@@ -1,4 +1,4 @@
-//! The header `grpc-timeout`: a call's time limit.
+//! Parses and formats the header `grpc-timeout`, which tells the server a call's time limit.
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -11,7 +11,7 @@ const DIGITS_MAX: u64 = 99_999_999;
 /// Maximum length of the header's value: 8 digits and the letter of the unit.
 const TEXT_BYTES_MAX: usize = 9;
 
-/// Reads the header; `None` where it is absent or invalid.
+/// Returns the timeout in the `grpc-timeout` header, or `None` if that header is absent or invalid.
 pub(crate) fn read(headers: &HeaderMap) -> Option<Duration> {
     let text = fields::find(headers, TIMEOUT_KEY.as_str())?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;

@@ -35,7 +35,8 @@ use crate::{
 
 /// Backoff before a failed health watch is restarted.
 const RESTART: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(120) };
-/// Maximum number of health watches on a connection. Any further service counts as healthy if its server as a whole is healthy.
+/// Maximum number of gRPC health `Watch` streams on a connection. Any further service counts as healthy if its server as a whole is
+/// healthy.
 const WATCHES_MAX: usize = 16;
 /// Health watches may use at most the connection's limit of concurrent streams divided by this number.
 const STREAMS_PER_WATCH: usize = 4;
@@ -47,10 +48,10 @@ const STATUS_TAG: u8 = 0x08;
 const UNKNOWN: u8 = 0;
 const SERVING: u8 = 1;
 const NOT_SERVING: u8 = 2;
-/// The status of a name that the server does not know.
+/// The gRPC health status with which a server reports that it does not know the service whose health the client has asked for.
 const SERVICE_UNKNOWN: u8 = 3;
 
-/// The watches of one connection.
+/// The `grpc.health.v1.Health/Watch` streams that run on one connection, one for each watched service.
 #[derive(Debug, Default)]
 pub(crate) struct HealthWatches(Mutex<Watches>);
 
@@ -63,7 +64,7 @@ struct Watches {
 #[derive(Debug)]
 struct HealthWatch {
     service: Box<str>,
-    /// `None`: there is no report yet.
+    /// Whether the service is serving according to its latest health report, or `None` before the first report.
     is_serving: watch::Receiver<Option<bool>>,
     /// Until this time, calls wait for the watch's first report. After it, they go ahead without a report.
     expected: Instant,
@@ -187,7 +188,7 @@ impl std::fmt::Debug for HealthCall {
     }
 }
 
-/// The task of one watch.
+/// The background task that runs one gRPC health `Watch` stream, and publishes its reports.
 struct Watcher {
     call: HealthCall,
     settings: Arc<Http2Settings>,
@@ -275,7 +276,7 @@ impl Watcher {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct HealthReports {
     partial: Vec<u8>,
-    /// The status of the latest report.
+    /// The gRPC health status in the latest `HealthCheckResponse`.
     status: Option<u8>,
 }
 

@@ -125,7 +125,7 @@ impl Replay {
         self.0.lock().error.clone()
     }
 
-    /// Commits the call to its current attempt. No further attempt is possible, and the buffer is freed when the next chunk is sent.
+    /// Commits the call to its current attempt. No further attempt is possible, and the retry buffer is freed when the next chunk is sent.
     pub(crate) fn settle(&self) {
         self.0.lock().settled = true;
     }

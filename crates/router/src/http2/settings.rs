@@ -76,7 +76,8 @@ pub struct Http2Settings {
     pub(crate) health_caller: Option<HealthCaller>,
     /// Dropping a response cancels the rest of its request. By default a stream of requests goes on until it ends.
     pub cancels_upload_with_response: bool,
-    /// A request whose URI has an authority is sent with it, in place of the authority of [`origin`](Self::origin).
+    /// If true, a request whose URI has an authority is sent with that `:authority`, instead of the authority from
+    /// [`origin`](Self::origin).
     pub keeps_request_authority: bool,
     /// Time limit of a new connection, up to the server's first frame. The default is 15 s.
     pub connect_timeout: Duration,
@@ -86,7 +87,7 @@ pub struct Http2Settings {
     pub origin: Option<Origin>,
     /// The default of `keepalive_timeout`. It is compared with that field to find out whether the user has changed the timeout.
     pub(crate) default_keepalive_timeout: Duration,
-    /// After a new call, the first probe is sent once the server has sent nothing for this long.
+    /// After a new call begins, the first keepalive probe is sent once the server has sent nothing for this long.
     pub(crate) first_probe: Duration,
     /// The servers are Consul's, or are compatible with them. Such servers tolerate any number of probes and stream resets.
     pub(crate) is_consul_port: bool,
@@ -182,7 +183,7 @@ pub trait Http2SettingsExt {
     /// keepalive on for servers other than `proconsul-rpc`'s.
     fn with_default_keepalive_timeout(timeout: Duration) -> Self;
 
-    /// Sets the function that makes the calls of health watches.
+    /// Sets the function that sends the gRPC health `Watch` requests, so that it can add headers such as a token.
     fn set_health_caller(&mut self, caller: HealthCaller);
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct ResponseTimer {
 
 #[derive(Clone, Copy)]
 struct TransferState {
-    /// The last progress in either direction.
+    /// The last time at which either the request or the response made progress.
     latest: Instant,
     upload: UploadState,
 }
@@ -66,7 +66,7 @@ impl Drop for UploadProgress {
 }
 
 impl ResponseTimer {
-    /// Returns `None` if there is no timeout.
+    /// Starts the timer for the caller's timeout and the route's timeouts. Returns `None` if none of them is set.
     pub(crate) fn start(callers_timeout: Option<Duration>, route: Option<&RouteAction>) -> Option<Box<Self>> {
         let (request_timeout, idle_timeout) = route.map(|it| (it.request_timeout, it.idle_timeout)).unwrap_or_default();
         let shortest = [callers_timeout, request_timeout, idle_timeout].into_iter().flatten().min()?;

@@ -309,7 +309,8 @@ fn is_of_rest_request(headers: &HeaderMap, name: &HeaderName) -> bool {
     (name == header::CONTENT_LENGTH || name == header::HOST) && is_grpc()
 }
 
-/// Applies the header changes of the attempt's split, and then its route's, as Envoy does.
+/// Applies the configured changes to the response headers: first the changes of the attempt's traffic split and then its route's, as Envoy
+/// does.
 pub(crate) fn change_response(progress: &dyn Progress, headers: &mut HeaderMap) {
     for changes in progress.split_headers().into_iter().chain(progress.route().map(|route| &route.headers)) {
         changes.response.apply(headers);

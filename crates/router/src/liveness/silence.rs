@@ -147,7 +147,8 @@ impl Silence {
         self.allowed = self.allowed.max(self.allowed_before);
     }
 
-    /// Updates the server's standing, and returns what the monitor should do next. Any input counts as the reply to a ping.
+    /// Updates whether the server counts as responsive, suspected or dead, and returns what the liveness monitor should do next. Any input
+    /// counts as the reply to a ping.
     ///
     /// `is_owed` is true if the server owes a response to a call. `drained` is when the socket last accepted bytes into a full send buffer.
     pub(super) fn check(

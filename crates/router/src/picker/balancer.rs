@@ -1,4 +1,5 @@
-//! Stage 4 of the picker: the load balancer, which chooses one of the servers that the earlier stages have left.
+//! The load balancing policies. A balancer makes the final choice of a server, after traffic splits, failover priorities and health have
+//! narrowed down the candidates.
 use std::{
     fmt,
     net::SocketAddr,
@@ -117,12 +118,12 @@ impl fmt::Debug for Candidate<'_> {
     }
 }
 
-/// Returns the server whose turn it is.
+/// Returns the server that is next in the weighted round robin.
 pub(crate) fn round_robin<'a>(servers: impl Iterator<Item = Candidate<'a>>) -> Option<Candidate<'a>> {
     servers.min_by_key(|server| (server.turn.due, server.number))
 }
 
-/// Returns the better of the server whose turn it is and a random other server.
+/// Returns the better of two servers: the server that is next in the round robin, and a random other server.
 ///
 /// This is the "power of two choices", as in tower and Envoy, except that round robin makes the first choice. So equal servers get exactly
 /// equal shares, and a server gets more than its share only by being [clearly faster or less busy](Load::outdoes) than another server.
@@ -136,7 +137,7 @@ pub(crate) fn latency_and_load<'a>(
     other.filter(|other| other.load.outdoes(in_turn.load, in_turn.now)).unwrap_or(in_turn)
 }
 
-/// Returns the server whose turn it is, unless a random server [is less busy](is_less_busy).
+/// Returns the server that is next in the round robin, unless a random server [is less busy](is_less_busy).
 ///
 /// As in gRFC A48, the random draw may return `in_turn` itself. So even the busiest server keeps some of its turns.
 pub(crate) fn least_request<'a>(

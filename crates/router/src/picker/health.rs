@@ -1,4 +1,5 @@
-//! Stage 3 of the picker: ranks the servers of one priority by health. The balancer sees only the servers of the best rank.
+//! Ranks the servers of one failover priority by health. This is stage 3 of choosing a server, and the load balancer sees only the servers
+//! of the best rank.
 //!
 //! Only the rank [`Fitness::Down`] excludes a server unconditionally. If all servers have the same defect, they all stay in use, as in
 //! Envoy's panic mode.
@@ -26,7 +27,8 @@ pub(crate) struct Condition {
     pub(crate) reachability: Reachability,
     /// The server does not report `NOT_SERVING`, for itself or for the called service.
     pub(crate) is_serving: bool,
-    /// The server is an outlier, has the weight 0, or lacks the leader that another Consul server has.
+    /// The server should get calls only if no better server is left: it is an outlier, has the weight 0, or knows no Raft leader while
+    /// another Consul server knows one.
     pub(crate) is_last_resort: bool,
     /// An earlier attempt of this call has failed at this server.
     pub(crate) is_tried: bool,
@@ -41,7 +43,8 @@ pub(crate) enum Fitness {
     /// against the call's attempt limit.
     Refused,
     Tried,
-    /// See [`Condition::is_last_resort`].
+    /// The server is an outlier, has the weight 0, or knows no Raft leader while another server knows one. See
+    /// [`Condition::is_last_resort`].
     LastResort,
     LastResortAndTried,
     /// A ping or a dial to the server is overdue, but nothing else is wrong with it.
@@ -54,8 +57,8 @@ pub(crate) enum Fitness {
     Follower,
     LeftOut,
     LeftOutAndTried,
-    /// See [`Reachability::Failed`]. Like a gRPC subchannel in `TRANSIENT_FAILURE`, the server is skipped by round robin, and does not
-    /// count towards its priority's share of the calls.
+    /// The server's last dial has failed ([`Reachability::Failed`]). Like a gRPC subchannel in `TRANSIENT_FAILURE`, it is skipped by round
+    /// robin, and does not count as usable for failover.
     Failed,
     /// The server must not get this attempt.
     Down,

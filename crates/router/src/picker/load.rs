@@ -13,7 +13,7 @@ const LATENCY_WEIGHT_MIN_FOR: Duration = Duration::from_millis(500);
 /// A longer wait is ignored: an unresponsive server is suspected by then, and a server must not be starved of calls merely because some
 /// calls are long.
 const STALL_MAX: Duration = Duration::from_secs(1);
-/// Two latencies are alike if neither is more than this many times the other.
+/// The load balancer treats two servers' latencies as equal if neither is more than this many times the other.
 const ALIKE_FACTOR: f64 = 2.0;
 /// A difference between two latencies of up to this many seconds is always ignored.
 const ALIKE_SECONDS: f64 = 0.001;
@@ -25,7 +25,7 @@ const INITIAL_LATENCY: Duration = Duration::from_millis(250);
 const BUSIER_FACTOR: f64 = 2.0;
 /// The number of extra calls in flight that is tolerated before a server counts as busier than another server.
 const BUSIER_CALLS: f64 = 4.0;
-/// Weight of a call in the moving average of errors.
+/// Weight of each finished call in the moving average of a server's error rate.
 const ERROR_WEIGHT: f64 = 0.125;
 
 /// One server's latency, calls in flight and error rate, as this client has observed them.
@@ -34,7 +34,7 @@ pub(crate) struct Load {
     /// Moving average of the latency of successful unary calls, in seconds.
     latency: f64,
     measured: Option<Instant>,
-    /// The latest sample, even if it was not [admitted](Self::admit_sample).
+    /// The latest latency sample, even if it was [excluded from the average](Self::admit_sample) as a possible long poll.
     previous: Option<Duration>,
     /// Calls without a response yet, except blocking queries and uploads.
     pub(crate) in_flight: u32,

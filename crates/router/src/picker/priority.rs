@@ -35,7 +35,7 @@ impl<S> Priority<S> {
     }
 }
 
-/// The number of usable servers and of all servers in a priority, as seen by one attempt.
+/// The number of usable servers and of all servers in one failover priority, as seen by one attempt.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Capacity {
     pub(crate) usable: usize,
@@ -57,10 +57,11 @@ pub(crate) fn have_shares(priorities: impl Iterator<Item = Capacity> + Clone) ->
     ends_of_shares(priorities).scan(0, |start, end| Some(std::mem::replace(start, end) < end))
 }
 
-/// Returns the percentage at which each priority's share ends, and the next one begins.
+/// Returns the cumulative share of the calls, in percent, after each failover priority. The values are capped at 100.
 fn ends_of_shares(priorities: impl Iterator<Item = Capacity> + Clone) -> impl Iterator<Item = usize> + Clone {
     priorities.scan(0, |end, Capacity { usable, all }| {
-        // One usable server among very many still gets calls.
+        // Round up to 1 % if any server is usable, so that integer division does not leave a large priority without calls. A priority still
+        // gets 0 % once the earlier priorities take 100 %, because of the cap below.
         let percent = (OVERPROVISIONING_PERCENT * usable / all.max(1)).max(usable.min(1));
         *end = (*end + percent).min(100);
         Some(*end)

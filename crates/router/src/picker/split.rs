@@ -26,11 +26,12 @@ pub struct Split<S = SocketAddr> {
     pub weight: u32,
     /// The split's servers in priority order: first the servers that normally get the calls, and then each failover target.
     pub priorities: Vec<Priority<S>>,
-    /// See [`keeping_share`](Self::keeping_share).
+    /// If set, the split never hands its calls to other splits, and fails them with this error while it has no servers. See
+    /// [`keeping_share`](Self::keeping_share).
     pub error_when_empty: Option<Arc<str>>,
     /// The changes to the headers of the split's gRPC calls, for `proconsul-mesh`.
     pub(crate) headers: Option<Arc<SplitHeaders>>,
-    /// The destination that the split belongs to, if the list has routes.
+    /// The route destination that the split belongs to, if the service has routing rules.
     pub(crate) group: Option<SplitGroup>,
 }
 
@@ -76,10 +77,10 @@ pub trait SplitExt {
     #[must_use]
     fn with_routing(self, headers: Option<Arc<SplitHeaders>>, group: Option<SplitGroup>) -> Self;
 
-    /// Returns true if the split changes headers, or its list has routes.
+    /// Returns true if the traffic split changes headers, or its service has routing rules.
     fn has_routing(&self) -> bool;
 
-    /// Returns the destination that the split belongs to, if the list has routes.
+    /// Returns the route destination that the traffic split belongs to, if the service has routing rules.
     fn group(&self) -> Option<&SplitGroup>;
 }
 

@@ -1,7 +1,8 @@
-//! Weighted round robin by stride scheduling, for the splits of a list and for the servers of a priority.
+//! Weighted round robin by stride scheduling. It divides calls among traffic splits, and among the servers of one failover priority.
 use fastrand::Rng;
 
-/// Maximum number of extra turns that a participant has to give back at once.
+/// A server gains extra round-robin turns while other servers are skipped. If it then fails, its next turn is postponed by at most this
+/// many turns.
 const INHERITED_TURNS_MAX: u128 = 64;
 
 /// The state of one participant (a server or a split) in a weighted round robin.
@@ -42,7 +43,7 @@ impl RoundRobinState {
         self.due = clock + random.u128(1..=self.stride());
     }
 
-    /// Cancels the scheduled turn.
+    /// Takes this server or split out of the round robin, by cancelling its scheduled turn.
     pub(crate) fn leave(&mut self) {
         self.due = 0;
     }

@@ -1,4 +1,6 @@
-//! What a failed attempt means to its caller. `failures.md`, beside this file, shows the result for each kind of failure and caller.
+//! Classifies a failed attempt: whether the call may have run, whether and where to retry it, and what the failure says about the server.
+//!
+//! `failures.md`, beside this file, shows the result for each kind of failure and caller.
 use std::time::Duration;
 
 use proconsul_types::{Advice, Operation, WireText};
@@ -55,7 +57,7 @@ pub(crate) struct Classification {
     pub(crate) holds_query: bool,
     /// `hold` is measured from the start of the failed attempt, and not from its end.
     pub(crate) counts_first_attempt: bool,
-    /// Pauses between rounds of attempts.
+    /// The backoff between rounds of attempts.
     pub(crate) backoff: Backoff,
     /// If the last backoff would end after `hold`, it is shortened, so that a server which recovers late still gets the call. If this is
     /// false, the call fails without that last backoff.
@@ -75,11 +77,11 @@ pub(crate) enum Remedy {
     OtherServerOrReport,
     /// Like `OtherServerOrReport`, but the untried server must be healthy, so that the retry does not have to wait.
     HealthyServerOrReport,
-    /// Pause, because no other server would do better now.
+    /// Back off before the retry, because no other server would do better at the moment.
     Pause,
-    /// Pause until there is a new leader.
+    /// Back off and retry, to wait for the election of a new leader.
     AwaitLeader,
-    /// Try at once a server that has not yet refused the call as a follower. If none is left, pause for an election.
+    /// Retry at once at a server that has not yet refused the call as "not the leader". If none is left, back off to wait for an election.
     FindLeader,
     /// Retry by the rules of the gRPC service config, which replace the usual backoff and hold time. The value is a fixed delay, such as a
     /// server's pushback. `None` means a random backoff.
@@ -106,9 +108,9 @@ pub(crate) enum ServerEffect {
     Responded,
     /// The server has responded with an error, and the next calls try another server first.
     LosesPlace,
-    /// Like `LosesPlace`, and the server has said that it cannot serve calls at present.
+    /// The server has said that it cannot serve calls at present. As with `LosesPlace`, the next calls try another server first.
     CannotServe,
-    /// Like `LosesPlace`, and the server has said that it has no Raft leader.
+    /// The server has said that it has no Raft leader. As with `LosesPlace`, the next calls try another server first.
     LacksLeader,
     /// The connection to the server cannot take any more streams.
     Full,

@@ -12,7 +12,8 @@ use crate::{
     routes::RequestHead,
 };
 
-/// Number of servers that may reject a call to Consul before the call backs off or fails. The next constant is the same limit for a watch.
+/// Number of servers that may reject a call to Consul before the call backs off or fails. Blocking queries and subscriptions have a
+/// separate limit.
 const CONSUL_REFUSALS_MAX: u32 = 2;
 const WATCH_REFUSALS_MAX: u32 = 3;
 
@@ -36,7 +37,7 @@ pub(crate) struct CallPlan<'p> {
     pub(crate) send_within: Option<Duration>,
     /// The hold time: for how long a failing call is retried.
     pub(crate) hold: Duration,
-    /// Pauses between rounds of attempts.
+    /// The backoff between rounds of attempts.
     pub(crate) backoff: Backoff,
     /// The user's retry policy, which lists the retryable statuses.
     pub(crate) retry: Option<&'p RetryPolicy>,
@@ -176,7 +177,7 @@ impl<'p> CallPlan<'p> {
         matches!(self.dialling, Dialling::OneServer | Dialling::GivenPeer)
     }
 
-    /// Returns the pauses between the dials of one server.
+    /// Returns the reconnect backoff, which delays the next dial to a server after a failed dial.
     pub(crate) fn redial(&self) -> Backoff {
         if self.dialling == Dialling::GivenPeer { NO_PAUSE } else { self.policy.redial }
     }

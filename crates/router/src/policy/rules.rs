@@ -11,14 +11,14 @@ pub(crate) enum CallKind {
     Write,
     /// A write that must not overtake an earlier write. It therefore stays with its server even while that server seems unresponsive.
     OrderedWrite,
-    /// A ping or a check of one server.
+    /// A ping, health check or leader check that the router sends to one particular server.
     Probe,
 }
 
-/// The attempts that may follow a failed one.
+/// Which retries a call may make after a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Retries {
-    /// Only the transparent retries of a request that no server has read, and those of the user's retry policy.
+    /// The call gets only transparent retries, which resend a request that no server has read, and the retries of the user's retry policy.
     Transparent,
     /// Each server is tried once, without a backoff.
     EachServerOnce,
@@ -103,7 +103,7 @@ pub(crate) enum Affinity {
     None,
     /// Successive calls go to the same server under every balancing policy, unless that server seems unresponsive.
     Sticky,
-    /// A sticky blocking query.
+    /// A blocking query that goes to the same server as earlier sticky calls.
     ///
     /// It starts at its usual server even if that server seems unresponsive, because a long wait would tie it to any other server at which
     /// it started. If the dial is slow, the dial continues while a hedged request tries another server.

@@ -50,11 +50,11 @@ fn is_subscription(path: &str) -> bool {
     only_reads(path) && (path.contains("/Watch") || path.ends_with("/Subscribe"))
 }
 
-/// The service config, as it applies to one call.
+/// The retry rules of the gRPC service config of Consul's agents, as they apply to one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ServiceConfig {
     retries: bool,
-    /// The method is one of [`REPEATABLE`].
+    /// The method is in [`REPEATABLE`], the list of Consul's idempotent gRPC methods.
     is_listed: bool,
     /// The caller has declared that the request may run twice.
     is_declared: bool,

@@ -1,4 +1,4 @@
-//! A net/rpc call on a session, from its request to its reply.
+//! Sends one net/rpc request on a stream of a yamux session, and waits for its reply.
 use bytes::Bytes;
 use proconsul_netrpc::internal::{SentRequest, StreamLease};
 use proconsul_yamux::internal::ExchangeExt as _;

@@ -1,4 +1,4 @@
-//! Settings of a pool.
+//! The timeouts and limits of the connection pool, with their defaults.
 use std::time::Duration;
 
 /// Idle time after which a server closes its session with another server. Consul's servers use the same value.
@@ -37,15 +37,15 @@ pub(crate) const REAP_INTERVAL: Duration = Duration::from_secs(1);
 pub struct PoolOptions {
     /// Time without calls after which a session is closed: [`SERVER_IDLE_MAX`] or [`CLIENT_IDLE_MAX`].
     pub idle_max: Duration,
-    /// See [`CONNECT_TIMEOUT`].
+    /// The timeout for making a connection. The default is [`CONNECT_TIMEOUT`].
     pub connect_timeout: Duration,
-    /// See [`DIAL_PATIENCE`].
+    /// How long a call that can be retried waits for a dial in progress. The default is [`DIAL_PATIENCE`].
     pub dial_patience: Duration,
-    /// See [`DATACENTER_CALLS_MAX`].
+    /// Maximum number of concurrent calls to one datacenter. The default is [`DATACENTER_CALLS_MAX`].
     pub calls_max: usize,
-    /// See [`DATACENTER_CONNECTIONS_MAX`].
+    /// Maximum number of connections for calls to one datacenter. The default is [`DATACENTER_CONNECTIONS_MAX`].
     pub connections_max: usize,
-    /// See [`DATACENTER_OPENED_MAX`].
+    /// Maximum number of raw connections to one datacenter, as for snapshots. The default is [`DATACENTER_OPENED_MAX`].
     pub opened_max: usize,
 }
 

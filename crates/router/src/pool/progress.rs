@@ -1,4 +1,4 @@
-//! What a transport reports while it makes one attempt.
+//! Defines the callbacks through which a transport tells the router how far an attempt has got, such as dialling or sending.
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -49,13 +49,13 @@ pub(crate) trait Progress: Sync {
         false
     }
 
-    /// Returns the header changes of the attempt's split.
+    /// Returns the header changes that are configured for the attempt's traffic split.
     #[cfg(feature = "grpc")]
     fn split_headers(&self) -> Option<&crate::routes::SplitHeaders> {
         None
     }
 
-    /// Returns the attempt's route.
+    /// Returns the action of the routing rule that the attempt has matched.
     #[cfg(feature = "grpc")]
     fn route(&self) -> Option<&crate::routes::RouteAction> {
         None

@@ -1,4 +1,4 @@
-//! A request that an attempt has handed to its connection, and that may still wait there.
+//! Lets an attempt withdraw a request that is still queued in its connection, so that the request is known to be unsent.
 use std::sync::OnceLock;
 
 use proconsul_yamux::internal::RequestHandle;

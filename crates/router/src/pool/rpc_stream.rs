@@ -1,4 +1,4 @@
-//! A stream of a pooled session that outlives the attempt which opened it.
+//! The yamux stream of a streaming net/rpc call. It stays open after the server's first response, and keeps its pooled connection open.
 use std::{
     fmt,
     io::{self, IoSlice},

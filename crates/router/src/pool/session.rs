@@ -42,7 +42,7 @@ use crate::{
 /// reused stream needs no stream acknowledgement and does not repeat the token, so a burst of that many calls is sent at once.
 pub const IDLE_STREAMS_MAX: usize = 64;
 
-/// See [`IDLE_STREAMS_MAX`].
+/// With a `proconsul-rpc` server, a session keeps this many times its usual number of idle streams. See [`IDLE_STREAMS_MAX`].
 const SERVICE_IDLE_STREAMS_FACTOR: usize = 16;
 
 /// After a stream fails, how long to wait for the connection's own error, which carries any TLS alert.
@@ -56,10 +56,10 @@ type ConnectionResult = Option<Result<(), Arc<ConnectionError>>>;
 pub struct RpcSessionOptions {
     /// Settings of yamux: windows, streams, keepalive.
     pub yamux: Arc<Config>,
-    /// See [`IDLE_STREAMS_MAX`].
+    /// Maximum number of idle streams that stay open for later calls. See [`IDLE_STREAMS_MAX`].
     pub idle_streams_max: usize,
-    /// See [`PING_TIMEOUT`]. With `None`, a server that sends nothing is never suspected of being unresponsive, and only yamux's own
-    /// keepalive closes the connection.
+    /// How long a server has to respond to a ping (see [`PING_TIMEOUT`]). With `None`, a server is never suspected of being unresponsive,
+    /// and only yamux's own keepalive closes the connection.
     pub ping_timeout: Option<Duration>,
 }
 
@@ -81,7 +81,7 @@ pub struct RpcSession {
     pub(super) passes_baggage: AtomicBool,
     idle_streams_max: usize,
     pub(super) token: Option<Arc<Secret>>,
-    /// See [`checking_port`](Self::checking_port).
+    /// The server's name, for the error that says that its port is not an RPC port. It is set by [`checking_port`](Self::checking_port).
     checked_server: Option<Arc<str>>,
     end: watch::Receiver<ConnectionResult>,
     /// Dropping this sender, together with the session, makes the connection's task close the connection.

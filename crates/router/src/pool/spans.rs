@@ -1,4 +1,4 @@
-//! The span of one attempt to call a server.
+//! Creates the client's tracing span for one attempt of a call, with the OpenTelemetry attributes that identify the server.
 use std::net::{IpAddr, SocketAddr};
 
 use proconsul_trace::{ErrorType, Span, internal::error_type};

@@ -34,7 +34,8 @@ impl Pooled {
         Arc::new(Self { session, used: AtomicBool::new(true), has_writes: AtomicBool::new(false), _place: place })
     }
 
-    /// Notes that a call is made.
+    /// Marks the session as used, so that it is not closed as idle. `follows_writes` says that the call is a write that later writes must
+    /// not overtake.
     pub(super) fn used(&self, follows_writes: bool) {
         self.used.store(true, Relaxed);
         if follows_writes {

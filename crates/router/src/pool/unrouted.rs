@@ -1,4 +1,4 @@
-//! Calls on one connection, for a program that has no router.
+//! Makes net/rpc calls directly on one connection, without retries or load balancing, for a program that has no router.
 use std::{fmt, net::SocketAddr, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use bytes::Bytes;

@@ -1,9 +1,9 @@
-//! The servers that have failed the queries of one watch.
+//! Remembers which servers have failed the blocking queries of one watch, so that the watch's next queries prefer other servers.
 use parking_lot::Mutex;
 
 use crate::ServerId;
 
-/// Number of servers that one watch remembers. A further server replaces the oldest.
+/// Maximum number of failing servers that one watch (a series of blocking queries) remembers. A further server replaces the oldest.
 const SERVERS_MAX: usize = 256;
 
 /// The servers that have answered a watch's queries with a server-side error. The watch's next queries prefer other servers.

@@ -75,9 +75,9 @@ pub enum Persistence {
     /// down](crate::Directory::pick).
     #[default]
     Hold,
-    /// Each server is tried once, without a pause.
+    /// Each server is tried once, without a backoff.
     EachServerOnce,
-    /// There is one attempt.
+    /// The call gets one attempt, and is not hedged. Only transparent retries and the retries of a retry policy may follow.
     Once,
     /// A failed attempt is not retried. But while its server seems unresponsive, the call may still move to another server or be hedged.
     UntilFailure,
@@ -85,6 +85,7 @@ pub enum Persistence {
     ///
     /// Such a call may run twice, but it is never hedged. Consul's agent treats a few of its writes like this.
     HoldAndResend,
-    /// As [`Hold`](Self::Hold), and a call that is not repeatable waits for a server as long as a read does. It is still sent only once.
+    /// Like [`Hold`](Self::Hold), but a call that is not idempotent waits for a reachable server for as long as a read does. It is still
+    /// sent only once.
     HoldAsRead,
 }

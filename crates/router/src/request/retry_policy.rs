@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use crate::status::Code;
 
-/// Attempts of a call of a user's service, unless its [`RetryPolicy`] sets another number.
+/// The maximum number of attempts of a call to a user's service, unless the call's [`RetryPolicy`] sets another number.
 pub(crate) const DEFAULT_ATTEMPTS: u32 = 3;
-/// Most attempts that a [`RetryPolicy`] allows, as in gRPC's own libraries.
+/// The maximum number of attempts that a [`RetryPolicy`] can allow, as in gRPC's own libraries.
 const ATTEMPTS_MAX: u32 = 5;
 /// Each backoff is multiplied by a random factor that differs from 1 by up to this much.
 const JITTER: f64 = 0.2;
@@ -31,7 +31,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(24 * 3600);
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[must_use = "give the policy to a method's configuration"]
 pub struct RetryPolicy {
-    /// A bit for each code.
+    /// The retryable status codes, as a bit set with one bit for each code.
     codes: u32,
     pub(crate) max_attempts: u32,
     initial_backoff: Duration,

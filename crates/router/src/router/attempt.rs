@@ -59,7 +59,7 @@ pub(crate) struct Attempt<'c> {
     /// which saves reading the clock.
     has_waited: AtomicBool,
     has_ended: AtomicBool,
-    /// The span of an attempt at a user's service over net/rpc.
+    /// The attempt's tracing span, if this is a net/rpc call to a user's service.
     pub(super) span: OnceLock<OpenSpan>,
 }
 

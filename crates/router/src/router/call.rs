@@ -1,4 +1,5 @@
-//! One call of a router. It connects the driver, which decides when an attempt is made, with the directory, which decides to which server.
+//! Holds the state of one call through a router. It connects the retry loop, which decides when an attempt is made, with the directory,
+//! which chooses the attempt's server.
 use std::{
     borrow::Cow,
     future::poll_fn,
@@ -48,7 +49,7 @@ pub(crate) struct RoutedCall<'c> {
     is_finished: AtomicBool,
     /// Reports the call to the log and the metrics. It is `None` for a probe and for a plain connection.
     pub(crate) reporter: Option<CallReporter>,
-    /// The span of a gRPC call. On net/rpc, each attempt has a span.
+    /// The tracing span of a gRPC call. It is unused for net/rpc, where each attempt has a separate span.
     pub(crate) span: OpenSpan,
     /// Dials the call's servers in the background. If it is `None`, each attempt dials its own server.
     connector: Option<&'c Connector>,
@@ -197,7 +198,7 @@ impl<'c> RoutedCall<'c> {
         self.with_choice(other_than, |choice| choose(Choice { skips_suspected, ..choice }))
     }
 
-    /// Returns the server of the next attempt. `None`: the call has to wait for a ready server.
+    /// Returns the server of the next attempt, or `None` if the call has to wait until a server is connected.
     fn pick(&self, now: Instant) -> Result<Option<Pick>, Cause> {
         self.router.activity.note();
         // If the caller has named the peer, no server is chosen, so there is no span for the choice.

@@ -28,11 +28,11 @@ use crate::{
     pool::REAP_INTERVAL,
 };
 
-/// If no dial of a race has succeeded for this long, the race also dials the next server. This is the Connection Attempt Delay of Happy
-/// Eyeballs, as in gRFC A61.
+/// If no dial has succeeded for this long, the next server is dialled concurrently. This is the Connection Attempt Delay of Happy Eyeballs,
+/// as in gRFC A61.
 pub(super) const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// The cause for a connection that has closed before it took a call.
+/// The error that is recorded for a new connection that has closed before it took a call.
 pub(super) const CLOSED_AT_ONCE: Cause = Cause::Open(OpenError::Over);
 
 type ConnectFn = dyn Fn(&Arc<Inner>, Arc<Peer>) -> BoxFuture<'static, Result<IsOpen, Cause>> + Send + Sync;
@@ -294,7 +294,7 @@ impl Pace {
     /// Number of servers that are dialled at once for a call.
     const FIRST_DIALS: usize = 8;
 
-    /// Returns the pace for a call with this much time left.
+    /// Returns the timing of the staggered dials for a call that has `time_left` to get a connection.
     pub(super) fn of_call(time_left: Option<Duration>, patience: Duration) -> Self {
         Self { at_first: Self::FIRST_DIALS, limit: time_left.map_or(HOLD, |left| left.min(HOLD)), patience }
     }

@@ -13,7 +13,7 @@ use crate::{
     request::RpcRequest,
 };
 
-/// Time limit of a probe.
+/// The timeout of a probe, such as a ping that tests whether a server responds.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The `Status.Ping` call with which a server's net/rpc service is probed.
@@ -75,7 +75,7 @@ pub(crate) trait Exchange: Sync {
     fn run(&self, attempt: &Attempt<'_>) -> impl Future<Output = Result<Self::Output, Cause>> + Send;
 }
 
-/// The exchange of a net/rpc call with one reply.
+/// The transport that makes one attempt of a unary net/rpc call.
 pub(crate) struct NetRpc;
 
 impl Exchange for NetRpc {

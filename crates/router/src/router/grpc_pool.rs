@@ -1,4 +1,4 @@
-//! The gRPC connections of a router, and the probe of a server that has been called by gRPC.
+//! Holds a router's HTTP/2 connections to each server, and probes over gRPC whether a server responds and is serving.
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;

@@ -10,7 +10,7 @@ use crate::{Cause, Peer, policy::NOT_SERVING_KEY, pool::HealthCheck};
 const PING_REPLY_BYTES_MAX: usize = 8 * 1024;
 
 impl Inner {
-    /// Records the health that the result of a ping reports.
+    /// Records which services a server is serving, according to its response to `Status.Ping`.
     pub(super) fn record_ping(&self, server: &Peer, result: &Result<Bytes, Cause>) {
         match result {
             Ok(reply) => self.set_not_serving(server, &services_not_serving(reply).unwrap_or_default()),

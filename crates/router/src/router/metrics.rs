@@ -1,4 +1,4 @@
-//! Metrics by datacenter and server.
+//! Registers and caches the router's metrics, which are labelled by datacenter and server.
 use std::sync::{Arc, OnceLock};
 
 use metrics::Counter;

@@ -1,4 +1,5 @@
-//! A call whose response has begun, and whose final status is still to come: in gRPC's trailers, or at the end of a net/rpc stream.
+//! Reports the final status of a call whose response is still streaming. That status arrives in gRPC's trailers, or at the end of a net/rpc
+//! stream.
 use std::{
     fmt,
     sync::{Arc, Weak},

@@ -14,7 +14,7 @@ pub const CALL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), mo
 /// Settings of a router.
 #[derive(Clone, Copy, Debug)]
 pub struct RouterOptions {
-    /// Settings of its sessions.
+    /// Settings of the router's connection pool.
     pub pool: PoolOptions,
     /// For how long a failing call is retried: see [`HOLD`]. Zero turns retries off.
     pub hold: Duration,

@@ -101,7 +101,8 @@ impl Attempt<'_> {
         let router = self.call.router;
         let mut directory = router.directory.lock();
         let breaker_change = directory.attempt_ended(&self.pick, outcome, now);
-        // A call with a key goes to its own server, which says nothing about where other calls should go.
+        // Update the cached leader of the method, unless the call has a hash key. Such a call goes to that key's server, which says nothing
+        // about where other calls should go.
         if self.call.request.options.key.is_none() {
             if class.remedy == Remedy::FindLeader {
                 directory.leader_hints.refused(self.call.method(), self.pick.id);

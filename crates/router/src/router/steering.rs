@@ -296,12 +296,12 @@ impl Attempt<'_> {
 }
 
 impl RoutedCall<'_> {
-    /// Returns the fitness of the best server other than `servers`, or `Fitness::Down` if the call's policy does not allow hedging.
+    /// Returns the health rank of the best server other than `servers`, or `Fitness::Down` if the call's policy does not allow hedging.
     pub(crate) fn alternative_to(&self, servers: &[ServerId]) -> Fitness {
         if self.plan().failover == Failover::Hedging { self.best_other_than(servers) } else { Fitness::Down }
     }
 
-    /// Returns the fitness of the best server other than `servers`, whether or not the call's policy allows retries or hedging.
+    /// Returns the health rank of the best server other than `servers`, whether or not the call's policy allows retries or hedging.
     pub(super) fn best_other_than(&self, servers: &[ServerId]) -> Fitness {
         self.with_choice(servers, |choice| self.best(choice))
     }

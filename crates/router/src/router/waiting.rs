@@ -87,7 +87,7 @@ impl RoutedCall<'_> {
                 }
                 hold_ends = driver.hold(failure, now)?;
             }
-            // The background dials continue for as long as some waiting call holds the race.
+            // Keep the `Race`, which dials the servers with staggered starts. Its dials continue for as long as some waiting call holds it.
             _race = Some(router.race(&connector, self.datacenter(), unready.scope, Some(unready.chosen.0), pace));
             tokio::select! {
                 biased;

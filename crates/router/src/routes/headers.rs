@@ -1,4 +1,4 @@
-//! The changes that a split or a route makes to the headers of its requests and responses, as in Envoy.
+//! Adds, replaces and removes the request and response headers that a traffic split or a routing rule configures, as Envoy does.
 #[cfg(feature = "grpc")]
 use http::{HeaderMap, HeaderName, HeaderValue};
 

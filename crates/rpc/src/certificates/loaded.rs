@@ -52,7 +52,8 @@ impl<C> Configs<C> {
 pub(crate) struct ServerTls {
     configs: Configs<ServerConfig>,
     alpn: Vec<&'static str>,
-    /// The name that only the certificates of servers have. `None`: it is not known, or clients present no certificate.
+    /// The DNS name that only servers' certificates have, by which another server is told from a client. It is `None` if the name is
+    /// unknown, or if clients present no certificate.
     pub(crate) peer_name: Option<ServerName<'static>>,
 }
 

@@ -49,7 +49,7 @@ const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 /// The router groups servers by Consul datacenter. This client has only one group, and gives it this name.
 const DATACENTER: &str = "dc1";
 
-/// The user's replacement of [`is_server_fault`](crate::is_server_fault).
+/// A user's function that decides, instead of [`is_server_fault`](crate::is_server_fault), whether a status counts against its server.
 type FaultTest = Box<dyn Fn(&FinalStatus<'_>) -> bool + Send + Sync>;
 
 /// Configures and builds a [`Client`]. It is the counterpart of tonic's `Endpoint`, but takes any number of servers.

@@ -39,7 +39,7 @@ pub(super) fn observer(service_name: Option<&str>, servers: &[String]) -> Observ
     })
 }
 
-/// Observes all calls of one method.
+/// Records the metrics of all calls of one method, under that method's label.
 struct Labelled(MethodMetrics);
 
 impl From<MethodMetrics> for Labelled {
@@ -64,7 +64,8 @@ impl CallObserver for Labelled {
     }
 }
 
-/// Observes one call of a method that has no label yet. The call's first result decides its label.
+/// Records the metrics of one call whose method has no metric label yet. The call's first result decides whether the method gets its own
+/// label.
 struct Unlabelled {
     methods: Methods,
     method: Box<str>,

@@ -99,7 +99,7 @@ type Reader = Frames<ReadHalf<RpcStream>>;
 struct Replies {
     head: Head,
     message_bytes_max: usize,
-    /// `None` once the replies have ended successfully.
+    /// The reader of the reply frames. It is `None` once the replies have ended successfully.
     frames: Option<Reader>,
     deadline: Option<Pin<Box<Sleep>>>,
     /// The encoded value of a typed error. It is stored until the next frame brings the error's text.
@@ -107,7 +107,7 @@ struct Replies {
     /// Hands the read half of the stream to the task that sends the requests, once the replies have ended or are dropped. Dropping this
     /// sender without sending cancels that task.
     uploading: Option<oneshot::Sender<(Reader, RepliesEnd)>>,
-    /// True if the remaining requests are still sent after the caller has dropped the replies.
+    /// True if the rest of the request stream is still sent after the caller has dropped the reply stream.
     keeps_upload: bool,
     /// Reports the call's final status to the router, for outlier detection and metrics.
     call: OpenCall,

@@ -79,19 +79,21 @@ pub(crate) fn is_not_leader(error: &(dyn Error + 'static)) -> bool {
 }
 
 impl<E: Error + 'static> Is<E> {
-    /// Tests whether a typed error wraps [`NotLeader`]. See [`Is`].
+    /// A function that tests whether a typed error wraps [`NotLeader`]. [`Is`] selects it for types that implement `Error`.
     pub const NOT_LEADER: fn(&E) -> bool = |error| is_not_leader(error);
 }
 
-/// As [`NotOption`](crate::method::NotOption), for a typed error that does not implement [`Error`], and so has no source.
+/// The fallback test for [`NotLeader`], for a typed error that does not implement [`Error`] and so cannot wrap it as a source. It works
+/// like [`NotOption`](crate::method::NotOption).
 pub trait NotError<E> {
-    /// See [`Is`].
+    /// A function that always returns false, because this error type has no source. See [`Is`].
     const NOT_LEADER: fn(&E) -> bool = |_| false;
 }
 
 impl<E> NotError<E> for Is<E> {}
 
-/// Returns the conversion of a handler's typed error, which leaves all errors but [`NotLeader`] to `convert`.
+/// Returns a function that converts a handler's typed error: an error that wraps [`NotLeader`] becomes a refusal of the call, and any other
+/// error goes to `convert`.
 pub fn or_not_leader<E>(is_not_leader: fn(&E) -> bool, convert: fn(E) -> BoxError) -> impl FnOnce(E) -> BoxError {
     move |error| if is_not_leader(&error) { NotLeader.into() } else { convert(error) }
 }

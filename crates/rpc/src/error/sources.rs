@@ -16,7 +16,7 @@ use proconsul_types::internal::TokenBucket;
 
 use super::{NotLeader, is_not_leader};
 
-/// The burst size and the refill rate of the token bucket that limits these log lines for the whole process.
+/// The burst size of the token bucket that limits, for the whole process, how often the sources of errors are logged.
 const LINES_BURST: u32 = 32;
 const LINES_PER_SECOND: f64 = 1.0;
 

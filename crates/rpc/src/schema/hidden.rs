@@ -18,12 +18,14 @@ const NOTE: &str = "hidden";
 /// Either the field is skipped for several values, or the whole struct is skipped when the field has its default.
 pub(super) const UNKNOWN_DEFAULT: &str = "hidden-default";
 
-/// Wrapper types that a note looks through, so that it names the wrapped type instead.
+/// Wrapper types that are skipped when a message names a Rust type whose compatibility cannot be checked, so that the wrapped type is named
+/// instead.
 const WRAPPERS: [&str; 5] = ["Option", "Box", "Arc", "Rc", "NamedContext"];
 
 #[derive(Clone, Debug, Default, Eq)]
 pub(super) struct Notes {
-    /// The notes for each field, argument or reply, keyed by a name such as `Order.price`.
+    /// The Rust type names of the parts whose compatibility cannot be checked, for each field, argument or reply. The key is a name such as
+    /// `Order.price`.
     places: BTreeMap<String, Vec<String>>,
     /// The service uses at least one type of `proconsul-msgpack`.
     pub(super) has_dialect: bool,

@@ -86,7 +86,7 @@ pub(super) enum Step {
     Inner,
     /// An element of a list.
     Element,
-    /// An element of a tuple. The samples are the values to supply for the elements before it.
+    /// The path continues into an element of a tuple. The samples are the values to supply for the elements before it.
     After(Vec<Sample>),
     Key,
     /// The value of a map entry. The sample, if one was found, is supplied as the entry's key.
@@ -104,7 +104,7 @@ pub(super) enum Step {
     VisitedTypeName,
 }
 
-/// The result of a probe. `rust` is the name of the Rust type.
+/// What probing a type's `Deserialize` has found out about the structure that it expects. `rust` is the name of the Rust type.
 #[derive(Debug, thiserror::Error)]
 #[error("the probe has ended")]
 pub(super) enum Finding {

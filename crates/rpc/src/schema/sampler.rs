@@ -1,4 +1,5 @@
-//! Constructs sample values that a type's `Deserialize` accepts.
+//! Generates test values ("samples") that a type's `Deserialize` accepts. The schema builder uses them to discover the type's structure and
+//! how it is serialized.
 use std::collections::BTreeMap;
 
 use super::{
@@ -7,10 +8,10 @@ use super::{
     scalars,
 };
 
-/// Maximum nesting depth at which the sampler still looks for a value.
+/// Maximum nesting depth within a type at which the search for a test value that the type accepts still continues.
 const PATH_MAX: usize = 64;
 
-/// Maximum number of positions in a type that are visited to build one sample. Mutually recursive types could otherwise make the search
+/// Maximum number of positions in a type that are visited to build one test value. Mutually recursive types could otherwise make the search
 /// take too long.
 const VISITS_MAX: usize = 5000;
 
@@ -199,8 +200,6 @@ pub(super) fn empty_container(name: &str) -> Option<Sample> {
 ///
 /// `test` deserializes a candidate, and its errors guide the search. At a `depth` greater than 0, the candidate is one field of a map
 /// that is still incomplete. So the candidate also counts as valid if serde then reports another field as missing.
-///
-/// Below depth 0 the value is one field of a map that is still incomplete. It is right if serde goes on to miss another field.
 fn guess(test: &dyn Fn(&Sample) -> Finding, depth: usize) -> Option<Sample> {
     let is_right = |sample: &Sample| match test(sample) {
         Finding::Accepted => true,

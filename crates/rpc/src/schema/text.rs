@@ -28,9 +28,9 @@ pub(super) const OTHER: &str = "other";
 /// Flag that gives a member's type in human-readable encodings (JSON and the compact encoding), if that differs from its type in
 /// MessagePack.
 pub(super) const JSON: &str = "json";
-/// Flag for a type that rejects some values. It lists the [test values](super::scalars) that the type accepts.
+/// Schema flag for a type whose `Deserialize` rejects some values. It lists the [test values](super::scalars) that the type accepts.
 pub(super) const ACCEPTS: &str = "accepts";
-/// Flag for a number or a string that may be an encoded enum, whose variants probing cannot discover.
+/// Schema flag for a number or a string that may be an encoded enum, whose variants cannot be discovered through its `Deserialize`.
 pub(super) const OPAQUE: &str = "opaque";
 /// Flag that gives, as JSON, an example of a value that the type accepts.
 pub(super) const EXAMPLE: &str = "example";
@@ -38,7 +38,9 @@ pub(super) const EXAMPLE: &str = "example";
 pub(super) const CONTENT: &str = "content";
 /// Flag for a field that `Serialize` omits for some values, as with `skip_serializing_if`.
 pub(super) const SKIPPED: &str = "skipped";
-/// Flag for a field that `Serialize` omits for all sample values, or for a variant that it fails to serialize.
+/// Schema flag for a field that `Serialize` omits both when it is empty and when it is filled, or for an enum variant that it fails on.
+///
+/// The schema builder finds this out by generating test values of the type, and serializing them.
 pub(super) const UNWRITTEN: &str = "unwritten";
 /// Flag that gives the kind of value that `Serialize` writes, such as `string`, if `Deserialize` reads a different kind.
 pub(super) const WRITTEN: &str = "written";
@@ -49,7 +51,8 @@ pub(super) const WRITES: &str = "writes";
 ///
 /// A number or a bool is recorded as it is, any other value as a checksum, and a default that cannot be determined as `?`.
 pub(super) const PRESET: &str = "preset";
-/// Flag for a struct whose `Serialize` could not be examined, because no sample value could be built and serialized.
+/// Schema flag for a struct whose `Serialize` could not be examined, because the schema builder could not generate and serialize any test
+/// value of it.
 pub(super) const UNASKED: &str = "unasked";
 
 /// The header line of format 2, the current format, which supports all flags.

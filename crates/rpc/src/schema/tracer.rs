@@ -22,7 +22,7 @@ use crate::{
     method::{Returns, Signature},
 };
 
-/// A name that no field or variant has.
+/// A name that no real field or variant has. It is fed to a type's `Deserialize` to see how the type treats unknown names.
 const UNKNOWN: &str = "\0";
 
 /// Returns the definitions of the methods, in declaration order, followed by the structs and enums that they use.

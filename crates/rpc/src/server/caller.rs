@@ -18,7 +18,8 @@ pub(crate) struct ConnectionFacts {
     entry: Option<Arc<Entry>>,
     stop: watch::Receiver<Stop>,
     guard: Option<Arc<ConnectionGuard>>,
-    /// Boxed to keep idle connections small, because most connections have no `Origin`.
+    /// The peer's address or Unix credentials, if the registry entry does not provide them. Boxed to keep idle connections small, because
+    /// most connections have none.
     origin: Option<Box<Origin>>,
 }
 

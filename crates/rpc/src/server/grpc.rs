@@ -1,4 +1,4 @@
-//! tonic's services on a server, behind the user's layers, with health and reflection.
+//! Builds a server's gRPC side: it puts tonic's services behind the user's layers, and adds the built-in health and reflection services.
 mod connect_info; // the connection info that tonic's `Request` exposes
 mod descriptors; // filters the reflection descriptors for each listener
 mod health; // the health service of one listener
@@ -66,7 +66,7 @@ pub(super) struct Services {
     pub(super) public_http: Vec<(String, Arc<dyn Handler>)>,
     /// The label `server.address` in the metrics of plain HTTP.
     pub(super) http_service_name: Option<String>,
-    /// `None` selects the default timeout.
+    /// How long an idle HTTP/1 connection stays open. `None` selects the default timeout.
     pub(super) http1_idle_timeout: Option<Duration>,
     /// Gets the calls of unknown services.
     pub(super) fallback: Option<Arc<dyn Handler>>,

@@ -93,7 +93,7 @@ pub(crate) struct Port {
     #[cfg(feature = "grpc")]
     pub(super) grpc: super::grpc::Grpc,
     pub(super) admission: Admission,
-    /// Zero disables the timeout.
+    /// The time in which a client has to finish its handshake and select a protocol. Zero disables the timeout.
     pub(super) handshake_timeout: Duration,
     pub(super) tls: Option<ServerTls>,
     /// True if the builder was given certificates. An in-memory server does not load them, so this can be true while `tls` is `None`.

@@ -12,11 +12,12 @@ use tokio::time::Instant;
 /// How long a stream may keep producing items before it yields to other tasks.
 const TURN_TIME: Duration = Duration::from_micros(200);
 
-/// Without the standby thread, a stream yields after each of its first `PROMPT_ITEMS` items.
+/// A stream yields to the scheduler after each of this many first items, so that they are sent promptly. This applies only if the watchdog
+/// (standby) thread is not running.
 const PROMPT_ITEMS: usize = 8;
 
-/// With the standby thread, once a stream has produced this many items without yielding, it reads the clock only once for every this many
-/// items.
+/// Once a stream has produced this many items without yielding, it reads the clock only once for every this many items. This applies only
+/// if the watchdog (standby) thread is running.
 const ITEMS_PER_CLOCK_READ: usize = 16;
 
 /// Tracks when a stream should yield, and so give other tasks a *turn* on its thread.

@@ -28,7 +28,8 @@ pub const CONNECTION_TURN_UNITS: u64 = 8 * 1024;
 /// Limit on the total size of the large requests that one connection may have in flight.
 pub const LARGE_REQUESTS_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// Number of 64-bit words in the bit set [`Share::costly`]. Methods whose indexes differ by a multiple of 256 share a bit.
+/// Number of 64-bit words in [`Share::costly`], the bit set of methods whose last call was costly. Methods whose indexes differ by a
+/// multiple of 256 share a bit.
 const COSTLY_WORDS: usize = 4;
 
 /// Tracks one connection's use of the thread pool. Its state is allocated only when it is first needed, usually for the connection's first
@@ -38,17 +39,17 @@ pub struct Account(Option<Arc<Share>>);
 
 #[derive(Default)]
 pub(crate) struct Share {
-    /// Per-connection permits, as many for each lane of the pool as the lane has threads.
+    /// The connection's permits to use the thread pool: for each lane (priority level) of the pool, as many as the lane has threads.
     ///
     /// A job needs one before it may queue for the lane, so a connection with many calls cannot fill the pool's queue ahead of other
     /// connections.
     places: LanePermits,
-    /// One bit for each method whose last call was costly.
+    /// One bit for each method whose last call on this connection was costly, which means that it needed the thread pool.
     costly: [AtomicU64; COSTLY_WORDS],
     /// True while costly reads are paused because the peer has left too many responses unread. Each paused read holds a receiver of this
     /// channel.
     holds_reads: watch::Sender<bool>,
-    /// Sum of the connection's [`Reservation`]s.
+    /// The total size of the connection's large requests in flight, which is the sum of its [`Reservation`]s.
     reserved_bytes: AtomicUsize,
 }
 
@@ -112,7 +113,8 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Reserves `bytes`. `None` if the connection would exceed [`LARGE_REQUESTS_BYTES_MAX`].
+    /// Counts a request of `bytes` towards the current connection's limit on large requests. Returns `None` if that would exceed
+    /// [`LARGE_REQUESTS_BYTES_MAX`].
     pub fn new(bytes: usize) -> Option<Self> {
         let share = Share::current();
         let add = |reserved: usize| reserved.checked_add(bytes).filter(|sum| *sum <= LARGE_REQUESTS_BYTES_MAX);
@@ -179,7 +181,7 @@ pub fn reads_are_waiting() -> bool {
     SHARE.with_borrow(|share| share.as_ref().is_some_and(|share| share.holds_reads.receiver_count() > 0))
 }
 
-/// Returns true if the current connection's last call of this method was costly.
+/// Returns true if the current connection's last call of this method was costly, so that the next call should start on the thread pool.
 #[inline]
 pub(crate) fn was_costly(method: u16) -> bool {
     SHARE.with_borrow(|share| {
@@ -213,7 +215,7 @@ impl Share {
         (&self.costly[usize::from(method / 64) % COSTLY_WORDS], 1 << (method % 64))
     }
 
-    /// Runs `work` in a lane of the pool, after waiting for one of this connection's permits for that lane.
+    /// Runs `work` in a lane (priority level) of the thread pool, after waiting for one of this connection's permits for that lane.
     pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         lane: usize,

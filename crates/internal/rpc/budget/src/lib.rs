@@ -44,7 +44,7 @@ pub use {
 /// A request of at least this size is decoded on the thread pool instead of its connection's thread.
 pub const LARGE_REQUEST_BYTES: usize = 32 * 1024;
 
-/// Bytes that count as one unit of work when they are copied or searched.
+/// The number of copied or searched bytes that count as one unit of work, the unit in which a call reports its CPU cost.
 pub const BYTES_PER_UNIT: usize = 128;
 
 /// Reports that the current thread has done `units` of work. One unit is about the cost of visiting one row, or of copying

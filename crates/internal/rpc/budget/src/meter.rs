@@ -1,4 +1,5 @@
-//! Counts the work of this thread, and interrupts work that is over its budget.
+//! Counts the units of work that a call reports on this thread, and interrupts the call by unwinding if it exceeds its time limit and is
+//! safe to restart.
 use std::{
     cell::Cell,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
@@ -23,7 +24,7 @@ const UNITS_PER_MICROSECOND: u64 = 64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interruptible {
     Everywhere,
-    /// Only within [`repeatable`].
+    /// The work may be interrupted only while it runs inside [`repeatable`].
     WhereMarked,
     Nowhere,
 }
@@ -32,16 +33,16 @@ pub(crate) enum Interruptible {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Limit {
     Time(Duration),
-    /// The work runs on the pool, and has the time limit of the pool's lane that it is currently in.
+    /// The work runs on the thread pool, and has the time limit of the lane (priority level) that it is currently in.
     Lane,
 }
 
-/// Budget of the work that this thread does now.
+/// The time limit and the progress of the work that this thread is currently doing.
 #[derive(Clone, Copy, Debug)]
 struct Scope {
     limit: Limit,
     interruptible: Interruptible,
-    /// Units that the thread had spent when the work began.
+    /// The value of the thread's counter of work units when this work began.
     first_unit: u64,
     /// The time at which the clock was first read for this work.
     began: Option<Instant>,
@@ -61,10 +62,10 @@ thread_local! {
 /// The panic payload that distinguishes an interruption from a real panic.
 struct Interruption;
 
-/// Result of work that had a limit.
+/// The result of running a piece of work under a time limit.
 pub(crate) enum Metered<T> {
     InTime(T),
-    /// The work went over its limit where it could not be interrupted.
+    /// The work has finished with this result, but exceeded its time limit at a point where it could not be interrupted.
     Late(T),
     Interrupted,
 }
@@ -129,7 +130,7 @@ pub(crate) fn metered<T>(limit: Limit, interruptible: Interruptible, work: impl 
     }
 }
 
-/// Returns true if the current call runs on the pool.
+/// Returns true if the current call runs on the thread pool for costly work, and not on its connection's thread.
 pub fn is_on_pool() -> bool {
     METER.with(|meter| meter.scope.get().is_some_and(|scope| matches!(scope.limit, Limit::Lane)))
 }
@@ -161,7 +162,7 @@ pub fn give_up_turn() {
 ///
 /// If the call exceeds its time slice within `beginning`, the whole call restarts on the pool.
 pub fn repeatable<T>(beginning: impl FnOnce() -> T) -> T {
-    /// Changes the scope's setting if it is `from`. Returns true if it did.
+    /// Changes where the current work may be interrupted to `to`, if that setting is `from`. Returns true if it has changed the setting.
     fn switch(from: Interruptible, to: Interruptible) -> bool {
         METER.with(|meter| {
             let scope = meter.scope.get().filter(|scope| scope.interruptible == from);

@@ -97,7 +97,7 @@ pub(crate) type AnyWork = Box<dyn FnOnce() -> AnyOutput + Send>;
 pub(crate) enum Ran<T> {
     /// The job has finished. These are its result and its running time.
     Done(T, Duration),
-    /// The job was interrupted, and has to be restarted in the lane with this index.
+    /// The job was interrupted, and has to be restarted in the thread pool's lane (priority level) with this index.
     Needs(usize),
 }
 

@@ -21,11 +21,11 @@ pub const SPARE_BYTES_MAX: usize = 128 << 20;
 /// Limit on the number of cached buffers, which keeps the linear search for a buffer short.
 const SPARE_BUFFERS_MAX: usize = 64;
 
-/// Time between two sweeps. A buffer that stays unused from one sweep to the next is freed.
+/// Time between two sweeps of the buffer cache. A cached buffer that stays unused from one sweep to the next is freed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Extra capacity in each size class. A message often has one large field of a round size, such as 1 MiB, and its other fields should not
-/// push it into the next class.
+/// Extra capacity in each size class of cached buffers. A message often has one large field of a round size, such as 1 MiB, and its other
+/// fields should not push it into the next class.
 const HEADROOM_BYTES: usize = 7 * 1024;
 
 static POOL: Mutex<Pool> = Mutex::new(Pool::new());
@@ -154,7 +154,7 @@ fn pool() -> MutexGuard<'static, Pool> {
 }
 
 struct Pool {
-    /// Oldest first.
+    /// The cached buffers, the oldest first.
     spares: VecDeque<Spare>,
     lent_bytes: usize,
     has_sweeper: bool,

@@ -46,8 +46,8 @@ pub use self::{
 /// Set when the standby thread has been started. The function is called each time a substitute task takes over a stuck connection.
 static ON_TAKEOVER: OnceLock<fn()> = OnceLock::new();
 
-/// The list of things that the standby thread has to check next. It has at most one entry for each connection task and for each
-/// [`PollFlag`].
+/// The possibly stuck workers and tasks that the standby (watchdog) thread has to check next. There is at most one entry for each
+/// connection task and for each [`PollFlag`].
 static NOTES: Mutex<Notes> = Mutex::new(Notes { list: Vec::new(), is_thread_asleep: false });
 static HAS_NOTES: Condvar = Condvar::new();
 
@@ -57,7 +57,7 @@ struct Notes {
 }
 
 enum Note {
-    /// A handler was polled on this runtime.
+    /// A worker of this runtime has polled a handler, which may block that worker while no other worker polls the sockets.
     Polled(PollFlag, Handle),
     /// A connection's task was woken, and may be stuck behind a busy worker.
     Woken(Arc<Movable>),
@@ -153,8 +153,9 @@ fn run() {
     }
 }
 
-/// Checks each note, and removes those that need no further check. For each runtime that has a note and a busy worker, it spawns an empty
-/// task to wake an idle worker.
+/// Checks each record (note) of a possibly stuck worker or task, and removes the notes that need no further check.
+///
+/// For each runtime that has a note and a busy worker, it spawns an empty task to wake an idle worker.
 ///
 /// `runtimes` is an empty vector that is passed in only to reuse its allocation.
 fn check(notes: &mut Vec<Note>, runtimes: &mut Vec<Handle>) -> Found {
@@ -193,8 +194,8 @@ fn wait_for_notes() {
 }
 
 impl Note {
-    /// Checks the note. Returns the note's runtime, in which possibly no worker is polling the sockets, and whether the note needs another
-    /// check.
+    /// Checks whether the worker or task that this note records is stuck. Returns its runtime, in which possibly no worker is polling the
+    /// sockets, and whether another check is needed.
     fn check(&self) -> (&Handle, bool) {
         match self {
             Self::Polled(flag, runtime) => {

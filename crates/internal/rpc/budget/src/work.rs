@@ -102,7 +102,7 @@ impl Work {
     {
         match self.drive(future, Interruptible::Nowhere).await {
             Ok(output) => output,
-            // Work that is interruptible nowhere has no other outcome.
+            // This branch is never taken, because work that runs with `Interruptible::Nowhere` is never interrupted.
             Err(_) => std::future::pending().await,
         }
     }
@@ -212,7 +212,7 @@ pub async fn run_on_pool<T: Send + 'static>(step: impl FnOnce() -> T + Send + 's
     // The step cannot be interrupted, so it starts in the second lane. That keeps the first lane free for interruptible reads.
     match Share::current().run(1, false, Interruptible::Nowhere, step).await {
         Ran::Done(value, _) => value,
-        // Work that is interruptible nowhere has no other outcome.
+        // This branch is never taken, because work that runs with `Interruptible::Nowhere` is never interrupted.
         Ran::Needs(_) => std::future::pending().await,
     }
 }

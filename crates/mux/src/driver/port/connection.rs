@@ -1,4 +1,5 @@
-//! A connection of a route, on the server or on the client.
+//! Defines `Connection`, the byte stream that an application gets from a `Port` or a `Dialler` once the protocol is selected and any TLS
+//! handshake is done.
 use std::{
     fmt,
     future::pending,

@@ -20,7 +20,7 @@ use crate::{
     driver::{lingering_close, transport::Io},
 };
 
-/// How long the flusher tries to send the remaining bytes after the application has dropped the connection.
+/// How long a background task tries to send a connection's buffered bytes after the application has dropped the connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The tasks that can wait for a stream at the same time.
@@ -45,7 +45,7 @@ impl Wake for Waiters {
 }
 
 struct State {
-    /// `None` once the flusher has ended.
+    /// The shared stream. It is `None` once the background task that flushes it has ended.
     io: Option<Box<dyn Io>>,
     waiters: Arc<Waiters>,
     /// Wakes the `waiters`.

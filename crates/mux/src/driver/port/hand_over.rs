@@ -1,4 +1,5 @@
-//! The rules of a [`Port`](super::Port), which pass each connection to its route's queue.
+//! Connects a [`Port`](super::Port) to the shared accept loop. Each accepted connection is put into the queue of its protocol (route), from
+//! which the application takes it.
 use std::sync::Arc;
 
 use proconsul_types::Stop;

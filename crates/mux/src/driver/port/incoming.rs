@@ -1,4 +1,4 @@
-//! The connections of one route.
+//! Defines `Incoming`, the stream from which an application accepts the connections of one protocol (route) of a `Port`.
 use std::{
     fmt::Display,
     io,

@@ -1,4 +1,5 @@
-//! The listener of a [`Port`](super::Port).
+//! Defines `Source`, from which a [`Port`](super::Port) accepts its connections: a TCP listener, a Unix listener, or any stream of
+//! connections.
 use std::{
     any::Any,
     fmt, io,

@@ -49,11 +49,11 @@ use crate::{
     },
 };
 
-/// Interval between two searches for abandoned streams while calls wait for the backlogs to shrink.
+/// Interval between two searches for streams that the client has abandoned, while calls are waiting for the unsent responses to shrink.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Pause after a large response while the backlogs are high, as a multiple of the time that the response took to
-/// produce. Small calls are served during the pause.
+/// While many response bytes are unsent, the server pauses after each large response for this multiple of the time that the response took
+/// to produce. Small calls are served during the pause.
 const PAUSE_FACTOR: u32 = 3;
 
 const UNFINISHED: &str =

@@ -1,4 +1,4 @@
-//! Writes the responses of a session into its frames.
+//! Writes each net/rpc response of a yamux session as data frames on the stream that carried its request.
 use bytes::Bytes;
 use proconsul_yamux::{Session, StreamKey};
 

@@ -9,7 +9,7 @@ use proconsul_yamux::{StreamKey, internal::GrowthExt as _};
 use super::{Input, SessionServer};
 use crate::server::memory::HALF_WINDOW_BYTES;
 
-/// Limit on the extra window of one stream.
+/// The maximum flow-control credit that one stream is granted in advance for the rest of a large request.
 const PROMISED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 impl<IO, S, F> SessionServer<IO, S, F> {

@@ -1,4 +1,5 @@
-//! The task of a connection: it moves bytes between the socket and the session, and probes a quiet server.
+//! The background task of an HTTP/2 connection. It moves bytes between the socket and the protocol state machine (the session), and sends
+//! keepalive probes to a quiet server.
 //!
 //! Callers encode their requests in their own tasks. No system call is made, and no task is woken, under the session's lock.
 use std::{

@@ -1,4 +1,4 @@
-//! The two halves of a stream, which callers use in their own tasks.
+//! The request writer and the response reader of one HTTP/2 stream. A caller uses them in its own task, and not in the connection's task.
 use std::{
     future::poll_fn,
     sync::Arc,

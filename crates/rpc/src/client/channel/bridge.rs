@@ -72,8 +72,9 @@ impl Channel {
     }
 }
 
-/// Spawns tonic's connection tasks under the standby thread, like the client's own connections. All callers of the channel depend on these
-/// tasks, so a blocked worker thread must not stall them.
+/// An executor that spawns tonic's connection tasks under the watchdog (standby) thread, which moves a task off a blocked worker thread.
+///
+/// All callers of the channel depend on these tasks, so a blocked worker thread must not stall them.
 #[derive(Clone)]
 struct StandbyExecutor;
 

@@ -30,7 +30,7 @@ use super::Dialler;
 const YAMUX_PING: [u8; 12] = [0, 2, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0];
 const YAMUX_PONG: [u8; 12] = [0, 2, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0];
 
-/// How long an address is not probed again after a failed probe.
+/// After a probe has found that an address is not Consul's server port, that address is not probed again for this long.
 ///
 /// A proxy without a backend also closes connections without sending anything. Without this pause, every connection to such a proxy would
 /// be followed by a probe.

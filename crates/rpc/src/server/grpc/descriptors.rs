@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use prost::{DecodeError, Message};
 
-/// `FileDescriptorSet`.
+/// Protobuf's `FileDescriptorSet` message, which lists the descriptors of `.proto` files.
 #[derive(Message)]
 struct FileSet {
     #[prost(bytes, repeated, tag = 1)]
@@ -45,7 +45,7 @@ struct File {
     edition: i32,
 }
 
-/// `ServiceDescriptorProto`.
+/// Protobuf's `ServiceDescriptorProto` message, which describes one service.
 #[derive(Message)]
 struct Service {
     #[prost(string, tag = 1)]

@@ -28,7 +28,7 @@ const UNKNOWN_SERVICE_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum length of the service name in a `Watch` request. The name stays in memory for as long as the watch is open.
 const SERVICE_NAME_BYTES_MAX: usize = 1024;
 
-/// Sets the services that have no status yet to `SERVING`.
+/// Sets the gRPC health status to `SERVING` for each service that has no status yet.
 pub(super) async fn start_serving(reporter: &HealthReporter, names: &[&str]) {
     let statuses = HealthService::from_health_reporter(reporter.clone());
     for name in names {
@@ -143,7 +143,7 @@ impl Health for ListenerHealth {
     }
 }
 
-/// One call of `Watch`.
+/// The state of one call of the gRPC health service's `Watch` method.
 struct StatusWatch {
     health: ListenerHealth,
     service: String,

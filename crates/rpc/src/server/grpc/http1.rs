@@ -1,4 +1,4 @@
-//! HTTP/1 connections, with gRPC-Web and plain HTTP.
+//! Serves HTTP/1 connections, which carry gRPC-Web calls and plain HTTP requests.
 mod discard; // reads the rest of a request body that a handler has dropped
 mod head_timer; // the idle timeout, and the timeout for reading request headers
 mod loan; // keeps control of a socket after an upgrade

@@ -10,7 +10,7 @@ use tower::util::MapRequestLayer;
 
 use crate::context::Caller;
 
-/// Gives each request its [`HttpOrigin`].
+/// Wraps a handler, and adds to each request an [`HttpOrigin`] extension with the client's address and whether it uses TLS.
 pub(super) struct WithOrigin(pub(super) Arc<dyn Handler>);
 
 impl Handler for WithOrigin {

@@ -1,4 +1,4 @@
-//! The layers that see gRPC calls as HTTP.
+//! Runs the tower layers from `ServerBuilder::grpc_layer`, which see each gRPC call as an HTTP request and response.
 use std::{
     convert::Infallible,
     fmt,
@@ -115,7 +115,8 @@ impl Routed {
         let (request, unread) = Unread::observe(request);
         let responding = layers.call_when_ready(request).map(move |Ok(mut response)| {
             let is_error = !response.status().is_success() || code_of(&response).is_some_and(|code| code != Code::Ok);
-            // Mark an error response according to how often the request has passed through the layers to a service.
+            // Mark an error response with whether a handler may have run. That depends on how often the request has passed through the
+            // layers to a service.
             match is_error.then(|| passes.so_far()) {
                 // The request was dropped unread and never reached a service, so a layer has rejected it. Only this case closes the
                 // counter: a layer that still holds the request may legitimately forward it after responding.

@@ -1,4 +1,4 @@
-//! The tasks of a server's net/rpc calls.
+//! Spawns a task for each net/rpc call that does not run inline, and tracks those tasks so that a shutdown can wait for them.
 use std::{
     pin::Pin,
     sync::Arc,

@@ -33,7 +33,7 @@ pub(super) struct Movable {
 struct State {
     /// The future. It is `None` while a task is polling it, and after it has ended.
     future: Option<BoxedFuture>,
-    /// The future has completed or panicked, or its owner was aborted.
+    /// The future has completed or panicked, or the task that was spawned for it was aborted.
     has_ended: bool,
     /// The waker of the task that is responsible for polling the future. It is `None` once that task has been woken.
     runner: Option<Waker>,
@@ -41,7 +41,7 @@ struct State {
     /// that the number has changed since it was spawned.
     term: u64,
     wait: Wait,
-    /// This future is in the list that the standby thread checks.
+    /// True if this future is in the list that the standby (watchdog) thread checks for stuck tasks.
     is_noted: bool,
     /// The future called `offer_turn` during its last poll, so a call's task may perform the next poll.
     is_offered: bool,

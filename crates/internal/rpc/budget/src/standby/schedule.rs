@@ -11,11 +11,11 @@ pub const TICK: Duration = Duration::from_millis(10);
 /// then, it counts as stuck.
 const GRACE: Duration = Duration::from_millis(3);
 
-/// The result of a check.
+/// What the standby (watchdog) thread has found when it checked its list of possibly stuck workers and tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
     NoNotes,
-    /// There were notes, and none of them needs another check.
+    /// Some workers or tasks were reported as possibly stuck, and none of them needs another check.
     Settled,
     WaitingTask,
 }

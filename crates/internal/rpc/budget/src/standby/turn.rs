@@ -16,7 +16,8 @@ use crate::Scoped;
 thread_local! {
     /// True if the connection that this thread is polling has called [`offer_turn`] during this poll.
     pub(super) static IS_OFFERED: Cell<bool> = const { Cell::new(false) };
-    /// Records the suppressed wake-up. It is `Some` only while [`HeldTurn::hold`] runs.
+    /// The connection whose wake-up is suppressed, so that a call's task can poll that connection itself. It is `Some` only while
+    /// [`HeldTurn::hold`] runs.
     static HELD: Cell<Option<HeldTurn>> = const { Cell::new(None) };
 }
 
