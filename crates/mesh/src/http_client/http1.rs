@@ -48,7 +48,8 @@ impl Sender {
         let (mut requests, connection) =
             handshake(UntilWriteFails { inner: io, write_failed: write_failed.clone() }).await?;
         tokio::spawn(async move {
-            let _the_request_reports_it = connection.with_upgrades().await;
+            // A connection error also fails the request in flight, which reports it.
+            let _ = connection.with_upgrades().await;
             drop(flag);
         });
         requests.ready().await?;
