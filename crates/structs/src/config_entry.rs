@@ -1,4 +1,4 @@
-//! ConfigEntry: settings of the mesh, kept by the servers under a kind and a name.
+//! Config entries: the service mesh's central configuration, which the servers store and identify by a kind and a name.
 //!
 //! [`ConfigEntry`] is an entry of any kind, and each kind has its own structure and file. The requests and replies that contain entries
 //! are in [`carried`]. Those messages begin with the kind, because the entry itself may omit it.

@@ -1,9 +1,9 @@
 //! Converts structures between msgpack and JSON, when their type is known only at run time. The JSON is checked against the type's
 //! `Shape`, which describes its fields.
 //!
-//! There are two forms. [`Form::Wire`] has Go's names and numbers, so durations are nanoseconds. [`Form::Cli`] is what Consul's HTTP API
-//! and command line show: durations have units, enumerated numbers appear by name, and every config entry has its `Kind`. Both forms
-//! follow this table:
+//! There are two JSON forms. [`Form::Wire`] has the field names and numeric values of Consul's Go structs, so durations are nanoseconds.
+//! [`Form::Cli`] is what Consul's HTTP API and command line show: durations have units, numeric enums appear by name, and every config
+//! entry has its `Kind`. Both forms follow this table:
 //!
 //! | on the wire | in JSON |
 //! |---|---|
@@ -15,8 +15,9 @@
 //! | NaN and the infinities | `"NaN"`, `"Infinity"`, `"-Infinity"`; where there is no type `{"$float": "NaN"}` |
 //! | a map without a type that has several values for a key, or looks like one of these markers | `{"$map": [[key, value]]}` |
 //!
-//! When JSON is converted to the wire, a missing field gets its zero value, and so does `null` for a type that cannot be nil. In an
-//! untyped value, a byte string or an extension of the original message becomes a msgpack raw, as in [`proconsul_msgpack::Value`].
+//! When JSON is converted to msgpack, a missing field gets its zero value, and so does `null` for a type that cannot be nil. If an
+//! untyped value is converted to JSON and back, its binary and extension values become msgpack raw strings, as in
+//! [`proconsul_msgpack::Value`].
 
 mod any; // untyped values
 mod describe; // descriptions of types, for display
@@ -43,38 +44,39 @@ pub use error::{JsonError, Problem};
 pub use example::example;
 pub use payload::{from_payload, same_name};
 
-/// Spelling of values.
+/// The JSON representation to use, which determines how durations, numeric enums and a few field names are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
-    /// As Go's structures have them: durations as nanoseconds.
+    /// Writes values as Consul's Go structs hold them: durations are nanoseconds, and numeric enums are numbers.
     Wire,
-    /// As Consul's HTTP interface and command line show them: durations with units, names for numbers that have one.
+    /// Writes values as Consul's HTTP API and command line show them: durations have units, and numeric enums appear by name.
     Cli,
 }
 
-/// Conversion of protobuf messages, which some raws hold. Without it they are base64.
+/// Converts the protobuf messages that some msgpack byte strings contain to and from JSON. Without a converter, they appear as base64.
 pub trait Protobuf {
-    /// A message as JSON; `None` when it is unknown or the bytes are none.
+    /// Converts `bytes`, a protobuf message of the type named `message`, to JSON. Returns `None` if the type is unknown or the bytes are
+    /// invalid.
     fn to_json(&self, message: &str, bytes: &[u8]) -> Option<Value>;
 
-    /// A message from JSON; `None` when it is unknown.
+    /// Encodes `json` as a protobuf message of the type named `message`. Returns `None` if the type is unknown.
     ///
     /// # Errors
-    /// The fault in the JSON.
+    /// Returns a description of why the JSON does not match the message type.
     fn to_bytes(&self, message: &str, json: &Value) -> Option<Result<Vec<u8>, String>>;
 }
 
-/// Maximum nesting of JSON.
+/// The maximum nesting depth of JSON that is converted to msgpack.
 pub const JSON_DEPTH_MAX: usize = 128;
 
-/// Reads and writes JSON in one form.
+/// A converter between JSON and msgpack, with its options.
 #[derive(Clone, Copy)]
 pub struct Json<'a> {
-    /// Spelling of values.
+    /// The JSON representation to read and write.
     pub form: Form,
-    /// Conversion of protobuf messages. None: they are base64.
+    /// The converter for embedded protobuf messages. If `None`, they appear in JSON as base64.
     pub protobuf: Option<&'a dyn Protobuf>,
-    /// Takes fields that are unknown, in structures that keep such; otherwise they are refused.
+    /// If true, unknown JSON fields are accepted in structs that preserve unknown fields. Otherwise every unknown field is an error.
     pub keep_unknown: bool,
 }
 
@@ -86,24 +88,24 @@ impl std::fmt::Debug for Json<'_> {
 }
 
 impl Json<'_> {
-    /// One form, strict, without protobuf.
+    /// Creates a converter for `form` that rejects unknown JSON fields and represents embedded protobuf messages as base64.
     pub const fn new(form: Form) -> Self {
         Self { form, protobuf: None, keep_unknown: false }
     }
 
-    /// The encoding of JSON that has this shape.
+    /// Validates the JSON `value` against the type that `shape` describes, and encodes it as msgpack.
     ///
     /// # Errors
-    /// [`JsonError`], which says where and, for a name, what was probably meant.
+    /// Returns a [`JsonError`] with the path of the invalid value and, for a misspelled name, the closest valid name.
     pub fn to_wire(&self, shape: Shape, value: &Value) -> Result<Vec<u8>, JsonError> {
         let node = read::Reader::new(self).node(shape, value, None)?;
         Ok(node.to_vec())
     }
 
-    /// JSON of the one value that bytes hold, read as leniently as Go reads it.
+    /// Converts `bytes`, which hold one msgpack value of the type that `shape` describes, to JSON. Decoding is as lenient as Consul's.
     ///
     /// # Errors
-    /// The fault in the bytes.
+    /// Fails if the bytes cannot be decoded as that type, or if more bytes follow the value.
     pub fn from_wire(&self, shape: Shape, bytes: &[u8]) -> Result<Value, DecodeError> {
         let mut decoder = Decoder::new(bytes);
         let value = self.from_next(shape, &mut decoder)?;
@@ -113,16 +115,16 @@ impl Json<'_> {
         }
     }
 
-    /// As [`Json::from_wire`], of the next of several values.
+    /// Like [`Json::from_wire`], but converts only the next msgpack value of `decoder`, which more values may follow.
     ///
     /// # Errors
-    /// As [`Json::from_wire`].
+    /// Fails if the next value cannot be decoded as the type that `shape` describes.
     pub fn from_next(&self, shape: Shape, decoder: &mut Decoder<'_>) -> Result<Value, DecodeError> {
         decoding_leniently(|| decoder.decode_seed(write::Seed { json: self, shape, word: None }))
     }
 }
 
-/// The encoding of JSON that has this shape; see [`Json::to_wire`].
+/// Validates the JSON `value` against the type that `shape` describes, and encodes it as msgpack. See [`Json::to_wire`].
 ///
 /// ```
 /// use proconsul_msgpack::Shaped;
@@ -143,7 +145,7 @@ pub fn to_wire(shape: Shape, form: Form, value: &Value) -> Result<Vec<u8>, JsonE
     Json::new(form).to_wire(shape, value)
 }
 
-/// JSON of the one value that bytes hold; see [`Json::from_wire`].
+/// Converts `bytes`, which hold one msgpack value of the type that `shape` describes, to JSON. See [`Json::from_wire`].
 ///
 /// # Errors
 /// As [`Json::from_wire`].
@@ -151,20 +153,22 @@ pub fn from_wire(shape: Shape, form: Form, bytes: &[u8]) -> Result<Value, Decode
     Json::new(form).from_wire(shape, bytes)
 }
 
-/// Serde's own way to JSON, for types that serde cannot look into: [`Form::Wire`], by shape. What binary form they have is their
-/// affair, and `to` is a format for people.
+/// Serializes `value` to the human-readable serializer `to`, by encoding it as msgpack and converting that to [`Form::Wire`] JSON.
+///
+/// This is for types with a custom binary encoding, whose fields serde would otherwise not see.
 ///
 /// # Errors
-/// Errors of `value` and of `to`.
+/// Fails if `value` cannot be encoded or converted, or if the serializer fails.
 pub(crate) fn serialize<T: Shaped + Serialize, S: Serializer>(value: &T, to: S) -> Result<S::Ok, S::Error> {
     let bytes = to_vec(value).map_err(ser::Error::custom)?;
     from_wire(T::shape(), Form::Wire, &bytes).map_err(ser::Error::custom)?.serialize(to)
 }
 
-/// The way back from [`serialize`].
+/// The inverse of [`serialize`]: reads [`Form::Wire`] JSON from a human-readable deserializer, and decodes a `T` from it by way of
+/// msgpack.
 ///
 /// # Errors
-/// Errors of `from`, and [`JsonError`].
+/// Fails if the deserializer fails, or if the JSON is not a valid `T`.
 pub(crate) fn deserialize<'de, T: Shaped + DeserializeOwned, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
     let bytes = to_wire(T::shape(), Form::Wire, &Value::deserialize(from)?).map_err(de::Error::custom)?;
     from_slice(&bytes).map_err(de::Error::custom)

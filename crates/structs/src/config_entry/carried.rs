@@ -1,5 +1,7 @@
-//! Requests and replies for config entries. A message that contains entries is one msgpack raw value on the wire. It begins with the
-//! kind, so that the reader knows the entry's type.
+//! The requests and replies of the `ConfigEntry` RPC methods.
+//!
+//! A message that contains config entries is encoded as one msgpack byte string. Inside it, the kind precedes the entries, so that the
+//! decoder knows which type to decode.
 
 mod raw; // the encoding of messages that contain entries
 
@@ -14,95 +16,98 @@ use crate::{
 };
 
 text_set! {
-    /// Operation on an entry.
+    /// The write operation that a request performs on a config entry.
     pub enum ConfigEntryOp {
-        /// Stores it.
+        /// Creates or replaces the entry.
         Upsert = "upsert",
-        /// Stores it if its modify index still equals the given index; zero means: if there is no such entry.
+        /// Check-and-set: stores the entry only if the stored entry's modify index equals the given entry's. An index of zero requires
+        /// that no such entry exists.
         UpsertCas = "upsert-cas",
-        /// As [`Self::UpsertCas`], and with its status, which only servers write.
+        /// Like [`Self::UpsertCas`], but also stores the entry's status conditions, which only servers write.
         UpsertWithStatusCas = "upsert-with-status-cas",
-        /// Removes it.
+        /// Deletes the entry.
         Delete = "delete",
-        /// Removes it if its modify index still equals the given index.
+        /// Check-and-set: deletes the entry only if the stored entry's modify index equals the given entry's.
         DeleteCas = "delete-cas",
     }
 }
 
-/// `ConfigEntry.Apply` and `ConfigEntry.Delete`: a change of one entry. Also a raft log entry, and a record of snapshots.
+/// The request of `ConfigEntry.Apply` and `ConfigEntry.Delete`, which writes or deletes one config entry. The Raft log and snapshots
+/// store the same structure.
 ///
-/// Without an entry it has no encoding.
+/// Encoding fails if `entry` has no kind, as in the default value.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigEntryRequest {
-    /// Operation to carry out.
+    /// The write operation to perform on the entry.
     pub op: ConfigEntryOp,
-    /// Datacenter that handles the request. Empty: the local datacenter.
+    /// The datacenter that handles the request. If empty, the local datacenter handles it.
     pub datacenter: GoStr,
-    /// The entry; to remove it, its kind and name are enough.
+    /// The config entry to write or delete. An unconditional delete needs only its kind and name.
     pub entry: ConfigEntry,
-    /// Token of the caller.
+    /// Options common to all writes, which carry the caller's ACL token.
     pub write_request: WriteRequest,
 }
 
-/// `ConfigEntry.Get` (one entry) and `ConfigEntry.List` (all of a kind).
+/// The request of `ConfigEntry.Get`, which reads one config entry, and of `ConfigEntry.List`, which reads all entries of a kind.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ConfigEntryQuery {
-    /// The kind.
+    /// The kind of the config entries to read.
     pub kind: ConfigEntryKind,
-    /// The entry's name.
+    /// The name of the config entry that `ConfigEntry.Get` reads.
     pub name: GoStr,
-    /// Datacenter that handles the request. Empty: the local datacenter.
+    /// The datacenter that handles the request. If empty, the local datacenter handles it.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Options common to all reads, such as the ACL token, the consistency mode and the index of a blocking query.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// `ConfigEntry.ListAll`.
+/// The request of `ConfigEntry.ListAll`, which reads all config entries of several kinds.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ConfigEntryListAllRequest {
-    /// The kinds. Empty, from old servers: those that they know, which are the first seven of [`ConfigEntryKind::KNOWN`].
+    /// The kinds of config entries to list. An empty list, which Consul 1.8 servers send, means the kinds of that version: the first
+    /// seven of [`ConfigEntryKind::KNOWN`].
     pub kinds: List<ConfigEntryKind>,
-    /// Datacenter that handles the request. Empty: the local datacenter.
+    /// The datacenter that handles the request. If empty, the local datacenter handles it.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Options common to all reads, such as the ACL token, the consistency mode and the index of a blocking query.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `ConfigEntry.Get`.
+/// The reply of `ConfigEntry.Get`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigEntryResponse {
-    /// The entry; `None` when there is no such one.
+    /// The requested config entry, or `None` if it does not exist.
     pub entry: Option<ConfigEntry>,
-    /// Facts of the query.
+    /// Metadata of the query's result, such as the index to use in the next blocking query.
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `ConfigEntry.List`.
+/// The reply of `ConfigEntry.List`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct IndexedConfigEntries {
-    /// Their kind.
+    /// The kind of the listed config entries.
     pub kind: ConfigEntryKind,
-    /// The entries, all of that kind.
+    /// The listed config entries, which all have the same kind.
     pub entries: List<ConfigEntry>,
-    /// Facts of the query.
+    /// Metadata of the query's result, such as the index to use in the next blocking query.
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `ConfigEntry.ListAll`.
+/// The reply of `ConfigEntry.ListAll`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct IndexedGenericConfigEntries {
-    /// The entries, of any kind. Nil and empty are the same on the wire.
+    /// The listed config entries, which may have different kinds. The encoding does not distinguish a nil list from an empty list.
     pub entries: Vec<ConfigEntry>,
-    /// Facts of the query.
+    /// Metadata of the query's result, such as the index to use in the next blocking query.
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `ConfigEntry.Delete`.
+/// The reply of `ConfigEntry.Delete`.
 #[derive(Wire, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ConfigEntryDeleteResponse {
-    /// True if the entry is gone. False only when it had been changed meanwhile.
+    /// True if the entry was deleted or did not exist. False if a check-and-set delete failed because the modify index did not match.
     pub deleted: bool,
 }
 

@@ -1,52 +1,53 @@
-//! `inline-certificate` and `file-system-certificate`: certificates that API gateways present.
+//! The `inline-certificate` and `file-system-certificate` config entries, which hold the TLS certificates that API gateways present.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 
 use super::ConfigEntryKind;
 use crate::{Map, Secret, raft::RaftIndex};
 
-/// `inline-certificate`: a certificate with its key.
+/// The `inline-certificate` config entry, which contains a TLS certificate and its private key for API gateway listeners.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct InlineCertificate {
-    /// `inline-certificate`.
+    /// The kind of the config entry, which is `inline-certificate`.
     pub kind: ConfigEntryKind,
-    /// Its name.
+    /// The name by which API gateway listeners refer to this certificate.
     pub name: GoStr,
-    /// The certificate, PEM, with those that lead to its authority.
+    /// The PEM-encoded certificate, followed by any intermediate CA certificates.
     pub certificate: GoStr,
-    /// Its key, PEM.
+    /// The certificate's PEM-encoded private key.
     pub private_key: Secret,
-    /// Metadata.
+    /// Arbitrary key/value metadata, set by the user.
     pub meta: Map<GoStr>,
-    /// A digest of its content, which the server makes. Zero: none made yet.
+    /// Hash of the config entry's content, which the server computes when it stores the entry. Zero if it has not been computed.
     pub hash: u64,
-    /// Raft indexes of its creation and its last change.
+    /// The Raft indexes at which the config entry was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// `file-system-certificate`: a certificate with its key, by their files on the gateway.
+/// The `file-system-certificate` config entry, which gives the paths of a TLS certificate and its private key on an API gateway's file
+/// system.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct FileSystemCertificate {
-    /// `file-system-certificate`.
+    /// The kind of the config entry, which is `file-system-certificate`.
     pub kind: ConfigEntryKind,
-    /// Its name.
+    /// The name by which API gateway listeners refer to this certificate.
     pub name: GoStr,
-    /// File with the certificate.
+    /// Path of the certificate file on the gateway's file system.
     pub certificate: GoStr,
-    /// File with its key.
+    /// Path of the private key file on the gateway's file system.
     pub private_key: GoStr,
-    /// Metadata.
+    /// Arbitrary key/value metadata, set by the user.
     pub meta: Map<GoStr>,
-    /// A digest of its content, which the server makes. Zero: none made yet.
+    /// Hash of the config entry's content, which the server computes when it stores the entry. Zero if it has not been computed.
     pub hash: u64,
-    /// Raft indexes of its creation and its last change.
+    /// The Raft indexes at which the config entry was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }

@@ -5,85 +5,92 @@ use proconsul_msgpack::{GoStr, Rest, Wire};
 
 use crate::{List, Map, raft::RaftIndex};
 
-/// `exported-services`: services that other clusters may see. There is one for each partition; its kind is not on the wire.
+/// The `exported-services` config entry, which makes services available to other clusters. There is at most one per admin partition. Its
+/// encoding does not include the kind.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ExportedServices {
-    /// The partition: `default`.
+    /// The name of the admin partition whose services are exported. proconsul has no other partitions, so this must be `default`.
     pub name: GoStr,
-    /// Services that are exported.
+    /// The services to export, each with the consumers that may use it.
     pub services: List<ExportedService>,
-    /// Metadata.
+    /// Arbitrary key/value metadata, set by the user.
     pub meta: Map<GoStr>,
-    /// A digest of its content, which the server makes. Zero: none made yet.
+    /// Hash of the config entry's content, which the server computes when it stores the entry. Zero if it has not been computed.
     pub hash: u64,
-    /// Raft indexes of its creation and its last change.
+    /// The Raft indexes at which the config entry was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// A service that is exported.
+/// A service that is exported, together with the peered clusters or admin partitions that may use it.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExportedService {
-    /// Its name, or `*` for all.
+    /// The name of the exported service, or `*` for all services.
     pub name: GoStr,
-    /// Its namespace. Empty here always.
+    /// The namespace of the exported service. Namespaces are a Consul Enterprise feature, so proconsul clears this field before it stores
+    /// the entry.
     pub namespace: GoStr,
-    /// Partitions and clusters that may see it.
+    /// The peered clusters or admin partitions that may use the service. At least one is required.
     pub consumers: List<ServiceConsumer>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// A partition, cluster or group of clusters that may see an exported service: one of these.
+/// A consumer of an exported service: an admin partition, a peered cluster or a sameness group. At most one of the three may be set.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceConsumer {
-    /// A partition. Empty here always.
+    /// The admin partition to export the service to. Partitions are a Consul Enterprise feature, but proconsul stores any name given here
+    /// except `*`.
     pub partition: GoStr,
-    /// A peered cluster.
+    /// The name of the peered cluster to export the service to. The wildcard `*` is not allowed.
     pub peer: GoStr,
-    /// A group of clusters. Only where the edition has it.
+    /// The sameness group (a named set of clusters) to export the service to. This is a Consul Enterprise feature, so proconsul rejects a
+    /// non-empty value.
     pub sameness_group: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// `sameness-group`: clusters that stand for each other, so that a service of one is a service of all. Only where the edition
-/// has it; its kind is not on the wire.
+/// The `sameness-group` config entry, which lists admin partitions and peered clusters whose services of the same name are
+/// interchangeable.
+///
+/// This is a Consul Enterprise feature, so proconsul rejects writes of this kind. The entry's encoding does not include the kind.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct SamenessGroup {
-    /// Its name.
+    /// The name of the sameness group.
     pub name: GoStr,
-    /// Makes services fail over to its members, and DNS ask them, unless something else is said.
+    /// If true, services without failover settings of their own fail over to the group's members, and DNS lookups fall back to the
+    /// members too.
     pub default_for_failover: bool,
-    /// Makes our own partition the first member even if it is not listed.
+    /// If true, the local admin partition is the group's first member even if `members` does not list it.
     pub include_local: bool,
-    /// Its members, in the order in which they are asked.
+    /// The admin partitions and peered clusters in the group, in the order in which failover tries them.
     pub members: List<SamenessGroupMember>,
-    /// Metadata.
+    /// Arbitrary key/value metadata, set by the user.
     pub meta: Map<GoStr>,
-    /// A digest of its content, which the server makes. Zero: none made yet.
+    /// Hash of the config entry's content, which the server computes when it stores the entry. Zero if it has not been computed.
     pub hash: u64,
-    /// Raft indexes of its creation and its last change.
+    /// The Raft indexes at which the config entry was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// A member of a group of clusters: one of these.
+/// A member of a sameness group: either an admin partition or a peered cluster.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct SamenessGroupMember {
-    /// A partition of our own cluster.
+    /// The name of an admin partition in the local cluster.
     pub partition: GoStr,
-    /// A peered cluster.
+    /// The name of a peered cluster.
     pub peer: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }

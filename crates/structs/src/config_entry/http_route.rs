@@ -1,280 +1,284 @@
-//! `http-route`: routes of API gateways for HTTP requests.
+//! The `http-route` config entry, which tells API gateways which services to send HTTP requests to, and how to modify the requests.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 
 use super::{ConfigEntryKind, ResourceReference, Status};
 use crate::{GoDuration, List, Map, raft::RaftIndex, text_set::text_set};
 
-/// `http-route`: a route of API gateways for HTTP requests.
+/// The `http-route` config entry, which attaches to API gateway listeners and routes their HTTP requests to services.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct HttpRoute {
-    /// `http-route`.
+    /// The kind of the config entry, which is `http-route`.
     pub kind: ConfigEntryKind,
-    /// Its name.
+    /// The name of the route.
     pub name: GoStr,
-    /// The gateways, or gateway listeners, that it belongs to.
+    /// The API gateways, or individual listeners of API gateways, that this route attaches to.
     pub parents: List<ResourceReference>,
-    /// Its rules, of which the most exact that fits counts.
+    /// The routing rules. If several rules match a request, the most specific match is used.
     pub rules: List<HttpRouteRule>,
-    /// Host names it is for. Empty: all.
+    /// The host names of the requests that this route applies to. If empty, the route is not restricted by host name.
     pub hostnames: List<GoStr>,
-    /// Metadata.
+    /// Arbitrary key/value metadata, set by the user.
     pub meta: Map<GoStr>,
-    /// Its conditions, which servers write.
+    /// Status conditions of the entry, such as whether it was accepted. The servers write them.
     pub status: Status,
-    /// A digest of its content, which the server makes. Zero: none made yet.
+    /// Hash of the config entry's content, which the server computes when it stores the entry. Zero if it has not been computed.
     pub hash: u64,
-    /// Raft indexes of its creation and its last change.
+    /// The Raft indexes at which the config entry was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Rule of an HTTP route: the requests it matches, the services they go to, and filters on the way.
+/// A rule of an `http-route`: which requests it matches, which services receive them, and which filters are applied to them.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct HttpRouteRule {
-    /// Filters of requests.
+    /// Filters applied to matching requests, such as header modifications, URL rewrites, retries and timeouts.
     pub filters: HttpFilters,
-    /// Filters of answers.
+    /// Filters that modify the responses to matching requests.
     pub response_filters: HttpResponseFilters,
-    /// Conditions on requests, of which one must match. Empty: all requests match.
+    /// Alternative sets of match criteria. The rule applies to a request that meets any of them, or to every request if the list is
+    /// empty.
     pub matches: List<HttpMatch>,
-    /// Services that requests go to, shared out by weight.
+    /// The backend services, among which matching requests are divided by weight.
     pub services: List<HttpService>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Condition on a request: all of this must match.
+/// A set of match criteria in an `http-route` rule. A request matches only if it meets all of them.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpMatch {
-    /// Header fields.
+    /// Criteria for the request's headers, all of which must match.
     pub headers: List<HttpHeaderMatch>,
-    /// Its method.
+    /// The HTTP method that the request must have. If empty, every method matches.
     pub method: HttpMatchMethod,
-    /// Its path.
+    /// The criterion for the request's path.
     pub path: HttpPathMatch,
-    /// Parameters of the query.
+    /// Criteria for the request's URL query parameters, all of which must match.
     pub query: List<HttpQueryMatch>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
 text_set! {
-    /// A method of HTTP.
+    /// The HTTP method that a request must have to match a rule of an `http-route`.
     pub enum HttpMatchMethod {
-        /// Any.
+        /// Matches every HTTP method.
         All = "",
-        /// Opens a tunnel.
+        /// Matches `CONNECT` requests.
         Connect = "CONNECT",
-        /// Removes something.
+        /// Matches `DELETE` requests.
         Delete = "DELETE",
-        /// Reads something.
+        /// Matches `GET` requests.
         Get = "GET",
-        /// Reads only the header.
+        /// Matches `HEAD` requests.
         Head = "HEAD",
-        /// Asks what can be done.
+        /// Matches `OPTIONS` requests.
         Options = "OPTIONS",
-        /// Changes a part of something.
+        /// Matches `PATCH` requests.
         Patch = "PATCH",
-        /// Hands something over.
+        /// Matches `POST` requests.
         Post = "POST",
-        /// Stores something.
+        /// Matches `PUT` requests.
         Put = "PUT",
-        /// Asks for the request as it arrived.
+        /// Matches `TRACE` requests.
         Trace = "TRACE",
     }
 }
 
 text_set! {
-    /// Comparison of a header field.
+    /// How an `http-route` compares a request header with the configured value.
     pub enum HttpHeaderMatchType {
-        /// The whole value.
+        /// The header's value must equal the configured value.
         Exact = "exact",
-        /// The beginning of the value.
+        /// The header's value must start with the configured value.
         Prefix = "prefix",
-        /// No value: the field must be there.
+        /// The header must be present, whatever its value.
         Present = "present",
-        /// A regular expression for the value.
+        /// The header's value must match the configured regular expression.
         RegularExpression = "regex",
-        /// The end of the value.
+        /// The header's value must end with the configured value.
         Suffix = "suffix",
     }
 }
 
-/// Condition on a header field.
+/// A match criterion for one HTTP request header.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpHeaderMatch {
-    /// Kind of comparison.
+    /// How the header is compared with `value`.
     #[wire("Match")]
     pub matching: HttpHeaderMatchType,
-    /// Its name.
+    /// The name of the header to match.
     pub name: GoStr,
-    /// Value that it is compared with.
+    /// The string or regular expression that the header's value is compared with.
     pub value: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
 text_set! {
-    /// Comparison of a path.
+    /// How an `http-route` compares a request's path with the configured value.
     pub enum HttpPathMatchType {
-        /// The whole path.
+        /// The path must equal the configured value.
         Exact = "exact",
-        /// The beginning of the path, level by level.
+        /// The path must start with the configured value.
         Prefix = "prefix",
-        /// A regular expression for the path.
+        /// The path must match the configured regular expression.
         RegularExpression = "regex",
     }
 }
 
-/// Condition on a path.
+/// A match criterion for the path of an HTTP request.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpPathMatch {
-    /// Kind of comparison. Empty: the beginning of the path.
+    /// How the path is compared with `value`. If empty, the server replaces the criterion with the prefix `/`, which matches every path.
     #[wire("Match")]
     pub matching: HttpPathMatchType,
-    /// Value that it is compared with. Empty: `/`.
+    /// The string or regular expression that the path is compared with. For an exact or prefix match, it must start with `/`.
     pub value: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
 text_set! {
-    /// Comparison of a parameter of the query.
+    /// How an `http-route` compares a URL query parameter with the configured value.
     pub enum HttpQueryMatchType {
-        /// The whole value.
+        /// The query parameter's value must equal the configured value.
         Exact = "exact",
-        /// No value: the parameter must be there.
+        /// The query parameter must be present, whatever its value.
         Present = "present",
-        /// A regular expression for the value.
+        /// The query parameter's value must match the configured regular expression.
         RegularExpression = "regex",
     }
 }
 
-/// Condition on a parameter of the query.
+/// A match criterion for one URL query parameter.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpQueryMatch {
-    /// Kind of comparison.
+    /// How the query parameter is compared with `value`.
     #[wire("Match")]
     pub matching: HttpQueryMatchType,
-    /// Its name.
+    /// The name of the query parameter to match.
     pub name: GoStr,
-    /// Value that it is compared with.
+    /// The string or regular expression that the query parameter's value is compared with.
     pub value: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Filters of requests: changes, retries, timeouts and demands on web tokens.
+/// The filters that an API gateway applies to HTTP requests: header modifications, URL rewrites, retries, timeouts and JWT verification.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct HttpFilters {
-    /// Changes to the header.
+    /// Modifications to the request's headers.
     pub headers: List<HttpHeaderFilter>,
-    /// A change to the path.
+    /// Rewrites the request's path before the request is forwarded.
     #[wire("URLRewrite")]
     pub url_rewrite: Option<UrlRewrite>,
-    /// Retries of requests. Nil: none.
+    /// When and how often the gateway retries a failed request. If unset, this filter adds no retries.
     pub retry_filter: Option<RetryFilter>,
-    /// Timeouts of requests. Nil: the proxy's defaults.
+    /// The request timeout and the idle timeout. If unset, this filter leaves the timeouts at their defaults.
     pub timeout_filter: Option<TimeoutFilter>,
-    /// Demands on the caller's web token.
+    /// JWT verification of requests, which is a Consul Enterprise feature. proconsul rejects an entry that configures it.
     #[wire("JWT")]
     pub jwt: Option<JwtFilter>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Filters of answers.
+/// The filters that an API gateway applies to HTTP responses.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpResponseFilters {
-    /// Changes to the header.
+    /// Modifications to the response's headers.
     pub headers: List<HttpHeaderFilter>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Changes to the header of an HTTP request or answer.
+/// Modifications to the headers of an HTTP request or response.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpHeaderFilter {
-    /// Fields to add, beside any of the same name.
+    /// Headers to append, by name. Existing headers of the same name are kept.
     pub add: Map<GoStr>,
-    /// Names of fields to take out.
+    /// Names of the headers to remove.
     pub remove: List<GoStr>,
-    /// Fields to put in place of any of the same name.
+    /// Headers to set, by name. They replace existing headers of the same name.
     pub set: Map<GoStr>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// A change to the path.
+/// A filter that rewrites the path of an HTTP request before an API gateway forwards it.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct UrlRewrite {
-    /// Replacement for the matched beginning of the path.
+    /// The path that replaces the matched path prefix.
     pub path: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Retries of requests.
+/// A filter that configures when and how often an API gateway retries a failed HTTP request.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetryFilter {
     /// Maximum number of retries.
     pub num_retries: u32,
-    /// Envoy's conditions for a retry.
+    /// Envoy's retry conditions under which a request is retried, such as `5xx` or `reset`.
     pub retry_on: List<GoStr>,
-    /// Status codes that lead to a retry.
+    /// HTTP response status codes that trigger a retry.
     pub retry_on_status_codes: List<u32>,
-    /// Retries when no connection could be made.
+    /// If true, a request is retried when connecting to the upstream service fails.
     pub retry_on_connect_failure: bool,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Timeouts of requests.
+/// A filter that configures an API gateway's timeouts for HTTP requests.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct TimeoutFilter {
-    /// Timeout of a whole request, retries included. Zero: the proxy's default.
+    /// The timeout for a whole request, including retries. Zero means the proxy's default.
     pub request_timeout: GoDuration,
-    /// Timeout of a request without any data. Zero: the proxy's default.
+    /// How long a request's stream may be idle before it times out. Zero means the proxy's default.
     pub idle_timeout: GoDuration,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Demands on a caller's web token; without content outside the edition that has them.
+/// The JWT verification settings of an `http-route`. Only Consul Enterprise defines fields for them, so any content ends up in `rest`.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct JwtFilter {
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// A service that requests of a rule go to.
+/// A backend service that receives the requests matching a rule of an `http-route`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct HttpService {
-    /// Its name.
+    /// The name of the backend service.
     pub name: GoStr,
-    /// Its share, in proportion to the others' weights. Zero or less: 1.
+    /// The service's share of the rule's requests, relative to the weights of the rule's other services.
+    ///
+    /// A negative weight is stored as 1. A service with weight 0 receives no requests, unless all weights of the rule are 0, in which
+    /// case all are stored as 1.
     pub weight: i64,
-    /// Filters of requests, after the rule's filters.
+    /// Filters applied to the requests sent to this service, after the rule's filters.
     pub filters: HttpFilters,
-    /// Filters of answers, after the rule's filters.
+    /// Filters applied to this service's responses, in addition to the rule's response filters.
     pub response_filters: HttpResponseFilters,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }

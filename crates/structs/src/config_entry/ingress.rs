@@ -1,138 +1,144 @@
-//! `ingress-gateway`: the services that an ingress gateway offers to clients outside the mesh.
+//! The `ingress-gateway` config entry, which lists the services that an ingress gateway exposes to clients outside the mesh.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 
 use super::{ConfigEntryKind, HttpHeaderModifiers, PassiveHealthCheck, TlsVersion};
 use crate::{List, Map, raft::RaftIndex};
 
-/// `ingress-gateway`: services that a gateway from outside into the mesh offers, under the gateway's name.
+/// The `ingress-gateway` config entry, which defines an ingress gateway's listeners and the services that they expose to clients outside
+/// the mesh.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IngressGateway {
-    /// `ingress-gateway`.
+    /// The kind of the config entry, which is `ingress-gateway`.
     pub kind: ConfigEntryKind,
-    /// The gateway's service.
+    /// The service name of the gateway that this entry configures.
     pub name: GoStr,
-    /// TLS on all listeners without settings of their own.
+    /// The default TLS settings for the gateway's listeners. A listener can override them.
     #[wire("TLS")]
     pub tls: GatewayTlsConfig,
-    /// Ports that it listens on.
+    /// The gateway's listeners, each on a different port.
     pub listeners: List<IngressListener>,
-    /// Limits for services without limits of their own.
+    /// The default connection limits and passive health check for the gateway's upstream services. Each service can override them.
     pub defaults: Option<IngressServiceConfig>,
-    /// Metadata.
+    /// Arbitrary key/value metadata, set by the user.
     pub meta: Map<GoStr>,
-    /// A digest of its content, which the server makes. Zero: none made yet.
+    /// Hash of the config entry's content, which the server computes when it stores the entry. Zero if it has not been computed.
     pub hash: u64,
-    /// Raft indexes of its creation and its last change.
+    /// The Raft indexes at which the config entry was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Limits on the connections and requests of a service at once. Zero: the proxy's own default.
+/// An ingress gateway's default connection limits and passive health check for its upstream services. A limit of zero means the proxy's
+/// default.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct IngressServiceConfig {
-    /// Connections.
+    /// The maximum number of connections that a gateway instance opens to an upstream service at once.
     pub max_connections: u32,
-    /// Requests that wait for a connection.
+    /// The maximum number of requests that may be queued waiting for a connection to an upstream service.
     pub max_pending_requests: u32,
-    /// Requests under way.
+    /// The maximum number of requests that may be in flight to an upstream service at once.
     pub max_concurrent_requests: u32,
-    /// Passive health check, which leaves out failing instances for a while. Nil: none.
+    /// Outlier detection, which temporarily ejects failing instances from load balancing. If unset, the proxy's defaults apply.
     pub passive_health_check: Option<PassiveHealthCheck>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// A port of an ingress gateway.
+/// A listener of an ingress gateway: a port on which the gateway accepts traffic, with the services that it exposes there.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IngressListener {
-    /// The port.
+    /// The port to listen on.
     pub port: i64,
-    /// Protocol spoken there: `tcp`, `http`, `http2`, `grpc`. Empty: tcp.
+    /// The protocol that the listener accepts: `tcp`, `http`, `http2` or `grpc`. If empty, `tcp` is used.
     pub protocol: GoStr,
-    /// TLS there. Nil: as the gateway has it.
+    /// The listener's TLS settings. If unset, the gateway's TLS settings apply.
     #[wire("TLS")]
     pub tls: Option<GatewayTlsConfig>,
-    /// Services that it leads to; with tcp, only one.
+    /// The services that the listener forwards traffic to. A TCP listener must have exactly one.
     pub services: List<IngressService>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// A service behind a listener of an ingress gateway.
+/// A mesh service that a listener of an ingress gateway exposes.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IngressService {
-    /// Its name, or `*` for all: then the first label of a request's host name says which. `*` is not for tcp.
+    /// The name of the service, or `*` for all services. With `*`, which a TCP listener does not allow, the first label of a request's
+    /// host name selects the service.
     pub name: GoStr,
-    /// Host names that lead to it. Empty: those made from its name. Not with tcp, not with `*`.
+    /// The host names whose requests are routed to this service. If empty, they are derived from the service's name. Must be empty on a
+    /// TCP listener and for the service name `*`.
     pub hosts: List<GoStr>,
-    /// TLS for its host names. Nil: as the listener has it.
+    /// TLS settings for this service's host names. If unset, the listener's TLS settings apply.
     #[wire("TLS")]
     pub tls: Option<GatewayServiceTlsConfig>,
-    /// Changes to the request's header.
+    /// Headers to add, set or remove on the HTTP request before it is forwarded to the service.
     pub request_headers: Option<HttpHeaderModifiers>,
-    /// Changes to the answer's header.
+    /// Headers to add, set or remove on the service's HTTP response before it is returned to the client.
     pub response_headers: Option<HttpHeaderModifiers>,
-    /// See [`IngressServiceConfig::max_connections`]. Zero: as the entry's defaults have it.
+    /// Overrides [`IngressServiceConfig::max_connections`] for this service. If zero, the value in the entry's `defaults` applies.
     pub max_connections: u32,
-    /// See [`IngressServiceConfig::max_pending_requests`]. Zero: as the entry's defaults have it.
+    /// Overrides [`IngressServiceConfig::max_pending_requests`] for this service. If zero, the value in the entry's `defaults` applies.
     pub max_pending_requests: u32,
-    /// See [`IngressServiceConfig::max_concurrent_requests`]. Zero: as the entry's defaults have it.
+    /// Overrides [`IngressServiceConfig::max_concurrent_requests`] for this service. If zero, the value in the entry's `defaults`
+    /// applies.
     pub max_concurrent_requests: u32,
-    /// Passive health check, which leaves out failing instances for a while. Nil: as the entry's defaults have it.
+    /// Outlier detection, which temporarily ejects failing instances from load balancing. If unset, the settings in the entry's
+    /// `defaults` apply.
     pub passive_health_check: Option<PassiveHealthCheck>,
-    /// Metadata.
+    /// Arbitrary key/value metadata, set by the user.
     pub meta: Map<GoStr>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// TLS towards those who call a gateway.
+/// The TLS settings of an ingress gateway or one of its listeners, for connections from clients.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct GatewayTlsConfig {
-    /// Enables TLS, with a certificate of the mesh.
+    /// If true, the listener serves TLS with a certificate issued by the service mesh's CA.
     pub enabled: bool,
-    /// Source of another certificate.
+    /// Loads the certificate from an external secret discovery service (SDS) instead of using a certificate from the mesh's CA.
     #[wire("SDS")]
     pub sds: Option<GatewayTlsSdsConfig>,
-    /// Oldest version.
+    /// The minimum TLS version to allow.
     #[wire("TLSMinVersion")]
     pub tls_min_version: TlsVersion,
-    /// Newest version.
+    /// The maximum TLS version to allow.
     #[wire("TLSMaxVersion")]
     pub tls_max_version: TlsVersion,
-    /// Cipher suites up to version 1.2, by their IANA names. Empty: the proxy's own default.
+    /// The cipher suites to allow with TLS 1.2 and earlier, by their IANA names. If empty, the proxy's defaults apply.
     pub cipher_suites: List<GoStr>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// TLS for the host names of one service.
+/// The TLS settings that an ingress gateway uses for the host names of one service.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct GatewayServiceTlsConfig {
-    /// Source of the certificate.
+    /// Loads the certificate for the service's host names from an external secret discovery service (SDS).
     #[wire("SDS")]
     pub sds: Option<GatewayTlsSdsConfig>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// A certificate that comes from a service for secrets (Envoy's SDS).
+/// Identifies a TLS certificate that Envoy loads from an external secret discovery service (SDS).
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct GatewayTlsSdsConfig {
-    /// Name of that service in the proxy's own configuration.
+    /// The name of the Envoy cluster that connects to the SDS server, as defined in the proxy's bootstrap configuration.
     pub cluster_name: GoStr,
-    /// Name of the certificate there.
+    /// The name of the SDS resource that holds the certificate.
     pub cert_resource: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }

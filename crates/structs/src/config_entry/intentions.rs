@@ -1,4 +1,4 @@
-//! `service-intentions`: allowed and denied callers of a service.
+//! The `service-intentions` config entry, which defines which source services are allowed or denied access to a destination service.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 
@@ -9,27 +9,27 @@ use crate::{
     raft::RaftIndex,
 };
 
-/// `service-intentions`: allowed and denied callers of a service, under the service's name, or `*` for all.
+/// The `service-intentions` config entry, which defines which source services are allowed or denied access to a destination service.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceIntentions {
-    /// `service-intentions`.
+    /// The kind of the config entry, which is `service-intentions`.
     pub kind: ConfigEntryKind,
-    /// The service that is called.
+    /// The name of the destination service, or `*` for all services.
     #[wire(carrier)]
     pub name: GoStr,
-    /// Callers, in order of precedence.
+    /// The source services with their access rules, in order of precedence.
     pub sources: List<SourceIntention>,
-    /// Demands on every caller's web token.
+    /// The JWT that requests to the destination service must carry, whichever source they come from.
     #[wire("JWT")]
     pub jwt: Option<IntentionJwtRequirement>,
-    /// Metadata.
+    /// Arbitrary key/value metadata, set by the user.
     pub meta: Map<GoStr>,
-    /// A digest of its content, which the server makes. Zero: none made yet.
+    /// Hash of the config entry's content, which the server computes when it stores the entry. Zero if it has not been computed.
     pub hash: u64,
-    /// Raft indexes of its creation and its last change.
+    /// The Raft indexes at which the config entry was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }

@@ -1,4 +1,5 @@
-//! The kinds of entries, and an entry of any kind. All that depends on the kind follows from one table.
+//! Defines [`ConfigEntryKind`], which lists the kinds of config entries, and [`ConfigEntry`], which holds an entry of any kind. A macro
+//! generates both enums and their per-kind code from one table.
 
 use std::sync::Arc;
 
@@ -12,20 +13,20 @@ use super::{
 };
 use crate::{Map, Nested, Shared, raft::RaftIndex, rpc::NO_TEXT, text_set::text_set};
 
-/// Name of the one `mesh` entry, which does not carry it.
+/// The name of the `mesh` config entry. There is only one such entry, and its struct has no name field.
 static MESH_NAME: GoStr = GoStr::from_static("mesh");
 
-/// An entry of a kind that this program does not know, as it came.
+/// A config entry of a kind that this version does not know. Its content is preserved as an untyped value.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UnknownEntry {
-    /// The kind. Empty only in an entry that nobody has filled in, which has no encoding.
+    /// The name of the entry's kind. It is empty only in a default-constructed entry, which cannot be encoded in a message.
     pub kind: GoStr,
-    /// The entry.
+    /// The whole config entry, as an untyped msgpack value.
     pub content: Value,
 }
 
 impl UnknownEntry {
-    /// Raft indexes of its creation and its last change, if the content has them.
+    /// Returns the entry's `CreateIndex` and `ModifyIndex`, or `None` unless its content has both.
     fn raft_index(&self) -> Option<RaftIndex> {
         let number = |key| match self.content.get(key)? {
             Value::Uint(number) => Some(*number),
@@ -35,7 +36,7 @@ impl UnknownEntry {
         Some(RaftIndex { create_index: number("CreateIndex")?, modify_index: number("ModifyIndex")? })
     }
 
-    /// Sets the raft indexes of its creation and its last change, where the content is an entry at all.
+    /// Sets the entry's `CreateIndex` and `ModifyIndex`. Does nothing if the content is not a map.
     fn set_raft_index(&mut self, index: RaftIndex) {
         let Value::Map(fields) = &mut self.content else { return };
         for (key, value) in [("CreateIndex", index.create_index), ("ModifyIndex", index.modify_index)] {
@@ -44,7 +45,7 @@ impl UnknownEntry {
         }
     }
 
-    /// A string of the content.
+    /// Returns the field `key` of the entry's content, if that field is a string.
     fn text(&self, key: &str) -> Option<&GoStr> {
         match self.content.get(key) {
             Some(Value::Str(text)) => Some(text),
@@ -53,12 +54,13 @@ impl UnknownEntry {
     }
 }
 
-/// Reads what holds entries of one kind, once that kind is known.
+/// A decoding step that is generic over the config entry's type. The function `read_as` runs it with the type for a kind that is known
+/// only at run time.
 pub(super) trait ReadAs {
-    /// Result of reading.
+    /// The result of decoding.
     type Output;
 
-    /// Reads it with entries of type `E`, which `entry` wraps.
+    /// Decodes a value whose config entries have the type `E`. The function `entry` converts each `E` to a [`ConfigEntry`].
     fn read_as<E>(self, entry: impl Fn(E) -> ConfigEntry) -> Self::Output
     where
         E: Serialize + DeserializeOwned + Default;
@@ -70,29 +72,29 @@ macro_rules! config_entries {
         $kind:ident($content:ty) = $word:literal, $has:ident;
     )+) => {
         text_set! {
-            /// Kind of a config entry.
+            /// The kind of a config entry, which determines its fields and what it configures.
             pub enum ConfigEntryKind {
                 $($(#[doc = $doc])* $kind = $word,)+
             }
         }
 
-        /// An entry of any kind. Cloned by counting.
+        /// A config entry of any kind. Entries of known kinds are reference-counted, so cloning them is cheap.
         #[derive(Clone, Debug, PartialEq)]
         pub enum ConfigEntry {
             $($(#[doc = $doc])* $kind(Shared<$content>),)+
-            /// Of a kind that this program does not know, as it came.
+            /// An entry of a kind that this version does not know. Its content is preserved as an untyped value.
             Unknown(UnknownEntry),
         }
 
         $(impl From<$kind> for ConfigEntry {
-            /// Takes the entry, and fills in its kind if it has none.
+            /// Wraps the entry. If the entry has a `kind` field that is empty, sets that field.
             fn from(entry: $kind) -> Self {
                 Self::$kind(Shared::from(<$content>::from(with_kind!($has entry $kind))))
             }
         })+
 
         impl ConfigEntry {
-            /// Kind of the entry.
+            /// Returns the kind of the config entry.
             pub fn kind(&self) -> ConfigEntryKind {
                 match self {
                     $(Self::$kind(_) => ConfigEntryKind::$kind,)+
@@ -100,7 +102,7 @@ macro_rules! config_entries {
                 }
             }
 
-            /// Its name; empty where an unknown kind has none.
+            /// Returns the name of the config entry, which is empty for an entry of an unknown kind that has no `Name`.
             pub fn name(&self) -> &GoStr {
                 match self {
                     $(Self::$kind(_entry) => name_of!($has _entry),)+
@@ -108,7 +110,7 @@ macro_rules! config_entries {
                 }
             }
 
-            /// Its metadata; `None` also for unknown kinds.
+            /// Returns the entry's key/value metadata, or `None` if the entry's kind is unknown.
             pub fn meta(&self) -> Option<&Map<GoStr>> {
                 match self {
                     $(Self::$kind(entry) => Some(&entry.meta),)+
@@ -116,7 +118,8 @@ macro_rules! config_entries {
                 }
             }
 
-            /// Raft indexes of its creation and its last change; `None` for unknown kinds that do not have them.
+            /// Returns the Raft indexes at which the entry was created and last modified, or `None` if an entry of an unknown kind lacks
+            /// them.
             pub fn raft_index(&self) -> Option<RaftIndex> {
                 match self {
                     $(Self::$kind(entry) => Some(entry.raft_index.clone()),)+
@@ -124,7 +127,7 @@ macro_rules! config_entries {
                 }
             }
 
-            /// Sets the raft indexes of its creation and its last change. An entry that is shared is copied for that.
+            /// Sets the Raft indexes at which the entry was created and last modified. If clones share the entry, it is copied first.
             pub fn set_raft_index(&mut self, index: RaftIndex) {
                 match self {
                     $(Self::$kind(entry) => Arc::make_mut(&mut entry.0).raft_index = index,)+
@@ -134,7 +137,7 @@ macro_rules! config_entries {
         }
 
         impl Serialize for ConfigEntry {
-            /// The entry alone; whoever is to read it must know the kind.
+            /// Serializes the entry without a preceding kind, so the decoder must learn the kind in some other way.
             fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
                 match self {
                     $(Self::$kind(entry) => entry.serialize(to),)+
@@ -154,7 +157,8 @@ macro_rules! config_entries {
             }
         }
 
-        /// Reads what holds entries of this kind.
+        /// Runs the decoding step `what` with the Rust type of the config entries of `kind`. An unknown kind is decoded as an untyped
+        /// value.
         pub(super) fn read_as<R: ReadAs>(kind: ConfigEntryKind, what: R) -> R::Output {
             match kind {
                 $(ConfigEntryKind::$kind => what.read_as(ConfigEntry::$kind),)+
@@ -166,7 +170,7 @@ macro_rules! config_entries {
     };
 }
 
-/// The entry with its kind, where it has a field for it.
+/// Evaluates to the config entry, with its `kind` field filled in if the entry has such a field and it is empty.
 macro_rules! with_kind {
     (kind_and_name $entry:ident $kind:ident) => {
         if $entry.kind == ConfigEntryKind::default() {
@@ -180,7 +184,7 @@ macro_rules! with_kind {
     };
 }
 
-/// The entry's name, where it has a field for it.
+/// Evaluates to the config entry's name: its `name` field, or the fixed name of the `mesh` entry, which has no such field.
 macro_rules! name_of {
     (neither $entry:ident) => {
         &MESH_NAME
@@ -191,46 +195,46 @@ macro_rules! name_of {
 }
 
 config_entries! {
-    /// Settings of all proxies, under the name `global`.
+    /// Default settings for all proxies. The entry's name is `global`.
     ProxyDefaults(Nested<ProxyDefaults>) = "proxy-defaults", kind_and_name;
-    /// Settings of all instances of a service, under its name.
+    /// Default mesh settings for all instances of the service that the entry is named after.
     ServiceDefaults(ServiceDefaults) = "service-defaults", kind_and_name;
-    /// Routes for the HTTP requests to a service, under its name.
+    /// Routes the HTTP requests to a service by their path, headers, query parameters or method.
     ServiceRouter(ServiceRouter) = "service-router", kind_and_name;
-    /// Shares of the requests to a service, under its name.
+    /// Divides the requests to a service among several destinations by weight.
     ServiceSplitter(ServiceSplitter) = "service-splitter", kind_and_name;
-    /// Instances behind a service's name, under that name.
+    /// Selects the instances that receive a service's traffic, using subsets, redirects and failover.
     ServiceResolver(ServiceResolver) = "service-resolver", kind_and_name;
-    /// Services that a gateway from outside into the mesh offers, under the gateway's name: the older form.
+    /// The services that an ingress gateway exposes to clients outside the mesh. API gateways are the newer alternative.
     IngressGateway(IngressGateway) = "ingress-gateway", kind_and_name;
-    /// Services outside the mesh that a gateway leads to, under the gateway's name.
+    /// The services outside the mesh that a terminating gateway forwards traffic to.
     TerminatingGateway(TerminatingGateway) = "terminating-gateway", kind_and_name;
-    /// Allowed and denied callers of a service, under its name.
+    /// Defines which source services are allowed or denied access to a destination service.
     ServiceIntentions(ServiceIntentions) = "service-intentions", kind_and_name;
-    /// Settings of the whole mesh.
+    /// Settings that apply to the whole service mesh.
     Mesh(Mesh) = "mesh", neither;
-    /// Services that other clusters may see.
+    /// The services that are made available to other clusters.
     ExportedServices(ExportedServices) = "exported-services", name;
-    /// Clusters that stand for each other.
+    /// A group of clusters whose services of the same name are interchangeable. This is a Consul Enterprise feature.
     SamenessGroup(SamenessGroup) = "sameness-group", name;
-    /// Listeners of a gateway from outside into the mesh, under the gateway's name.
+    /// The listeners of an API gateway, which admits external traffic to the mesh.
     ApiGateway(ApiGateway) = "api-gateway", kind_and_name;
-    /// Routes and certificates bound to an API gateway, under the gateway's name. Kept by servers.
+    /// The routes and certificates that are bound to an API gateway's listeners. The servers maintain this entry.
     BoundApiGateway(BoundApiGateway) = "bound-api-gateway", kind_and_name;
-    /// A certificate for API gateways, with its key.
+    /// A TLS certificate and its private key for API gateways, contained in the entry itself.
     InlineCertificate(InlineCertificate) = "inline-certificate", kind_and_name;
-    /// A certificate for API gateways, by its file on them.
+    /// The paths of a TLS certificate and its private key on an API gateway's file system.
     FileSystemCertificate(FileSystemCertificate) = "file-system-certificate", kind_and_name;
-    /// Routes of API gateways for HTTP requests.
+    /// Routes the HTTP requests that API gateways receive to services.
     HttpRoute(HttpRoute) = "http-route", kind_and_name;
-    /// Routes of API gateways for connections.
+    /// Forwards the TCP connections that API gateways accept to a service.
     TcpRoute(TcpRoute) = "tcp-route", kind_and_name;
-    /// Issuer of JSON web tokens, with the way to check them.
+    /// An issuer of JSON Web Tokens, and how proxies verify its tokens.
     JwtProvider(JwtProvider) = "jwt-provider", kind_and_name;
 }
 
 impl Default for ConfigEntry {
-    /// No entry at all: it has no kind, and a request with it has no encoding.
+    /// Returns a placeholder entry without a kind. Encoding a request that contains this placeholder fails.
     fn default() -> Self {
         Self::Unknown(UnknownEntry::default())
     }

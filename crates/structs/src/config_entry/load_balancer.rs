@@ -1,109 +1,111 @@
-//! Load balancing: a caller's choice among a service's instances.
+//! The load balancing settings of a `service-resolver` config entry, which determine how a proxy picks an instance of an upstream
+//! service.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 
 use crate::{GoDuration, List, text_set::text_set};
 
 text_set! {
-    /// Policy by which a caller chooses an instance.
+    /// The load balancing algorithm with which a proxy picks an instance of an upstream service.
     pub enum LoadBalancerPolicy {
-        /// Not said: the proxy's own default.
+        /// No policy is set, so the proxy's default applies.
         Unset = "",
-        /// Random choice.
+        /// Picks an instance at random.
         Random = "random",
-        /// Each in turn.
+        /// Picks each instance in turn.
         RoundRobin = "round_robin",
-        /// The instance with the fewest requests under way, of some chosen by chance.
+        /// Samples a few instances at random, and picks the instance with the fewest requests in flight.
         LeastRequest = "least_request",
-        /// Choice by a hash of the request, on a table of fixed size.
+        /// Picks an instance by consistent hashing of the request, using a Maglev lookup table of fixed size.
         Maglev = "maglev",
-        /// Choice by a hash of the request, on a ring.
+        /// Picks an instance by consistent hashing of the request, using a hash ring.
         RingHash = "ring_hash",
     }
 }
 
-/// Load balancing among a service's instances.
+/// Configures how proxies balance load among a service's instances.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct LoadBalancer {
-    /// Policy by which a caller chooses.
+    /// The load balancing algorithm.
     pub policy: LoadBalancerPolicy,
-    /// The ring, for [`LoadBalancerPolicy::RingHash`].
+    /// The size limits of the hash ring. Only valid with [`LoadBalancerPolicy::RingHash`].
     pub ring_hash_config: Option<RingHashConfig>,
-    /// Number of candidates, for [`LoadBalancerPolicy::LeastRequest`].
+    /// How many instances are sampled for each pick. Only valid with [`LoadBalancerPolicy::LeastRequest`].
     pub least_request_config: Option<LeastRequestConfig>,
-    /// Parts of a request to hash, in order, for the policies that hash. Empty: chance decides.
+    /// The attributes of a request to hash, in order. Only valid with a hash-based policy, which picks an instance at random if this is
+    /// empty.
     pub hash_policies: List<HashPolicy>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// The ring of [`LoadBalancerPolicy::RingHash`].
+/// The size limits of the hash ring that [`LoadBalancerPolicy::RingHash`] uses.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct RingHashConfig {
-    /// Minimum number of entries. Zero: 1024.
+    /// The minimum number of entries in the hash ring. Zero means the default of 1024.
     pub minimum_ring_size: u64,
-    /// Maximum number of entries. Zero: 8 million.
+    /// The maximum number of entries in the hash ring. Zero means the default of about 8 million.
     pub maximum_ring_size: u64,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Number of candidates, for [`LoadBalancerPolicy::LeastRequest`].
+/// Settings of the [`LoadBalancerPolicy::LeastRequest`] load balancing policy.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeastRequestConfig {
-    /// Number of instances that chance picks. Zero: 2.
+    /// The number of instances to sample at random before picking the least loaded of them. Zero means the default of 2.
     pub choice_count: u32,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
 text_set! {
-    /// Place of the value to hash in a request.
+    /// The attribute of an HTTP request whose value is hashed for hash-based load balancing.
     pub enum HashField {
-        /// In none of these: its source is hashed.
+        /// No attribute is selected, as in a hash policy that hashes the source IP address instead.
         Unset = "",
-        /// In a header field.
+        /// Hashes the value of a header.
         Header = "header",
-        /// In a cookie.
+        /// Hashes the value of a cookie.
         Cookie = "cookie",
-        /// In a parameter of the query.
+        /// Hashes the value of a URL query parameter.
         QueryParameter = "query_parameter",
     }
 }
 
-/// Part of a request to hash: a value in it, or its source.
+/// One input to the hash in hash-based load balancing: a header, a cookie, a query parameter, or the request's source IP address.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct HashPolicy {
-    /// Place of the value. Excludes `source_ip`.
+    /// The type of request attribute to hash. Cannot be combined with `source_ip`.
     pub field: HashField,
-    /// Name of the header field, cookie or parameter.
+    /// The name of the header, cookie or query parameter to hash.
     pub field_value: GoStr,
-    /// The cookie to give to callers that have none.
+    /// Configures the cookie that the proxy generates when a request lacks the cookie to hash.
     pub cookie_config: Option<CookieConfig>,
-    /// Hashes the address that the request comes from. Excludes `field`.
+    /// If true, the request's source IP address is hashed. Cannot be combined with `field`.
     #[wire("SourceIP")]
     pub source_ip: bool,
-    /// Ends the list if it gives a hash: what follows does not count.
+    /// If true and this policy yields a hash, the remaining hash policies in the list are skipped.
     pub terminal: bool,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// A cookie that the proxy gives out.
+/// Configures the cookie that a proxy generates for cookie-based load balancing when a request does not have that cookie.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct CookieConfig {
-    /// True if it lives as long as the browser. Excludes `ttl`.
+    /// If true, the proxy generates a session cookie, which has no expiry time. Cannot be combined with `ttl`.
     pub session: bool,
-    /// Its lifetime. Zero: the proxy gives none out.
+    /// The lifetime of the generated cookie. If this is zero and `session` is false, the proxy generates no cookie.
     #[wire("TTL")]
     pub ttl: GoDuration,
-    /// Paths it is for.
+    /// The `Path` attribute of the generated cookie.
     pub path: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }

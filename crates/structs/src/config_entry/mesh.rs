@@ -1,154 +1,160 @@
-//! `mesh`: settings of the whole mesh.
+//! The `mesh` config entry, which holds settings that apply to the whole service mesh, such as TLS versions and HTTP request
+//! normalization.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 
 use super::TlsVersion;
 use crate::{List, Map, raft::RaftIndex, text_set::text_set};
 
-/// `mesh`: settings of the whole mesh. There is one, named `mesh`; neither kind nor name is on the wire.
+/// The `mesh` config entry, which holds settings for the whole service mesh. There is at most one, named `mesh`. Its encoding includes
+/// neither the kind nor the name.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct Mesh {
-    /// Settings for transparent proxies, to which traffic is led without their services knowing.
+    /// Mesh-wide settings for proxies in transparent mode, in which a service's traffic is redirected through its proxy.
     pub transparent_proxy: TransparentProxyMeshConfig,
-    /// Allows other entries to permit connections without mutual TLS.
+    /// If true, other config entries may enable permissive mutual TLS mode, in which proxies also accept connections without mTLS.
     #[wire("AllowEnablingPermissiveMutualTLS")]
     pub allow_enabling_permissive_mutual_tls: bool,
-    /// Makes proxies refuse routes to what they do not know. Otherwise such requests get 404.
+    /// If true, Envoy rejects a route table that refers to an unknown Envoy cluster. Otherwise the table loads, and requests on such a
+    /// route fail.
     pub validate_clusters: bool,
-    /// TLS between proxies.
+    /// Mesh-wide TLS settings for the proxies' incoming and outgoing connections.
     #[wire("TLS")]
     pub tls: Option<MeshTlsConfig>,
-    /// HTTP between proxies.
+    /// Mesh-wide settings for how proxies handle HTTP requests.
     #[wire("HTTP")]
     pub http: Option<MeshHttpConfig>,
-    /// Connections between servers of peered clusters.
+    /// Settings for cluster peering, which determine how the servers of peered clusters connect to each other.
     pub peering: Option<PeeringMeshConfig>,
-    /// Metadata.
+    /// Arbitrary key/value metadata, set by the user.
     pub meta: Map<GoStr>,
-    /// A digest of its content, which the server makes. Zero: none made yet.
+    /// Hash of the config entry's content, which the server computes when it stores the entry. Zero if it has not been computed.
     pub hash: u64,
-    /// Raft indexes of its creation and its last change.
+    /// The Raft indexes at which the config entry was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Settings for transparent proxies, to which traffic is led without their services knowing.
+/// Mesh-wide settings for proxies in transparent mode, in which a service's traffic is redirected through its proxy.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct TransparentProxyMeshConfig {
-    /// Lets out only traffic to destinations that the mesh knows.
+    /// If true, transparent proxies allow outbound traffic only to destinations in the service mesh.
     pub mesh_destinations_only: bool,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// TLS between proxies.
+/// Mesh-wide TLS settings for the proxies' incoming and outgoing connections.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshTlsConfig {
-    /// TLS on connections that proxies take.
+    /// TLS settings for the inbound mTLS connections that proxies accept.
     pub incoming: Option<MeshDirectionalTlsConfig>,
-    /// TLS on connections that proxies make.
+    /// TLS settings for the outbound mTLS connections that proxies open.
     pub outgoing: Option<MeshDirectionalTlsConfig>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// TLS between proxies, one way.
+/// The TLS versions and cipher suites that proxies allow in one direction, on either incoming or outgoing connections.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshDirectionalTlsConfig {
-    /// Oldest version.
+    /// The minimum TLS version to allow.
     #[wire("TLSMinVersion")]
     pub tls_min_version: TlsVersion,
-    /// Newest version.
+    /// The maximum TLS version to allow.
     #[wire("TLSMaxVersion")]
     pub tls_max_version: TlsVersion,
-    /// Cipher suites up to version 1.2, by their IANA names. Empty: the proxy's own default.
+    /// The cipher suites to allow with TLS 1.2 and earlier, by their IANA names. If empty, the proxy's defaults apply.
     pub cipher_suites: List<GoStr>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// HTTP between proxies.
+/// Mesh-wide settings for how proxies handle HTTP requests.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshHttpConfig {
-    /// Leaves out the header field that says whose certificate a request came with (`x-forwarded-client-cert`).
+    /// If true, proxies omit the `x-forwarded-client-cert` header, which tells a service about the client certificate of a request.
     pub sanitize_x_forwarded_client_cert: bool,
-    /// HTTP of requests that proxies take.
+    /// Settings for the inbound HTTP requests that proxies receive.
     pub incoming: Option<MeshDirectionalHttpConfig>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// HTTP between proxies, one way.
+/// Mesh-wide HTTP settings for one direction of traffic. They exist only for the inbound requests that proxies receive.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshDirectionalHttpConfig {
-    /// Normalization of requests before rules look at them.
+    /// How proxies normalize inbound HTTP requests before matching them against L7 intentions (the mesh's access rules).
     pub request_normalization: Option<RequestNormalizationMeshConfig>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Normalization of requests before rules look at them. It keeps a caller from writing a path that no rule fits.
+/// How proxies normalize inbound HTTP requests before matching them against L7 intentions (the mesh's access rules).
+///
+/// Normalization prevents a client from bypassing a rule by spelling a path differently.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestNormalizationMeshConfig {
-    /// Leaves paths as they are, without resolving `..`, `\` and needless escapes.
+    /// If true, proxies do not normalize request paths, so `..`, `\` and unnecessary percent-encoding are left as they are.
     pub insecure_disable_path_normalization: bool,
-    /// Makes several `/` in a row one.
+    /// If true, proxies merge consecutive slashes in a request's path into one.
     pub merge_slashes: bool,
-    /// Treatment of paths with escaped slashes.
+    /// What proxies do with a request whose path contains escaped slashes, such as `%2F`.
     pub path_with_escaped_slashes_action: PathWithEscapedSlashesAction,
-    /// Treatment of header fields with `_` in their names.
+    /// What proxies do with a request that has a header with an underscore in its name.
     pub headers_with_underscores_action: HeadersWithUnderscoresAction,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
 text_set! {
-    /// Treatment of requests whose path has escaped slashes.
+    /// What a proxy does with a request whose path contains escaped slashes, such as `%2F`.
     pub enum PathWithEscapedSlashesAction {
-        /// Not said: the proxy's own default.
+        /// No action is set, so the proxy's default applies.
         Unset = "",
-        /// The proxy's own default.
+        /// Explicitly selects the proxy's default action.
         ImplementationSpecific = "IMPLEMENTATION_SPECIFIC_DEFAULT",
-        /// Keeps them as they are.
+        /// Leaves the escaped slashes in the path unchanged.
         KeepUnchanged = "KEEP_UNCHANGED",
-        /// Refuses them.
+        /// Rejects a request whose path contains escaped slashes.
         RejectRequest = "REJECT_REQUEST",
-        /// Redirects the caller to the path without escapes.
+        /// Redirects the client to the same path with the slashes unescaped.
         UnescapeAndRedirect = "UNESCAPE_AND_REDIRECT",
-        /// Passes them on without escapes.
+        /// Unescapes the slashes in the path and forwards the request.
         UnescapeAndForward = "UNESCAPE_AND_FORWARD",
     }
 }
 
 text_set! {
-    /// Treatment of requests with header fields that have `_` in their names.
+    /// What a proxy does with a request that has a header with an underscore in its name.
     pub enum HeadersWithUnderscoresAction {
-        /// Not said: as with [`Self::Allow`].
+        /// No action is set, which has the same effect as [`Self::Allow`].
         Unset = "",
-        /// Keeps them as they are.
+        /// Allows headers with underscores in their names.
         Allow = "ALLOW",
-        /// Refuses them.
+        /// Rejects a request that has a header with an underscore in its name.
         RejectRequest = "REJECT_REQUEST",
-        /// Passes them on without those fields.
+        /// Removes the headers with underscores in their names, and forwards the request.
         DropHeader = "DROP_HEADER",
     }
 }
 
-/// Connections between servers of peered clusters.
+/// Settings for cluster peering, which determine how the servers of peered clusters connect to each other.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeeringMeshConfig {
-    /// Connects them through their mesh gateways, whose addresses they give out as their own.
+    /// If true, peering traffic between servers goes through mesh gateways, and the servers advertise the gateways' addresses to peered
+    /// clusters.
     pub peer_through_mesh_gateways: bool,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }

@@ -1,163 +1,169 @@
-//! `service-resolver`: which instances serve a service's name, with subsets, redirects and failover.
+//! The `service-resolver` config entry, which selects the instances that receive a service's traffic, using subsets, redirects and
+//! failover.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 
 use super::{ConfigEntryKind, LoadBalancer};
 use crate::{GoDuration, List, Map, raft::RaftIndex, text_set::text_set};
 
-/// `service-resolver`: instances behind a service's name, under that name.
+/// The `service-resolver` config entry, which selects the instances that receive a service's traffic, using subsets, redirects and
+/// failover.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceResolver {
-    /// `service-resolver`.
+    /// The kind of the config entry, which is `service-resolver`.
     pub kind: ConfigEntryKind,
-    /// The service.
+    /// The name of the service that this entry resolves.
     pub name: GoStr,
-    /// The subset that is meant where none is named. Empty: all instances.
+    /// The subset to use when a request for the service names no subset. If empty, all instances are used.
     pub default_subset: GoStr,
-    /// Parts of its instances, by name. Names are labels of host names.
+    /// Named subsets of the service's instances. Each name must be a valid lowercase DNS label.
     pub subsets: Map<ServiceResolverSubset>,
-    /// Redirect to another service. Excludes everything below but metadata.
+    /// Redirects all of the service's traffic to another service, subset, datacenter or peered cluster. Cannot be combined with
+    /// `failover`.
     pub redirect: Option<ServiceResolverRedirect>,
-    /// Failover for when no instance is healthy, by subset; `*` is for all others.
+    /// Where to send traffic when no instance is healthy, keyed by subset name. The key `*` applies wherever no more specific key does.
     pub failover: Map<ServiceResolverFailover>,
-    /// Preference for near instances. Only where the edition has it.
+    /// Prefers instances in the caller's region and zone. This is a Consul Enterprise feature, so proconsul rejects a non-empty mode.
     pub prioritize_by_locality: Option<PrioritizeByLocality>,
-    /// Time limit for connecting. Zero: 5 s.
+    /// The timeout for connecting to an instance of the service. Zero means the default of 5 seconds.
     pub connect_timeout: GoDuration,
-    /// Time limit of a request. Zero: 15 s.
+    /// The timeout for an HTTP request to the service. Zero means the default of 15 seconds.
     pub request_timeout: GoDuration,
-    /// Load balancing among the instances.
+    /// How the proxies that call the service balance load among its instances.
     pub load_balancer: Option<LoadBalancer>,
-    /// Metadata.
+    /// Arbitrary key/value metadata, set by the user.
     pub meta: Map<GoStr>,
-    /// A digest of its content, which the server makes. Zero: none made yet.
+    /// Hash of the config entry's content, which the server computes when it stores the entry. Zero if it has not been computed.
     pub hash: u64,
-    /// Raft indexes of its creation and its last change.
+    /// The Raft indexes at which the config entry was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// A part of a service's instances.
+/// A subset of a service's instances, selected by a filter expression and by health status.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceResolverSubset {
-    /// Filter expression that instances must match. Empty: all do.
+    /// The filter expression that an instance must match to be in the subset. If empty, all instances match.
     pub filter: GoStr,
-    /// Leaves out instances with a check that warns, too.
+    /// If true, only instances whose health checks are all passing count as healthy. Otherwise instances with warnings count as healthy
+    /// too.
     pub only_passing: bool,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Redirect from a service's name to another service. At least one field is set.
+/// The target to which a `service-resolver` redirects all of its service's traffic. At least one field must be set.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceResolverRedirect {
-    /// The service. Empty: the same.
+    /// The service to redirect to. If empty, the service name is unchanged.
     pub service: GoStr,
-    /// A subset of the service. Empty: its default subset.
+    /// A subset of the target service, as defined in its `service-resolver`. If empty, the service's default subset is used.
     pub service_subset: GoStr,
-    /// Its namespace. Empty here always.
+    /// The namespace to redirect to. Namespaces are a Consul Enterprise feature, so proconsul rejects a non-empty value.
     pub namespace: GoStr,
-    /// Its partition. Empty here always.
+    /// The admin partition to redirect to. Partitions are a Consul Enterprise feature, so proconsul rejects a non-empty value.
     pub partition: GoStr,
-    /// Its datacenter. Empty: the same.
+    /// The datacenter to redirect to. If empty, the datacenter is unchanged.
     pub datacenter: GoStr,
-    /// Its peered cluster. Empty: our own.
+    /// The peered cluster to redirect to. Empty for the local cluster.
     pub peer: GoStr,
-    /// Its group of clusters, asked in turn. Only where the edition has it.
+    /// The sameness group (an ordered set of clusters) to redirect to. This is a Consul Enterprise feature, so proconsul rejects a
+    /// non-empty value.
     pub sameness_group: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Failover for when no instance is healthy.
+/// Where a service's traffic is sent when the service, or a subset of it, has no healthy instances.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceResolverFailover {
-    /// The service. Empty: the same.
+    /// The service to fail over to. If empty, the service name is unchanged.
     pub service: GoStr,
-    /// A subset of the service. Empty: its default subset.
+    /// A subset of the target service, as defined in its `service-resolver`. If empty, the service's default subset is used.
     pub service_subset: GoStr,
-    /// Its namespace. Empty here always.
+    /// The namespace to fail over to. Namespaces are a Consul Enterprise feature, so proconsul rejects a non-empty value.
     pub namespace: GoStr,
-    /// Datacenters to try in turn. Excludes `targets`.
+    /// The datacenters to fail over to, tried in order. Cannot be combined with `targets`.
     pub datacenters: List<GoStr>,
-    /// Targets to try in turn. Excludes what is above.
+    /// The failover targets, tried in order. Cannot be combined with `service`, `service_subset` or `datacenters`.
     pub targets: List<ServiceResolverFailoverTarget>,
-    /// Choice among them. Only where the edition has it.
+    /// How the failover targets are ordered. This is a Consul Enterprise feature, so proconsul rejects a policy with a non-empty mode.
     pub policy: Option<FailoverPolicy>,
-    /// A group of clusters to try in turn. Only where the edition has it.
+    /// The sameness group (an ordered set of clusters) to fail over to. This is a Consul Enterprise feature, so proconsul rejects a
+    /// non-empty value.
     pub sameness_group: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// One target of a failover. At least one field is set.
+/// One target to which a service's traffic can fail over: another service, subset, datacenter or peered cluster.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceResolverFailoverTarget {
-    /// The service. Empty: the same.
+    /// The service to fail over to. If empty, the service name is unchanged.
     pub service: GoStr,
-    /// A subset of the service. Empty: its default subset.
+    /// A subset of the target service, as defined in its `service-resolver`. If empty, the service's default subset is used.
     pub service_subset: GoStr,
-    /// Its partition. Empty here always.
+    /// The admin partition to fail over to. Partitions are a Consul Enterprise feature, so proconsul rejects a non-empty value.
     pub partition: GoStr,
-    /// Its namespace. Empty here always.
+    /// The namespace to fail over to. Namespaces are a Consul Enterprise feature, so proconsul rejects a non-empty value.
     pub namespace: GoStr,
-    /// Its datacenter. Empty: the same.
+    /// The datacenter to fail over to. If empty, the datacenter is unchanged.
     pub datacenter: GoStr,
-    /// Its peered cluster. Empty: our own.
+    /// The peered cluster to fail over to. Empty for the local cluster.
     pub peer: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
 text_set! {
-    /// Order in which a failover tries its targets.
+    /// The order in which failover targets are tried.
     pub enum FailoverMode {
-        /// Not said: one after the other.
+        /// No mode is set, so the failover targets are tried in the order in which they are listed.
         Unset = "",
-        /// One after the other.
+        /// Tries the failover targets in the order in which they are listed.
         Sequential = "sequential",
-        /// The nearest first.
+        /// Tries the failover targets by locality, starting with the nearest region.
         OrderByLocality = "order-by-locality",
     }
 }
 
-/// Choice of a failover among its targets.
+/// Configures the order in which failover targets are tried. This is a Consul Enterprise feature.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct FailoverPolicy {
-    /// Order of the targets.
+    /// How the failover targets are ordered.
     pub mode: FailoverMode,
-    /// Regions to choose from, in order.
+    /// The regions to fail over to, in order of preference.
     pub regions: List<GoStr>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
 text_set! {
-    /// Preference for near instances.
+    /// Whether a proxy prefers upstream instances in its own locality (region and zone).
     pub enum LocalityMode {
-        /// Not said: none.
+        /// No mode is set, so locality does not affect which instances are used.
         Unset = "",
-        /// None.
+        /// Locality does not affect which instances are used.
         None = "none",
-        /// Near instances first; others take over when no near instance is healthy.
+        /// Prefers instances in the proxy's own locality, and fails over to more distant instances when none of them is healthy.
         Failover = "failover",
     }
 }
 
-/// Preference for near instances.
+/// Configures whether proxies prefer upstream instances in their own region and zone. This is a Consul Enterprise feature.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct PrioritizeByLocality {
-    /// Kind of preference.
+    /// Whether instances in the proxy's own region and zone are preferred.
     pub mode: LocalityMode,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }

@@ -1,63 +1,64 @@
-//! `service-splitter`: splits the requests to a service by weight.
+//! The `service-splitter` config entry, which divides the requests to a service among other services or subsets by weight.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 
 use super::ConfigEntryKind;
 use crate::{List, Map, raft::RaftIndex};
 
-/// `service-splitter`: shares of the HTTP requests to a service, under the service's name.
+/// The `service-splitter` config entry, which divides the HTTP requests to a service among several destinations by weight.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceSplitter {
-    /// `service-splitter`.
+    /// The kind of the config entry, which is `service-splitter`.
     pub kind: ConfigEntryKind,
-    /// The service.
+    /// The name of the service whose traffic is split.
     pub name: GoStr,
-    /// The shares. Their weights add up to 100.
+    /// The destinations, each with its percentage of the traffic. The weights must add up to 100.
     pub splits: List<ServiceSplit>,
-    /// Metadata.
+    /// Arbitrary key/value metadata, set by the user.
     pub meta: Map<GoStr>,
-    /// A digest of its content, which the server makes. Zero: none made yet.
+    /// Hash of the config entry's content, which the server computes when it stores the entry. Zero if it has not been computed.
     pub hash: u64,
-    /// Raft indexes of its creation and its last change.
+    /// The Raft indexes at which the config entry was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// One share of the requests, with its destination.
+/// One destination of a `service-splitter`, with the percentage of requests that it receives.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceSplit {
-    /// The share in percent, in steps of 0.01.
+    /// The percentage of requests that this destination receives, rounded to steps of 0.01.
     pub weight: f32,
-    /// The service. Empty: the splitter's own.
+    /// The destination service. If empty, the service that the splitter is named after is used.
     pub service: GoStr,
-    /// A subset of the service. Empty: its default subset.
+    /// A subset of the target service, as defined in its `service-resolver`. If empty, the service's default subset is used.
     pub service_subset: GoStr,
-    /// Its namespace. Empty here always.
+    /// The namespace of the destination service. Namespaces are a Consul Enterprise feature, but proconsul stores a value given here.
     pub namespace: GoStr,
-    /// Its partition. Empty here always.
+    /// The admin partition of the destination service. Partitions are a Consul Enterprise feature, but proconsul stores a value given
+    /// here.
     pub partition: GoStr,
-    /// Changes to the request's header.
+    /// Headers to add, set or remove on the HTTP request before it is forwarded to the service.
     pub request_headers: Option<HttpHeaderModifiers>,
-    /// Changes to the answer's header.
+    /// Headers to add, set or remove on the service's HTTP response before it is returned to the client.
     pub response_headers: Option<HttpHeaderModifiers>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Changes to the header of an HTTP request or answer.
+/// Modifications to the headers of an HTTP request or response.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct HttpHeaderModifiers {
-    /// Fields to add, beside any of the same name.
+    /// Headers to append, by name. Existing headers of the same name are kept.
     pub add: Map<GoStr>,
-    /// Fields to put in place of any of the same name.
+    /// Headers to set, by name. They replace existing headers of the same name.
     pub set: Map<GoStr>,
-    /// Names of fields to take out.
+    /// Names of the headers to remove.
     pub remove: List<GoStr>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }

@@ -5,59 +5,59 @@ use proconsul_msgpack::{GoStr, Rest, Time, Wire};
 use super::ConfigEntryKind;
 use crate::{List, text_set::text_set};
 
-/// Status of a gateway or route. Servers write it; what a client puts there does not count.
+/// The status of an API gateway or route. The servers write it, and ignore a status that a client supplies.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct Status {
-    /// Conditions that hold, and conditions that do not.
+    /// The status conditions, such as `Accepted`. Each reports whether it is true, false or unknown.
     pub conditions: List<Condition>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
 text_set! {
-    /// Truth of a condition.
+    /// Whether a status condition of an API gateway or route holds.
     pub enum ConditionStatus {
         /// The condition holds.
         True = "True",
         /// The condition does not hold.
         False = "False",
-        /// Nobody knows yet.
+        /// It is not yet known whether the condition holds.
         Undetermined = "Unknown",
     }
 }
 
-/// A condition of a gateway or route, or of one thing it refers to.
+/// One status condition, such as `Accepted`, of an API gateway or route, or of a resource that the gateway or route refers to.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct Condition {
-    /// Name of the condition: `Accepted`, `Conflicted`, `ResolvedRefs` of a gateway; `Accepted`, `Bound` of a route.
+    /// The type of the condition: `Accepted`, `Conflicted` or `ResolvedRefs` for a gateway, and `Accepted` or `Bound` for a route.
     #[wire("Type")]
     pub condition: GoStr,
-    /// Truth of the condition.
+    /// Whether the condition holds.
     pub status: ConditionStatus,
-    /// Reason as a word for programs: `InvalidCertificates`.
+    /// A machine-readable reason for the condition's status, such as `InvalidCertificates`.
     pub reason: GoStr,
-    /// Reason for people.
+    /// A human-readable explanation of the condition's status.
     pub message: GoStr,
-    /// Entry that it is about. Nil: the entry itself.
+    /// The config entry or listener that the condition is about. If unset, the condition is about the entry that contains it.
     pub resource: Option<ResourceReference>,
-    /// Time since which it has been so.
+    /// The time at which the condition last changed.
     pub last_transition_time: Option<Time>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Another entry, or a part of one.
+/// A reference to a config entry, or to a section of an entry, such as one listener of an API gateway.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResourceReference {
-    /// Kind of the entry.
+    /// The kind of the referenced config entry.
     pub kind: ConfigEntryKind,
-    /// Its name.
+    /// The name of the referenced config entry.
     pub name: GoStr,
-    /// Part of the resource: for a gateway, a listener. Empty: the whole resource.
+    /// The section of the referenced entry, which for an API gateway is a listener's name. If empty, the whole entry is referenced.
     pub section_name: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }

@@ -1,82 +1,90 @@
-//! Settings of a service's proxies for its upstreams.
+//! The upstream settings in a `service-defaults` config entry. They configure how a service's proxies connect to the services that it
+//! calls.
 
 use proconsul_msgpack::{GoStr, Rest, Wire};
 
 use crate::{GoDuration, List, proxy::MeshGatewayConfig};
 
-/// Settings of a service's proxies for its upstreams.
+/// Configures how a service's proxies connect to its upstreams, which are the services that it calls.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct UpstreamConfiguration {
-    /// Settings for single upstreams; each has a name.
+    /// Settings for individual upstream services, which override `defaults`. Each element must name its upstream.
     pub overrides: List<UpstreamConfig>,
-    /// Settings for all others; they have no name.
+    /// Default settings for all upstream services. Their `name` must be empty.
     pub defaults: Option<UpstreamConfig>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Settings of a service's proxies for one upstream, or for all.
+/// Configures how a service's proxies connect to one upstream service or, when used as defaults, to all upstream services.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct UpstreamConfig {
-    /// The upstream's name. Empty in defaults.
+    /// The name of the upstream service. Must be empty in the defaults for all upstreams.
     #[wire(carrier)]
     pub name: GoStr,
-    /// Peered cluster of the upstream. Empty: our own.
+    /// The name of the peered cluster that the upstream service is in. Empty for the local cluster.
     pub peer: GoStr,
-    /// A whole Envoy listener, as JSON, in place of the generated one. Not looked at where a discovery chain is.
+    /// A complete Envoy listener, as JSON, that replaces the generated listener. Ignored if config entries customize the upstream's
+    /// routing (its discovery chain).
     #[wire("EnvoyListenerJSON")]
     pub envoy_listener_json: GoStr,
-    /// A whole Envoy cluster, as JSON, in place of the generated one. Not looked at where a discovery chain is.
+    /// A complete Envoy cluster, as JSON, that replaces the generated cluster. Ignored if config entries customize the upstream's routing
+    /// (its discovery chain).
     #[wire("EnvoyClusterJSON")]
     pub envoy_cluster_json: GoStr,
-    /// Protocol the upstream speaks: `tcp`, `http`, `http2`, `grpc`. Empty: tcp.
+    /// The protocol of the upstream service: `tcp`, `http`, `http2` or `grpc`. If no protocol is configured here or elsewhere, `tcp` is
+    /// used.
     pub protocol: GoStr,
-    /// Time limit for connecting, in milliseconds. Zero: 5000.
+    /// The timeout for connecting to an upstream instance, in milliseconds. Zero leaves it unset, and the default is 5000.
     pub connect_timeout_ms: i64,
-    /// Limits on the connections and requests of one proxy to it at once. Nil: the proxy's own defaults.
+    /// Limits on each proxy's concurrent connections and requests to the upstream service. If unset, the proxy's defaults apply.
     pub limits: Option<UpstreamLimits>,
-    /// Passive health check, which leaves out failing instances for a while. Nil: none.
+    /// Outlier detection, which temporarily ejects failing instances from load balancing. If unset, the proxy's defaults apply.
     pub passive_health_check: Option<PassiveHealthCheck>,
-    /// Use of mesh gateways by traffic to it that leaves the datacenter.
+    /// Whether traffic to the upstream service goes through a mesh gateway when it leaves the datacenter, and through which gateway.
     pub mesh_gateway: MeshGatewayConfig,
-    /// `exact_balance` spreads connections evenly over the proxy's threads; empty does not.
+    /// Set to `exact_balance` to spread outbound connections evenly across the proxy's worker threads. If empty, they are not balanced.
     pub balance_outbound_connections: GoStr,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Limits on the connections and requests of one proxy to an upstream at once. Nil: the proxy's own default; zero: nothing at
-/// all.
+/// Limits on one proxy's concurrent connections and requests to an upstream service. An unset limit means the proxy's default, and a
+/// limit of zero allows none.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct UpstreamLimits {
-    /// Connections.
+    /// The maximum number of connections that the proxy opens to the upstream service at once.
     pub max_connections: Option<i64>,
-    /// Requests that wait for a connection.
+    /// The maximum number of requests that may be queued waiting for a connection to the upstream service.
     pub max_pending_requests: Option<i64>,
-    /// Requests under way. Counts for HTTP/2, where they share a connection.
+    /// The maximum number of requests in flight to the upstream service. This matters for HTTP/2, where many requests share a connection.
     pub max_concurrent_requests: Option<i64>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }
 
-/// Passive health check: a proxy leaves an instance out for a while because of its answers.
+/// Settings for passive health checks (Envoy's outlier detection), with which a proxy temporarily ejects failing upstream instances from
+/// load balancing.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct PassiveHealthCheck {
-    /// Time between two looks, at each of which instances are left out or taken back. Zero: the proxy's default.
+    /// The interval between outlier detection sweeps, which eject instances or return them to load balancing. Zero means the proxy's
+    /// default.
     pub interval: GoDuration,
-    /// Failures in a row that leave an instance out. Zero: the proxy's default.
+    /// The number of consecutive failures after which an instance is ejected from load balancing. Zero means the proxy's default.
     pub max_failures: u32,
-    /// Chance, in percent, that an instance with that many failures is in fact left out. Nil: 100.
+    /// The probability, in percent, that an instance is actually ejected once it has returned too many consecutive 5xx responses.
+    /// Defaults to 100.
     #[wire("EnforcingConsecutive5xx")]
     pub enforcing_consecutive_5xx: Option<u32>,
-    /// Maximum share of the instances that may be left out, in percent; one always may. Nil: 10.
+    /// The maximum percentage of the upstream's instances that may be ejected at once. Defaults to 10.
     pub max_ejection_percent: Option<u32>,
-    /// Time for which an instance is left out, multiplied by how often it has been. Nil: 30 s.
+    /// The base duration of an ejection, which is multiplied by the number of times that the instance has been ejected. Defaults to 30
+    /// seconds.
     pub base_ejection_time: Option<GoDuration>,
-    /// Fields of a newer peer that this program does not know.
+    /// Fields that this version does not know, such as a newer version's. They are kept so that encoding the value again preserves them.
     #[wire(rest)]
     pub rest: Rest,
 }

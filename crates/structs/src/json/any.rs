@@ -14,7 +14,7 @@ use super::{
     node::Node,
 };
 
-/// A value without a type as JSON.
+/// Converts an untyped msgpack value to JSON. What JSON cannot represent is wrapped in a `$bytes`, `$float` or `$map` object.
 pub(super) fn to_json(value: &Any) -> Value {
     match value {
         Any::Nil => Value::Null,
@@ -48,14 +48,15 @@ fn float(number: f64) -> Value {
     }
 }
 
-/// True if the keys are UTF-8 and differ, and it does not look like a marker.
+/// Returns true if the map can be written as a plain JSON object: its keys are unique and valid UTF-8, and it cannot be mistaken for a
+/// `$bytes`, `$float` or `$map` wrapper.
 fn fits_an_object(pairs: &[(GoStr, Any)]) -> bool {
     let keys: BTreeSet<_> = pairs.iter().map(|(key, _)| key).collect();
     let marker = matches!(pairs, [(key, _)] if [BYTES, FLOAT, MAP].iter().any(|marker| key == marker));
     keys.len() == pairs.len() && !marker && keys.iter().all(|key| key.to_str().is_some())
 }
 
-/// JSON as a value without a type.
+/// Converts JSON to an untyped msgpack value, unwrapping `$bytes`, `$float` and `$map` objects. `depth` is the nesting depth of `value`.
 pub(super) fn from_json(value: &Value, depth: usize) -> Result<Node, Problem> {
     if depth > JSON_DEPTH_MAX {
         return Err(Problem::TooDeep);
@@ -89,7 +90,7 @@ pub(super) fn from_json(value: &Value, depth: usize) -> Result<Node, Problem> {
     })
 }
 
-/// A list of `[key, value]` with text for keys, `None` if it is none.
+/// Parses a JSON array of `[key, value]` pairs whose keys are strings. Returns `None` if `value` is not such an array.
 pub(super) fn pairs(value: &Value) -> Option<Vec<(Vec<u8>, &Value)>> {
     let pair = |pair: &'_ Value| match pair.as_array()?.as_slice() {
         [key, _] => text_from_json(key),

@@ -5,42 +5,43 @@ use serde_json::Value;
 
 use super::{Form, example::empty, forms::shown};
 
-/// A type and what it is made of.
+/// A description of a type for display: its documentation, and its fields or allowed values.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Described {
-    /// Kind of the type, in a few words: `text`, `list of DirEntry`.
+    /// A short name for the type, such as `text` or `list of DirEntry`.
     pub kind: String,
-    /// Documentation of the type; empty for types that explain themselves.
+    /// The type's doc comment. Empty for primitive types.
     pub doc: String,
-    /// The words it may be, each with its meaning; for numbers, `0 (Name)`.
+    /// For an enum or tagged union, the allowed values, each with its documentation. A numeric enum's value is written as `0 (Name)`.
     pub words: Vec<(String, String)>,
-    /// Its fields in order of names, or the fields of its elements. None below a structure that has been described further up.
+    /// The fields of the struct, or of a container's element type, sorted by name. Empty if the struct is nested within itself or lies
+    /// beyond the depth limit.
     pub fields: Vec<Field>,
-    /// The structures it may be, each with its word.
+    /// For a tagged union, such as a config entry, the tag value and description of each variant.
     pub arms: Vec<(String, Described)>,
 }
 
-/// A field of a structure.
+/// A description of one field of a struct, for display.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Field {
-    /// Its name in JSON.
+    /// The field's name in JSON.
     pub name: String,
-    /// Documentation of the field.
+    /// The field's doc comment.
     pub doc: String,
-    /// Value that it has when it is left out.
+    /// The value that the field gets when the JSON omits it.
     pub default: Value,
-    /// Description of its value.
+    /// A description of the field's type.
     pub value: Described,
 }
 
-/// A type down to `depth` structures within each other; one that contains itself is not repeated.
+/// Describes the type `shape`, listing the fields of up to `depth` levels of nested structs. A recursive struct is expanded only once.
 pub fn describe(shape: Shape, form: Form, depth: usize) -> Described {
     Describer { form, open: Vec::new(), depth }.describe(shape)
 }
 
 struct Describer {
     form: Form,
-    /// Structures that are being described, outermost first.
+    /// The names of the structs that enclose the value being described, outermost first. Used to detect recursion and to limit the depth.
     open: Vec<&'static str>,
     depth: usize,
 }
@@ -100,7 +101,7 @@ impl Describer {
     }
 }
 
-/// A shape in a few words.
+/// Returns a short name for the type that `shape` describes, such as `uint64` or `list of text`.
 fn kind(shape: Shape) -> String {
     match shape {
         Shape::Bool => "bool".to_owned(),

@@ -5,11 +5,15 @@ use serde_json::{Map, Value, json};
 
 use super::{Form, forms::shown, zero};
 
-/// Depth to which structures are filled in; below, what may be nil is.
+/// The number of nested struct levels that an example fills in. Deeper down, optional structs are `null`, and lists and string-keyed maps
+/// of structs are empty.
 const EXAMPLE_DEPTH: usize = 3;
 
-/// A value with every field, to edit: options that are nil below the first structures, lists with one item, sets with their
-/// first word, and zero for times, durations and numbers. Written to the wire in `form` it is right.
+/// Returns example JSON for the type `shape`, with a placeholder in every field, for a user to edit. The example is valid input in
+/// `form`.
+///
+/// Lists have one item, enums have their first value, and times, durations and numbers are zero. Below the first three levels of structs,
+/// optional structs are `null` and lists of structs are empty.
 pub fn example(shape: Shape, form: Form) -> Value {
     Example { form }.value(shape, 0)
 }
@@ -62,7 +66,7 @@ impl Example {
         }
     }
 
-    /// The first of several structures, with its word.
+    /// Returns an example of the first variant of a tagged union, with the tag field set to that variant's tag.
     fn one_of(&self, of: &OneOf, depth: usize) -> Value {
         let Some(arm) = of.arms.first() else { return Value::Null };
         let mut value = self.value((arm.shape)(), depth);
@@ -73,7 +77,7 @@ impl Example {
     }
 }
 
-/// True if there are structures within.
+/// Returns true if the type is a struct, or a container whose elements contain structs.
 fn is_deep(shape: Shape) -> bool {
     match shape {
         Shape::Struct(_) | Shape::OneOf(_) | Shape::Sequence(..) => true,
@@ -86,7 +90,7 @@ fn is_deep(shape: Shape) -> bool {
     }
 }
 
-/// The value that stands for all that is left out, as JSON.
+/// Returns the type's zero value as JSON, which is the value that a field of this type gets when it is omitted.
 pub(super) fn empty(shape: Shape, form: Form) -> Value {
     super::from_wire(shape, form, &zero::zero(shape).to_vec()).unwrap_or(Value::Object(Map::new()))
 }

@@ -1,14 +1,15 @@
-//! A value that has been read from JSON and validated, and can be encoded as msgpack.
+//! The intermediate value tree of the conversion from JSON to msgpack. It holds a value that has been validated and is ready to be
+//! encoded.
 
 use proconsul_msgpack::{EncodeError, to_vec};
 use serde::{Serialize, Serializer};
 
-/// A value that has been checked: its encoding is settled but for the lengths.
+/// A msgpack value tree, built from validated JSON and ready to be encoded.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Node {
     Nil,
     Bool(bool),
-    /// Below zero.
+    /// A negative integer. Other integers use `Uint`.
     Int(i64),
     Uint(u64),
     F32(f32),
@@ -19,17 +20,17 @@ pub(super) enum Node {
 }
 
 impl Node {
-    /// A string.
+    /// Creates a string value, which is encoded as a msgpack byte string.
     pub(super) fn text(text: &str) -> Self {
         Self::Raw(text.as_bytes().to_vec())
     }
 
-    /// An integer: its sign decides, as on the wire.
+    /// Creates an integer value: `Int` if `number` is negative and `Uint` otherwise, because msgpack encodes an integer by its sign.
     pub(super) fn int(number: i64) -> Self {
         u64::try_from(number).map_or(Self::Int(number), Self::Uint)
     }
 
-    /// True for a list, map or raw with nothing in it.
+    /// Returns true for an empty list, map or byte string.
     pub(super) fn is_empty(&self) -> bool {
         match self {
             Self::Raw(bytes) => bytes.is_empty(),
@@ -39,7 +40,7 @@ impl Node {
         }
     }
 
-    /// Its encoding. Only what is longer than 4 GiB has none, and such a value has been cut before it gets here.
+    /// Encodes the value as msgpack. Encoding fails only beyond msgpack's length limit of 4 GiB, in which case the result is empty.
     pub(super) fn to_vec(&self) -> Vec<u8> {
         to_vec(self).unwrap_or_else(|_: EncodeError| Vec::new())
     }

@@ -1,7 +1,8 @@
 //! Normalizes a request body of Consul's HTTP API to the strict JSON that [`super::Json::to_wire`] takes.
 //!
-//! Source: `encoding/json`, which matches names case-insensitively; `UnmarshalJSON` of Consul's structures; and, for config entries,
-//! mapstructure, which converts strings to numbers and single values to lists.
+//! The rules follow what Consul's decoders accept. Go's `encoding/json` matches names case-insensitively, and some of Consul's structs
+//! add aliases in `UnmarshalJSON`. Config entries are decoded by mapstructure, which converts strings to numbers and single values to
+//! lists.
 
 use std::collections::BTreeSet;
 
@@ -14,29 +15,29 @@ use super::{
 };
 use crate::__private::entry_fields::extended;
 
-/// Names that are no spelling of the field that they stand for: structure, name without case and underscores, field.
+/// Alternative field names that the HTTP API accepts, beyond differences in case and underscores, as (struct, lowercase alias, field).
 const ALIASES: &[(&str, &str, &str)] = &[
     ("CheckType", "args", "ScriptArgs"),
     ("DirEntry", "index", "ModifyIndex"),
     ("ServiceConsumer", "peername", "Peer"),
 ];
 
-/// Names that are taken and mean nothing.
+/// JSON keys that the HTTP API accepts in a request body but ignores, as (struct, lowercase key).
 const IGNORED_NAMES: &[(&str, &str)] = &[("CheckType", "serviceid"), ("DeregisterRequest", "address")];
 
-/// Structures whose payload has the fields of another beside their own, and the field that holds those.
+/// Structs whose HTTP request body has the fields of a nested struct at its top level, as (struct, field that holds the nested struct).
 const FLATTENED: &[(&str, &str)] = &[("TxnKvOp", "DirEnt")];
 
-/// Structures whose payload is a list alone, and the field that holds it.
+/// Structs whose HTTP request body is a bare JSON array, as (struct, field that receives the array).
 const BARE_LISTS: &[(&str, &str)] = &[("TxnRequest", "Ops")];
 
-/// The one family of structures whose fields are typed loosely.
+/// The name of the only tagged union whose JSON is weakly typed, so that, for example, a string is accepted where a number is expected.
 const LOOSELY_TYPED: &str = "ConfigEntry";
 
-/// Fewer nanoseconds than this for a session's `LockDelay` are seconds.
+/// The smallest numeric `LockDelay` of a session that is read as nanoseconds. A smaller number is read as seconds, as in Consul.
 const LOCK_DELAY_NANOS_MIN: i64 = 1000;
 
-/// Compares two names without case and underscores.
+/// Returns true if two field names are equal when ASCII case and underscores are ignored.
 pub fn same_name(a: &str, b: &str) -> bool {
     let letters = |name: &str| {
         name.bytes().filter(|letter| *letter != b'_').map(|letter| letter.to_ascii_lowercase()).collect::<Vec<_>>()
@@ -44,8 +45,10 @@ pub fn same_name(a: &str, b: &str) -> bool {
     letters(a) == letters(b)
 }
 
-/// JSON of this shape, by names in any case and with or without underscores, and with what else Consul's HTTP API takes. Where a
-/// field is there by its exact name, that one counts. What is not understood is left for [`super::Json::to_wire`] to refuse.
+/// Normalizes a request body of Consul's HTTP API to the strict JSON for the type `shape`.
+///
+/// Field names may be in any case, with or without underscores, and the API's aliases are accepted. If a field is given under several
+/// spellings, its exact name takes precedence. Anything unrecognized is left unchanged, for [`super::Json::to_wire`] to reject.
 ///
 /// ```
 /// use proconsul_msgpack::Shaped;
@@ -60,7 +63,7 @@ pub fn from_payload(shape: Shape, payload: Value) -> Value {
     value(shape, payload, false)
 }
 
-/// A value of a shape; `loose`: it may be of another type that can be made to this one.
+/// Normalizes the JSON value `given` for the type `shape`. If `loose` is true, a value of another JSON type is coerced where possible.
 fn value(shape: Shape, given: Value, loose: bool) -> Value {
     match (shape, given) {
         (_, Value::Null) => Value::Null,
@@ -87,7 +90,7 @@ fn value(shape: Shape, given: Value, loose: bool) -> Value {
     }
 }
 
-/// A structure's fields by their own names.
+/// Normalizes a JSON object for the struct `of`: renames each key to its field's exact name, and normalizes the values.
 fn fields(of: &StructShape, given: Map<String, Value>, loose: bool) -> Value {
     let mut fields = Map::new();
     let mut exact = BTreeSet::new();
@@ -117,7 +120,7 @@ fn fields(of: &StructShape, given: Map<String, Value>, loose: bool) -> Value {
     Value::Object(fields)
 }
 
-/// The field that a name stands for, and whether it is its exact name.
+/// Resolves the JSON key `name` to a field of the struct. Returns the field's name, and whether `name` matched it exactly.
 fn key(of: &StructShape, name: &str) -> Option<(&'static str, bool)> {
     let is_exact = |key: &'static str| key == name || shown(Form::Cli, of, key) == name;
     if let Some(field) = of.fields.iter().find(|field| is_exact(field.key)) {
@@ -128,12 +131,13 @@ fn key(of: &StructShape, name: &str) -> Option<(&'static str, bool)> {
     by_letters.or_else(|| other().map(|(_, _, key)| *key)).map(|key| (key, false))
 }
 
-/// Checks that a structure has a field of this name.
+/// Returns true if `shape` is a struct with a field that `name` refers to, in any accepted spelling.
 fn has_field(shape: Shape, name: &str) -> bool {
     if let Shape::Struct(of) = shape { key(&of(), name).is_some() } else { false }
 }
 
-/// One of several structures, by the word that says which.
+/// Normalizes a JSON object for a tagged union. The tag field selects the variant. Without a tag, the first variant that has all the
+/// given fields is used.
 fn one_of(of: &'static OneOf, mut given: Map<String, Value>, loose: bool) -> Value {
     if !given.contains_key(of.tag)
         && let Some(tag) = given.keys().find(|name| same_name(name, of.tag)).cloned()
@@ -148,7 +152,7 @@ fn one_of(of: &'static OneOf, mut given: Map<String, Value>, loose: bool) -> Val
         None => of.arms.iter().find(|arm| fits((arm.shape)())),
     };
     let Some(arm) = arm else { return Value::Object(given) };
-    // The word may stand beside the fields of a structure that has none for it.
+    // Some variants have no field for the tag, so take the tag out while the fields are normalized, and restore it afterwards.
     let word = given.remove(of.tag);
     let mut named = value((arm.shape)(), Value::Object(given), loose);
     if let (Value::Object(fields), Some(word)) = (&mut named, word) {
@@ -161,14 +165,14 @@ fn unnested(shape: Shape) -> Shape {
     if let Shape::Nested(inner) = shape { inner() } else { shape }
 }
 
-/// Fields that the API reads in a way of their own.
+/// Applies the HTTP API's special parsing rules for a session's `LockDelay` and for `Hash` fields. Other fields are returned unchanged.
 fn special(structure: &str, key: &str, given: Value) -> Value {
     match (structure, key, &given) {
         ("Session", "LockDelay", Value::Number(delay)) => match delay.as_i64() {
             Some(seconds) if seconds < LOCK_DELAY_NANOS_MIN => format!("{seconds}s").into(),
             _ => given,
         },
-        // Whatever a hash is written as are its bytes. Servers compute it anew.
+        // A hash that is not valid base64 is taken as literal bytes. Its value does not matter, because the servers recompute it.
         ("AclPolicy" | "AclRole" | "AclToken" | "Intention", "Hash", Value::String(hash))
             if base64::parse(hash).is_none() =>
         {
@@ -178,7 +182,7 @@ fn special(structure: &str, key: &str, given: Value) -> Value {
     }
 }
 
-/// A value as mapstructure makes it to the type that is wanted.
+/// Coerces a JSON scalar to the type `shape`, as Go's mapstructure does with weakly typed input. Returns it unchanged if no rule applies.
 fn scalar(shape: Shape, given: Value) -> Value {
     let number = |text: &str| text.parse::<serde_json::Number>().ok().map(Value::Number);
     let made = match (shape, &given) {

@@ -1,4 +1,4 @@
-//! Converts JSON to msgpack. Anything that does not fit the type is an error, which gives its position.
+//! Converts JSON to msgpack, validating it against the target type. A value that does not match is reported with its path in the JSON.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use super::{
 use crate::{__private::entry_fields::extended, GoDuration};
 
 impl Problem {
-    /// Another kind of value than is wanted.
+    /// Creates the error for a JSON value, `found`, that is not of the type described by `wanted`.
     pub(super) fn wrong(wanted: &'static str, found: &Value) -> Self {
         let found = match found {
             Value::Null => "null",
@@ -31,7 +31,7 @@ impl Problem {
     }
 }
 
-/// Reads JSON, and knows where it is.
+/// Converts JSON to a msgpack value tree, and tracks the path of the current JSON value for error messages.
 pub(super) struct Reader<'a> {
     json: &'a Json<'a>,
     path: Vec<String>,
@@ -44,7 +44,7 @@ impl<'a> Reader<'a> {
         Self { json, path: Vec::new() }
     }
 
-    /// A problem here.
+    /// Creates an error for `problem` at the current JSON path.
     fn error(&self, problem: Problem) -> JsonError {
         let mut path = String::new();
         for step in &self.path {
@@ -56,7 +56,7 @@ impl<'a> Reader<'a> {
         JsonError { path, problem }
     }
 
-    /// A problem one step further.
+    /// Creates an error for `problem` at the child `step` (a field name or list index) of the current JSON path.
     pub(super) fn error_at(&self, step: &str, problem: Problem) -> JsonError {
         let mut below = Self { json: self.json, path: self.path.clone() };
         below.path.push(step.to_owned());
@@ -67,7 +67,8 @@ impl<'a> Reader<'a> {
         Err(self.error(Problem::wrong(wanted, found)))
     }
 
-    /// Runs `read` one step further; the empty step is none.
+    /// Runs `read` with `step` (a field name or list index) appended to the current JSON path, and enforces the nesting limit. An empty
+    /// `step` leaves the path unchanged.
     pub(super) fn within<T>(&mut self, step: &str, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if step.is_empty() {
             return read(self);
@@ -81,7 +82,8 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    /// A value of a shape; `word` says which of several structures it is, where something outside says so.
+    /// Converts the JSON `value` to the type `shape`. For a tagged union, `word` is the variant's tag, if the enclosing message supplies
+    /// it.
     pub(super) fn node(&mut self, shape: Shape, value: &Value, word: Option<&str>) -> Result<Node> {
         if value.is_null() {
             return Ok(match shape {
@@ -146,7 +148,7 @@ impl<'a> Reader<'a> {
         node.ok_or_else(|| self.error(Problem::OutOfRange { number: number.to_string(), min, max }))
     }
 
-    /// A number that stands for something, or for people its name.
+    /// Converts the value of a numeric enum. It is given as an integer or, in `Form::Cli`, also by its name.
     fn number(&self, value: &Value, set: &'static NumberSet) -> Result<Node> {
         let (Form::Cli, Value::String(name)) = (self.json.form, value) else { return self.integer(value, 64, true) };
         match set.numbers.iter().find(|(_, known, _)| known == name) {
@@ -206,7 +208,8 @@ impl<'a> Reader<'a> {
         items.iter().enumerate().map(item).collect::<Result<_>>().map(Node::List)
     }
 
-    /// A map by text: an object, or pairs where a key is not UTF-8. Sorted by the keys' bytes.
+    /// Converts a map with string keys, and sorts it by the keys' bytes. The JSON is an object, or an array of `[key, value]` pairs,
+    /// which allows non-UTF-8 keys.
     fn map(&mut self, inner: fn() -> Shape, value: &Value) -> Result<Node> {
         let given: Vec<(Vec<u8>, &Value)> = match value {
             Value::Object(object) => object.iter().map(|(key, value)| (key.as_bytes().to_vec(), value)).collect(),
@@ -225,7 +228,8 @@ impl<'a> Reader<'a> {
         Ok(Node::Map(map.into_iter().map(|(key, value)| (Node::Raw(key), value)).collect()))
     }
 
-    /// A map by something else: pairs, or an object if the keys are numbers.
+    /// Converts a map whose keys are not strings. The JSON is an array of `[key, value]` pairs or, if the keys are integers, may be an
+    /// object.
     fn pairs(&mut self, key: fn() -> Shape, inner: fn() -> Shape, value: &Value) -> Result<Node> {
         let mut map = Vec::new();
         match value {
@@ -238,7 +242,7 @@ impl<'a> Reader<'a> {
                     })?;
                     map.push(node);
                 }
-                // As numbers are written, longer ones are greater.
+                // Sort by encoded length and then by bytes, which is numeric order for non-negative msgpack integers.
                 map.sort_by_cached_key(|(key, _)| {
                     let bytes = key.to_vec();
                     (bytes.len(), bytes)
@@ -270,7 +274,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Finds which of several structures a value is: by `word`, by its own word, or as the only one with such fields.
+    /// Determines which variant of a tagged union `value` is. Uses the tag `word` if given, and otherwise the object's tag field.
+    ///
+    /// With neither, exactly one of the variants that lack a tag field must have all of the object's keys as fields.
     pub(super) fn arm(&self, of: &'static OneOf, value: &Value, word: Option<&str>) -> Result<&'static Arm> {
         let Value::Object(object) = value else { return self.wrong("an object", value) };
         let own = object.get(of.tag).and_then(Value::as_str).filter(|own| !own.is_empty());
@@ -296,7 +302,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The structure that a word chose. The word itself may stand among the fields also where it is none.
+    /// Converts `value` as the variant `arm` of a tagged union. If the variant has no field for the tag, a tag in the JSON is dropped.
     fn arm_node(&mut self, of: &OneOf, arm: &'static Arm, value: &Value) -> Result<Node> {
         match (value, fields_of(arm)) {
             (Value::Object(object), Some(fields)) if fields.get(of.tag).is_none() && object.contains_key(of.tag) => {
@@ -313,7 +319,8 @@ impl<'a> Reader<'a> {
         self.error(Problem::UnknownWord { what, word: word.to_owned(), nearest })
     }
 
-    /// Checks that all names are fields, but for some.
+    /// Checks that every key of `object` is a field of the struct or is listed in `but`. Other keys pass only if unknown fields are being
+    /// kept.
     fn check_names(&self, of: &StructShape, object: &Map<String, Value>, but: &[&str]) -> Result<()> {
         for name in object.keys() {
             if self.field(of, name).is_none()
@@ -331,12 +338,13 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Finds the field that is meant by a name: Go's name, or the displayed name.
+    /// Finds the struct's field by its Go name, or by its name in the current JSON form.
     fn field<'s>(&self, of: &'s StructShape, name: &str) -> Option<&'s FieldShape> {
         of.get(name).or_else(|| of.fields.iter().find(|field| shown(self.json.form, of, field.key) == name))
     }
 
-    /// All fields but some, sorted by key.
+    /// Converts a JSON object to the msgpack map of the struct `of`, sorted by key, skipping the fields in `but`. Missing fields get zero
+    /// values.
     pub(super) fn fields(
         &mut self,
         of: &StructShape,
@@ -377,10 +385,12 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Fields that structures have in Consul Enterprise only.
+/// The names of fields that most structs have only in Consul Enterprise. They get a specific error instead of "no such field".
 const ENTERPRISE: [&str; 2] = ["Namespace", "Partition"];
 
-/// The field of this name that is one step further in, as requests have it whose payload in the HTTP API is that part alone.
+/// Looks for a field `name` in the structs directly nested in `of`, and returns its path, such as `DirEnt.Key`, as a hint for an error.
+///
+/// This helps a user who supplies the body of an HTTP API request, which is often only that nested struct.
 fn nested_field(of: &StructShape, name: &str) -> Option<String> {
     of.fields.iter().find_map(|field| {
         let shape = match (field.shape)() {
@@ -393,12 +403,13 @@ fn nested_field(of: &StructShape, name: &str) -> Option<String> {
     })
 }
 
-/// True if a number is written without a fraction, too great as it may be.
+/// Returns true if a JSON number is integral and so large that it was probably an integer that overflowed 64 bits and was parsed as a
+/// float.
 fn looks_whole(number: &Number) -> bool {
     number.as_f64().is_some_and(|number| number.fract() == 0.0 && number.abs() >= 9e18)
 }
 
-/// The fields of one of several structures.
+/// Returns the fields of a tagged union's variant, or `None` if the variant is not a struct.
 fn fields_of(arm: &Arm) -> Option<StructShape> {
     match (arm.shape)() {
         Shape::Struct(of) => Some(of()),

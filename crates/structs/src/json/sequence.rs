@@ -1,5 +1,7 @@
-//! Converts config entries and the messages that contain them. On the wire, each is a msgpack raw value that holds several values in
-//! sequence.
+//! Converts the RPC messages that contain config entries between JSON and msgpack.
+//!
+//! Each message is one msgpack byte string, whose content is several msgpack values in sequence, such as an entry's kind followed by the
+//! entry.
 
 use proconsul_msgpack::{DecodeError, Decoder, GoStr, Layout, OneOf, Shape, StructShape};
 use serde_json::{Map, Value};
@@ -17,7 +19,8 @@ const ENTRY: &str = "Entry";
 const ENTRIES: &str = "Entries";
 const KIND: &str = "Kind";
 
-/// Reads the content of such a raw; what follows it is nobody's, as in Go.
+/// Converts a message with config entries to JSON. `content` holds its msgpack values in the order given by `layout`. Trailing bytes are
+/// ignored, as in Consul.
 pub(super) fn from_wire(
     seed: Seed<'_>,
     layout: Layout,
@@ -53,7 +56,8 @@ pub(super) fn from_wire(
     }
 }
 
-/// One entry of the kind that a word says.
+/// Decodes the next msgpack value as a config entry of the kind `word`, and returns it as JSON. `key` is the message's field that holds
+/// entries.
 fn entry(
     seed: Seed<'_>,
     of: &StructShape,
@@ -67,7 +71,7 @@ fn entry(
     }
 }
 
-/// The fields besides the field that has been read already.
+/// Decodes the map of the message's other fields into a JSON object, and adds the already decoded `value` to it under `key`.
 fn remaining_fields(
     seed: Seed<'_>,
     of: &StructShape,
@@ -82,7 +86,7 @@ fn remaining_fields(
     Ok(all)
 }
 
-/// The structures of which one stands in a field, in a list there, or optionally there; `None` where there is no such choice.
+/// Returns the tagged union that the field `key` holds, directly or within an option or list. Returns `None` if it holds no tagged union.
 fn one_of(of: &StructShape, key: &str) -> Option<&'static OneOf> {
     let mut shape = (of.get(key)?.shape)();
     loop {
@@ -94,7 +98,8 @@ fn one_of(of: &StructShape, key: &str) -> Option<&'static OneOf> {
     }
 }
 
-/// Writes the content of such a raw.
+/// Encodes the JSON of a message with config entries as msgpack values, in the order given by `layout`. The caller wraps them in a byte
+/// string.
 pub(super) fn to_wire(
     reader: &mut Reader<'_>,
     layout: Layout,
@@ -167,7 +172,7 @@ fn one(
     Ok(node.to_vec())
 }
 
-/// Word of the structure that an entry is.
+/// Determines the kind of the config entry that the JSON `entry` describes.
 fn word_of(
     reader: &mut Reader<'_>,
     of: &StructShape,
@@ -181,7 +186,7 @@ fn word_of(
     }
 }
 
-/// The content for zero values.
+/// Returns the sequence of msgpack values for a message with the given `layout` that has no config entries and zero values in all fields.
 pub(super) fn zero(layout: Layout, of: &StructShape) -> Vec<u8> {
     let parts = match layout {
         Layout::WordThenFields => vec![Node::text(""), zero::fields(of, &[])],

@@ -1,5 +1,7 @@
-//! Converts msgpack to JSON. The type's shape acts as a serde `DeserializeSeed`, so the bytes are read exactly as the structure itself
-//! reads them.
+//! Converts msgpack to JSON.
+//!
+//! The run-time description of a type (its `Shape`) drives a serde `DeserializeSeed`, so the bytes are decoded by the same rules as when
+//! the Rust type itself is deserialized.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -18,12 +20,12 @@ use super::{
 };
 use crate::GoDuration;
 
-/// A shape to read.
+/// A serde `DeserializeSeed` that decodes a msgpack value of the type `shape` into JSON.
 #[derive(Clone, Copy)]
 pub(super) struct Seed<'a> {
     pub(super) json: &'a Json<'a>,
     pub(super) shape: Shape,
-    /// Word for one of several structures, where it is not in the structure itself.
+    /// The tag that selects a tagged union's variant, such as a config entry's kind, if the enclosing message supplies it.
     pub(super) word: Option<&'a [u8]>,
 }
 
@@ -36,13 +38,13 @@ impl<'a> Seed<'a> {
         Self { shape: shape(), word: None, ..self }
     }
 
-    /// A value that the bytes leave out.
+    /// Returns the zero value of `shape` as JSON, for a value that is nil or missing in the msgpack input.
     fn zero(self, shape: Shape) -> Value {
         let bytes = zero::zero(shape).to_vec();
         Decoder::new(&bytes).decode_seed(Self { shape, word: None, ..self }).unwrap_or_default()
     }
 
-    /// JSON of a raw's content, which is a nested encoding.
+    /// Converts `bytes`, the content of a byte string that holds a nested msgpack value of the type `shape`, to JSON.
     fn inside<E: Error>(self, shape: fn() -> Shape, bytes: &[u8]) -> Result<Value, E> {
         Decoder::new(bytes).decode_seed(self.with(shape)).map_err(|error| E::custom(error.wire_text()))
     }
@@ -56,7 +58,7 @@ impl<'a> Seed<'a> {
         }
     }
 
-    /// A number with a name: people see the name.
+    /// Converts the value of a numeric enum to JSON: its name in `Form::Cli` if it has a name, and otherwise the number.
     fn number(self, number: i64, set: &NumberSet) -> Value {
         let known = set.numbers.iter().find(|(known, ..)| *known == number);
         match (self.json.form, known) {
@@ -70,7 +72,7 @@ impl<'a> Seed<'a> {
         known.unwrap_or_else(|| bytes_to_json(bytes))
     }
 
-    /// One of several structures; an unknown structure is written generically.
+    /// Converts a tagged union, such as a config entry, to JSON. A variant with an unknown tag is converted as an untyped value.
     fn one_of<'de, D: Deserializer<'de>>(self, of: &'static OneOf, from: D) -> Result<Value, D::Error> {
         let arm_of = |word: &[u8]| std::str::from_utf8(word).ok().and_then(|word| of.arm(word));
         if let Some((word, arm)) = self.word.and_then(|word| Some((word, arm_of(word)?))) {
@@ -86,7 +88,7 @@ impl<'a> Seed<'a> {
         Ok(self.tagged(of, &word, value.map_err(|error| D::Error::custom(error.wire_text()))?))
     }
 
-    /// With the word among the fields, where people look for it.
+    /// In `Form::Cli`, adds the tag `word` to the JSON object of a tagged union's variant, unless the object already has the tag field.
     fn tagged(self, of: &OneOf, word: &[u8], mut value: Value) -> Value {
         if let (Form::Cli, Value::Object(fields)) = (self.json.form, &mut value) {
             fields.entry(of.tag).or_insert_with(|| text_to_json(word));
@@ -95,7 +97,7 @@ impl<'a> Seed<'a> {
     }
 }
 
-/// The word that stands in a structure itself, also when that is one raw.
+/// Reads the tag field, such as `Kind`, from an encoded variant of a tagged union. The variant may be nested in a msgpack byte string.
 fn inner_tag(of: &OneOf, kept: &Verbatim) -> Option<GoStr> {
     let value = match kept.value().ok()? {
         Any::Str(raw) => proconsul_msgpack::from_slice(&raw).ok()?,
@@ -225,7 +227,7 @@ impl<'de> Visitor<'de> for Seed<'_> {
     }
 }
 
-/// A map by text; of pairs if a key is not UTF-8.
+/// Converts a map with string keys to a JSON object, or to an array of `[key, value]` pairs if any key is not valid UTF-8.
 fn text_keyed(pairs: BTreeMap<GoStr, Value>) -> Value {
     if pairs.keys().all(|key| key.to_str().is_some()) {
         return pairs.into_iter().map(|(key, value)| (key.to_str_lossy().into_owned(), value)).collect();
@@ -233,7 +235,7 @@ fn text_keyed(pairs: BTreeMap<GoStr, Value>) -> Value {
     pairs.into_iter().map(|(key, value)| Value::Array(vec![text_to_json(&key), value])).collect()
 }
 
-/// A map by numbers as Go's JSON has it; by anything else, pairs.
+/// Converts a non-empty map with numeric keys to a JSON object, as Go does. Any other map becomes an array of `[key, value]` pairs.
 fn value_keyed(pairs: Vec<(Value, Value)>) -> Value {
     if !pairs.is_empty() && pairs.iter().all(|(key, _)| key.is_number()) {
         return pairs.into_iter().map(|(key, value)| (key.to_string(), value)).collect();
@@ -241,7 +243,7 @@ fn value_keyed(pairs: Vec<(Value, Value)>) -> Value {
     pairs.into_iter().map(|(key, value)| Value::Array(vec![key, value])).collect()
 }
 
-/// The fields of a structure but for some, as an object.
+/// A serde visitor that decodes the struct `of` into a JSON object, treating the fields listed in `but` as not part of the struct.
 pub(super) struct Fields<'a, 's> {
     pub(super) seed: Seed<'a>,
     pub(super) of: &'s StructShape,
@@ -249,7 +251,7 @@ pub(super) struct Fields<'a, 's> {
 }
 
 impl Fields<'_, '_> {
-    /// Seed for a field's value: the word for one of several structures goes to the fields of a sequence, and no further.
+    /// Returns the seed that decodes `field`. The tag from the enclosing message is forwarded only to a field that holds a tagged union.
     fn seed(&self, field: &FieldShape) -> Seed<'_> {
         let mut seed = self.seed;
         if !reaches_one_of((field.shape)()) {
@@ -265,7 +267,7 @@ impl Fields<'_, '_> {
                 continue;
             }
             let zero = self.seed.zero((field.shape)());
-            // A list that only newer Consul has, such as `Ports`, is not shown for a peer that has not sent it.
+            // Omit a nullable `omit_empty` field that the sender did not include, such as `Ports`, which only newer Consul has.
             if !(field.omit_empty && zero.is_null()) {
                 read.insert(name.to_owned(), zero);
             }
@@ -274,7 +276,7 @@ impl Fields<'_, '_> {
     }
 }
 
-/// True if a structure chosen by a word stands here, or in a list here.
+/// Returns true if the type is a tagged union, or an option or list of tagged unions.
 fn reaches_one_of(shape: Shape) -> bool {
     match shape {
         Shape::OneOf(_) => true,
@@ -299,7 +301,7 @@ impl<'de> Visitor<'de> for Fields<'_, '_> {
                     let value = map.next_value_seed(self.seed(field))?;
                     read.insert(shown(self.seed.json.form, self.of, field.key).to_owned(), value);
                 }
-                // A name is text for people, at the price of one that is not UTF-8.
+                // JSON keys must be UTF-8, so an unknown field's name is converted lossily.
                 None if self.of.keeps_rest => {
                     read.insert(key.to_str_lossy().into_owned(), any::to_json(&map.next_value::<Any>()?));
                 }

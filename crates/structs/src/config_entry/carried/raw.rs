@@ -1,4 +1,7 @@
-//! Encodes a message that contains config entries: one msgpack raw value, which holds several values in sequence.
+//! Encodes and decodes the RPC messages that contain config entries.
+//!
+//! Each message is one msgpack byte string, whose content is several msgpack values in sequence, such as an entry's kind followed by the
+//! entry.
 
 use std::{fmt, marker::PhantomData};
 
@@ -25,16 +28,16 @@ use crate::{
     query::{QueryMeta, WriteRequest},
 };
 
-/// A message that is one raw on the wire, with several values in it.
+/// A message that is encoded as one msgpack byte string, whose content is several msgpack values in sequence.
 trait Sequence: Sized + Default {
-    /// Writes the values.
+    /// Appends the message's msgpack values to `out`, without the header of the enclosing byte string.
     fn write(&self, out: &mut Vec<u8>) -> Result<(), EncodeError>;
 
-    /// Reads the values. What follows them does not count, as in Go.
+    /// Decodes the message from the content of the enclosing byte string. Trailing bytes are ignored, as in Consul.
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError>;
 }
 
-/// A [`ConfigEntryRequest`]'s own fields, with an entry whose kind is known.
+/// The fields of a [`ConfigEntryRequest`] as they are encoded after the entry's kind. `E` is the type of the config entry.
 #[derive(Wire, Default)]
 struct RequestFields<E> {
     op: ConfigEntryOp,
@@ -44,7 +47,7 @@ struct RequestFields<E> {
     write_request: WriteRequest,
 }
 
-/// [`IndexedConfigEntries`]' own fields, with entries whose kind is known.
+/// The fields of [`IndexedConfigEntries`] as they are encoded after the count and the kind. `E` is the type of the config entries.
 #[derive(Wire, Default)]
 struct IndexedFields<E> {
     kind: GoStr,
@@ -53,7 +56,7 @@ struct IndexedFields<E> {
     query_meta: QueryMeta,
 }
 
-/// Reads the next value as what [`ReadAs`] makes of the kind.
+/// A [`ReadAs`] step that decodes the decoder's next value into a `T`, which is a config entry or a message that contains entries.
 struct Next<'a, 'de, T>(&'a mut Decoder<'de>, PhantomData<T>);
 
 impl<'a, 'de, T> Next<'a, 'de, T> {
@@ -99,18 +102,18 @@ impl ReadAs for Next<'_, '_, IndexedConfigEntries> {
     }
 }
 
-/// The next value as a kind. An empty one stands for no entry.
+/// Decodes the next value as a config entry kind. Returns `None` for the empty string, which means that there is no entry.
 fn kind(from: &mut Decoder<'_>) -> Result<Option<ConfigEntryKind>, DecodeError> {
     let word: GoStr = from.decode()?;
     Ok((!word.is_empty()).then(|| word.into()))
 }
 
-/// The text that Go gives for a kind that it cannot make an entry of.
+/// Returns the error for a config entry whose kind is empty, with the same text as Consul's error.
 fn no_kind() -> DecodeError {
     de::Error::custom("invalid config entry kind: ")
 }
 
-/// Writes an entry after its kind.
+/// Writes the config entry's kind, followed by the entry.
 fn write_entry(entry: &ConfigEntry, out: &mut Vec<u8>) -> Result<(), EncodeError> {
     write_kind(entry, out)?;
     encode_into(out, entry)
@@ -157,7 +160,10 @@ impl Sequence for ConfigEntryResponse {
 }
 
 impl Sequence for IndexedConfigEntries {
-    /// Writes first the kind that the entries have, since it decides how they are read. A peer's list may name another one inside.
+    /// Writes the number of entries, their kind, and then the fields.
+    ///
+    /// The leading kind determines how the entries are decoded, so it is taken from the first entry if there is one. In a list received
+    /// from another server, the `kind` field may differ from the entries' kind.
     fn write(&self, out: &mut Vec<u8>) -> Result<(), EncodeError> {
         let entries = self.entries.as_deref().unwrap_or_default();
         encode_into(out, &entries.len())?;
@@ -166,7 +172,7 @@ impl Sequence for IndexedConfigEntries {
         encode_into(out, &IndexedFields { kind: GoStr::from(&kind), entries, query_meta })
     }
 
-    /// Reads the entries. Ignores their number, which the list says again.
+    /// Decodes the message. The leading count is ignored, because the list of entries has its own length.
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let _count: i64 = from.decode()?;
         let kind = kind(from)?.unwrap_or_default();
@@ -181,7 +187,7 @@ impl Sequence for IndexedGenericConfigEntries {
         encode_into(out, &self.query_meta)
     }
 
-    /// Reads the entries. Makes room for none before it has come, since their number is only a claim.
+    /// Decodes the message. The leading count is untrusted, so it is not used to preallocate the list.
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let count: i64 = from.decode()?;
         let mut entries = Vec::new();
@@ -193,7 +199,7 @@ impl Sequence for IndexedGenericConfigEntries {
     }
 }
 
-/// Hands the content of a raw to [`Sequence::read`]; nil is the default.
+/// A serde visitor that decodes the content of a msgpack byte string with [`Sequence::read`]. A msgpack nil yields `T::default()`.
 struct RawVisitor<T>(PhantomData<T>);
 
 impl<'de, T: Sequence> Visitor<'de> for RawVisitor<T> {
