@@ -1,4 +1,4 @@
-//! Traits that set a request's token, datacenter and query options.
+//! Extension traits with builder methods that set the ACL token, the datacenter and the query options of a Consul RPC request.
 use std::time::Duration;
 
 use proconsul_msgpack::GoStr;
@@ -25,7 +25,7 @@ pub trait Ask: HasCaller + Sized {
 
 impl<T: HasCaller> Ask for T {}
 
-/// Sets the consistency, filter and wait of a query.
+/// Builder methods that set a read request's consistency mode, its filter expression, and its blocking query (long poll) options.
 pub trait AskQuery: HasQueryOptions + Sized {
     /// Allows any server to reply from its local state, however old that is. This is faster, and works without a
     /// leader.

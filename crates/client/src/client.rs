@@ -1,4 +1,6 @@
-//! [`Client`], which encodes calls, applies its token and limits to them, and sends them through the router.
+//! Defines [`Client`], which makes RPC calls to Consul's servers.
+//!
+//! It encodes each request, adds the ACL token, applies concurrency limits and timeouts, and passes it to the router, which picks a server.
 use std::{
     borrow::Cow,
     fmt,
@@ -22,7 +24,7 @@ use crate::{
     servers::Servers,
 };
 
-/// A client of the servers of one datacenter.
+/// An RPC client for the Consul servers of one datacenter.
 ///
 /// Clones share one connection, which is re-established when it is lost.
 ///
@@ -42,7 +44,7 @@ struct Inner {
 
 /// How the client chooses a server.
 enum Way {
-    /// It uses the servers that it was given, one at a time.
+    /// The client has a fixed list of servers, and uses one of them at a time.
     Given(Servers),
     /// It uses all servers that a [`Cluster`](crate::Cluster) has discovered.
     Found(DiscoveredServers),
@@ -82,7 +84,7 @@ impl Client {
         }))
     }
 
-    /// Creates the client of a discovered cluster.
+    /// Creates the client inside a `Cluster`, which sends its calls to the servers that the cluster has discovered.
     pub(crate) fn of(cluster: DiscoveredServers, options: Options) -> Self {
         Self(Arc::new(Inner {
             way: Way::Found(cluster),
@@ -92,7 +94,7 @@ impl Client {
         }))
     }
 
-    /// Calls a method.
+    /// Calls the RPC method `M` with `request`, and returns the decoded reply.
     ///
     /// # Errors
     /// The call has failed, after any retries that were safe. [`CallError::advice`] tells whether another attempt may
@@ -197,7 +199,7 @@ impl Client {
         result.map_err(|error| self.0.call_error(row, error, longest))
     }
 
-    /// Repeats a blocking query, and yields every reply that differs from the previous reply: see [`Watch`].
+    /// Repeats a blocking query (a long poll), and yields every reply that differs from the previous reply: see [`Watch`].
     pub fn watch<M: Method>(&self, request: M::Request) -> Watch<M::Reply>
     where
         M::Request: Serialize + HasQueryOptions + Send + Sync + 'static,
@@ -235,7 +237,7 @@ impl Client {
         }
     }
 
-    /// Warns once of a key or a prefix that begins with a slash.
+    /// Logs a warning if a key or key prefix of the key/value store begins with a slash. It does so only once for each client.
     pub(crate) fn check_key(&self, key: &[u8]) {
         if key.starts_with(b"/") {
             self.0.slash_warning.call_once(|| {
@@ -271,7 +273,7 @@ impl Inner {
         CallError { method: row.name, peer, attempts: error.attempts, cause, has_reached_handler }
     }
 
-    /// Returns the peer to name in an error: the preferred server, or the name of the cluster.
+    /// Returns the text that identifies the remote side in an error: the server that is tried first, or the name of a discovered cluster.
     fn peer(&self) -> Arc<str> {
         match &self.way {
             Way::Given(servers) => servers.preferred(),

@@ -12,22 +12,22 @@ use crate::{Client, ConnectError, Dialler, Options, task::Task};
 
 /// The default interval at which a [`Cluster`] refreshes its list of servers.
 pub const CLUSTER_REFRESH: Duration = Duration::from_secs(30);
-/// The most servers that a cluster tracks. Any further servers in a list are ignored.
+/// The maximum number of servers that a `Cluster` client tracks. Any further servers are ignored.
 const CLUSTER_SERVERS_MAX: usize = 256;
 
 /// The placeholder datacenter name under which the router lists the servers. A client talks to only one datacenter,
 /// whose servers forward the requests for other datacenters.
 pub(crate) const HERE: &str = "cluster";
 
-/// Settings of a cluster.
+/// The settings of a [`Cluster`], which is a client that discovers Consul's servers.
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
-    /// Settings of its client.
+    /// The settings for the calls, such as timeouts, retries and the ACL token.
     pub client: Options,
     /// How calls are distributed. [`Order::Balanced`], the default, spreads reads over the servers. [`Order::Consul`]
     /// stays with one server, and switches when it fails and every few minutes.
     pub order: Order,
-    /// See [`CLUSTER_REFRESH`].
+    /// How often the list of servers is refreshed. The default is [`CLUSTER_REFRESH`].
     pub refresh: Duration,
 }
 
@@ -50,7 +50,7 @@ pub struct Cluster {
     found: DiscoveredServers,
 }
 
-/// The router of the discovered servers, and the task that keeps its list up to date.
+/// The router that balances calls over the discovered servers, and the background task that keeps its list of servers current.
 #[derive(Clone)]
 pub(crate) struct DiscoveredServers {
     pub(crate) router: Router,
@@ -76,7 +76,7 @@ impl Cluster {
         Self::start(seeds.join(", ").into(), AddressSource::Seeds(seeds), dialler, options).await
     }
 
-    /// Takes the servers from the list that a cluster streams to its data planes (`WatchServers`).
+    /// Creates a client that takes its servers from `watch`, which receives them through Consul's `WatchServers` gRPC stream.
     ///
     /// That list has no ports, so `server_port` gives the port for net/rpc, which is normally 8300.
     ///
@@ -116,7 +116,7 @@ impl Cluster {
     /// The router chooses a server for each call. A read-only stream fails with `UNAVAILABLE` when its server is
     /// removed or is cut off from its leader, so that you can restart it on another server.
     ///
-    /// Calls and views without a token of their own get [`Options::token`].
+    /// gRPC calls and streaming subscriptions that carry no ACL token are sent with [`Options::token`].
     #[cfg(feature = "grpc")]
     pub fn grpc(&self, options: crate::grpc::GrpcOptions) -> crate::grpc::GrpcChannel {
         let token = self.options().token.clone().unwrap_or_default();
@@ -151,9 +151,9 @@ impl fmt::Debug for Cluster {
     }
 }
 
-/// Returns the router's part of a client's settings.
+/// Converts a client's options to the options of its router, which picks servers and retries calls.
 pub(crate) fn router_options(options: &Options) -> RouterOptions {
-    // The router needs no limit on calls, because the client's own `Gates` limit them.
+    // The router needs no limit on concurrent calls, because the client enforces that limit itself, in `Gates`.
     let pool = PoolOptions {
         calls_max: usize::MAX,
         connect_timeout: CONNECT_TIMEOUT.max(options.dial_timeout),
@@ -162,7 +162,8 @@ pub(crate) fn router_options(options: &Options) -> RouterOptions {
     RouterOptions { pool, hold: options.hold, backoff: options.backoff, seed: (options.random)() }
 }
 
-/// Returns the connections' part of a client's settings.
+/// Creates the connector that opens yamux connections to servers, with the dial timeout and the connection settings from the client's
+/// options.
 pub(crate) fn connect_by_name(dialler: impl Dialler, options: &Options) -> ConnectByName {
     let mut connect = ConnectByName::new(dialler);
     connect.dial_timeout = options.dial_timeout;

@@ -1,4 +1,4 @@
-//! Errors of calls, with advice on a retry.
+//! Defines the error of a failed RPC call, which tells whether the call may have been applied, and whether it can be retried.
 use std::{fmt, sync::Arc};
 
 use proconsul_router::{
@@ -13,11 +13,11 @@ use crate::Cause;
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{method} to {peer} failed")]
 pub struct CallError {
-    /// The method.
+    /// The name of the RPC method that was called, such as `KVS.Get`.
     pub method: &'static str,
     /// The server of the last attempt, by the name or address under which the client knows it.
     pub peer: Arc<str>,
-    /// Number of attempts.
+    /// The number of attempts that were made, including the first.
     pub attempts: u32,
     /// Cause of the last attempt's failure.
     #[source]

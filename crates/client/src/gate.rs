@@ -1,4 +1,5 @@
-//! Limit on concurrent calls.
+//! Limits the number of calls that a client has in flight to each datacenter. Further calls wait in a bounded queue, and are rejected when
+//! that is full.
 use std::{
     collections::HashMap,
     sync::{
@@ -13,12 +14,12 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::{Cause, Options};
 
-/// The most datacenters that have their own limit on calls at one time. Calls to further datacenters share the limit of
+/// The maximum number of datacenters that have a separate concurrency limit at one time. Calls to further datacenters share the limit of
 /// the calls that name no datacenter.
 pub(crate) const DATACENTER_GATES_MAX: usize = 64;
 
-/// One [`Gate`] for each datacenter that requests name, so that calls to a slow datacenter cannot use up the permits of
-/// the others.
+/// A separate concurrency limiter ([`Gate`]) for each datacenter that requests name, so that calls to a slow datacenter cannot use up the
+/// permits of the others.
 #[derive(Debug)]
 pub(crate) struct Gates {
     unnamed: Arc<Gate>,
@@ -37,7 +38,7 @@ impl Gates {
         Self { unnamed: Arc::new(Gate::new(options)), named: Mutex::default(), options: options.clone() }
     }
 
-    /// Returns the gate of an encoded request.
+    /// Returns the concurrency limiter for the datacenter that an encoded request names.
     pub(crate) fn of(&self, body: &[u8]) -> Arc<Gate> {
         let Addressed { datacenter } = from_slice(body).unwrap_or_default();
         if datacenter.is_empty() {
@@ -48,7 +49,7 @@ impl Gates {
             return Arc::clone(gate);
         }
         if named.len() >= DATACENTER_GATES_MAX {
-            // Make room by dropping the gates that no call is using.
+            // Make room by dropping the limiters of datacenters that have no call in flight or waiting.
             named.retain(|_, gate| Arc::strong_count(gate) > 1);
         }
         if named.len() >= DATACENTER_GATES_MAX || self.unnamed.is_closed() {

@@ -1,4 +1,5 @@
-//! gRPC: channels for generated clients, on the server port and on gRPC ports. The feature `grpc`.
+//! gRPC channels to Consul's servers, for use with tonic's generated clients. They connect either to a server's RPC port or to its
+//! dedicated gRPC ports. This module needs the Cargo feature `grpc`.
 mod pick; // order in which servers are tried
 mod port; // dialling of gRPC ports, plain or in TLS
 mod watch; // channel to a cluster that follows the servers' own list of servers
@@ -10,10 +11,10 @@ pub use watch::{
     CHECK_EVERY, Current, NOBODY_WAIT_MAX, ServerWatch, ServerWatchOptions, WATCH_BACKOFF, WATCH_RESET, WatchedChannel,
 };
 
-/// The largest gRPC message that Consul's agents send or accept on the server port.
+/// The maximum size in bytes of a gRPC message that Consul's agents send or accept on a server's RPC port.
 ///
 /// Pass it to `max_encoding_message_size` and `max_decoding_message_size` of a generated client.
 pub const MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Metadata key of a call's token.
+/// The gRPC metadata key that carries a call's ACL token.
 pub const TOKEN_KEY: &str = "x-consul-token";

@@ -1,4 +1,4 @@
-//! The key/value store.
+//! A client API for Consul's key/value store, with operations to read, list, write, check-and-set and delete keys.
 use bytes::Bytes;
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
@@ -8,7 +8,8 @@ use proconsul_structs::{
 
 use crate::{Ask, AskQuery, CallError, Client};
 
-/// The default size limit of a value: Consul's `kv_max_value_size`. Only agents enforce that limit, and servers do not.
+/// The default size limit of a value in the key/value store, which is Consul's `kv_max_value_size`. Consul enforces it only in the HTTP
+/// API, and not for RPC calls, so this client checks it itself.
 pub const KV_VALUE_BYTES_MAX: usize = 512 * 1024;
 
 /// The key/value store of a cluster, from [`Client::kv`]. Keys and values are text or bytes.
@@ -30,16 +31,16 @@ pub const KV_VALUE_BYTES_MAX: usize = 512 * 1024;
 #[derive(Clone, Debug)]
 pub struct Kv {
     client: Client,
-    /// The datacenter, the token and the consistency mode of all requests.
+    /// A request whose datacenter, ACL token and consistency mode are copied into the requests that this handle sends.
     template: KeyRequest,
     value_bytes_max: usize,
 }
 
-/// A key with its value and its indexes.
+/// An entry of the key/value store: a key with its value, and the Raft indexes of its creation and its last change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KvEntry {
-    /// The whole key.
+    /// The full key, including any prefix by which it was listed.
     pub key: GoStr,
     /// The value, which may be empty.
     pub value: Bytes,
@@ -53,14 +54,14 @@ pub struct KvEntry {
     pub modify_index: u64,
 }
 
-/// A failed operation on keys.
+/// The error of an operation on the key/value store.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KvError {
     /// The call has failed. A write whose connection was lost may have been applied.
     #[error("{}", .0.in_full())]
     Call(CallError),
-    /// The value exceeds the limit. Nothing was sent.
+    /// The value exceeds the client's size limit, so no request was sent.
     #[error("the value has {bytes} bytes, and the limit is {limit}: split it, or raise `Kv::value_bytes_max`")]
     TooLarge {
         /// The size of the value.
@@ -172,7 +173,8 @@ impl Kv {
         Self { template: self.template.consistent(), ..self }
     }
 
-    /// Replaces [`KV_VALUE_BYTES_MAX`]. Large values delay Raft's replication.
+    /// Sets the maximum size in bytes of a value that this handle writes. The default is [`KV_VALUE_BYTES_MAX`]. Large values delay Raft's
+    /// replication.
     #[must_use]
     pub fn value_bytes_max(self, value_bytes_max: usize) -> Self {
         Self { value_bytes_max, ..self }

@@ -6,12 +6,12 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::CallError;
 
-/// The minimum time between the start of a failed request and the next request.
+/// The minimum time between the start of a failed request to confirm a lease and the next such request.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// The longest timeout of one request.
+/// The upper limit on the timeout of one request to confirm a lease.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// One request may take at most the lease's length divided by this, so that an unresponsive server leaves time to try
-/// another.
+/// The timeout of a request to confirm a lease is at most the lease's duration divided by this number, so that an unresponsive server
+/// leaves time to try another.
 const ANSWER_PART: u32 = 4;
 
 /// The timing of a lease. It is valid for `span` from the moment at which the last confirmed request was sent.
@@ -22,16 +22,16 @@ pub(crate) struct Lease {
     span: Duration,
     every: Duration,
     until: Instant,
-    /// The time at which the next request is due.
+    /// The time at which the next request to confirm the lease is due.
     next: Instant,
 }
 
 /// Reason for the end of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// A server replied that the fact no longer holds.
+    /// A server replied that the leased lock or session is gone.
     Denied,
-    /// No server confirmed it in time.
+    /// The lease expired before any server confirmed it.
     Unconfirmed,
 }
 

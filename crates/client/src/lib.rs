@@ -42,12 +42,12 @@ pub use session::{LOCK_DELAY, SESSION_TTL, Session, SessionOptions};
 pub use shared_token::SharedToken;
 pub use watch::{Watch, WatchOptions};
 
-/// The markers of Consul's methods, and the types of their requests and replies.
+/// A re-export of `proconsul-structs`, which has a type for each of Consul's RPC methods, and the types of their requests and replies.
 pub use proconsul_structs as structs;
 /// Certificates and TLS settings, for [`Transport`].
 pub use proconsul_tls as tls;
 
-/// What only this workspace's crates need. It may change in any release.
+/// Items that only this workspace's crates need. They may change in any release.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::{

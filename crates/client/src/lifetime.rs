@@ -1,4 +1,4 @@
-//! Default time limit of a call.
+//! Computes the default timeout of an RPC call, which depends on whether the call is a blocking query (a long poll).
 use std::time::Duration;
 
 use proconsul_router::internal::TimeLimits;

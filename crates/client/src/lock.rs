@@ -1,4 +1,4 @@
-//! A lock: a key that one session holds.
+//! Distributed locks on Consul's key/value store. A lock is a key that at most one Consul session holds at a time.
 mod claim; // exclusion among the tasks of one session
 mod key_use; // the writes that lock and release a key
 
@@ -28,8 +28,10 @@ use crate::{
 
 /// The value of a key's flags that marks it as a lock. Consul's Go client and `consul lock` use the same value.
 pub const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
-/// The wait before another attempt on a key that is free but still in the lock delay of its last holder. A release that
-/// has failed is retried after the same time.
+/// The delay before retrying a lock whose key is free but could not be acquired, as during the lock delay that follows the end of its last
+/// holder's session.
+///
+/// A failed release is retried after the same delay.
 const LOCK_RETRY: Duration = Duration::from_secs(5);
 /// A lock counts as lost when no server has confirmed it for this long.
 ///
@@ -38,12 +40,14 @@ const LOCK_RETRY: Duration = Duration::from_secs(5);
 /// This value is two thirds of the default lock delay. The former holder has the last third to stop its work before
 /// another client can acquire the lock.
 pub const LOCK_UNCONFIRMED: Duration = Duration::from_secs(10);
-/// The longest lock delay that servers honour.
+/// The maximum lock delay that Consul's servers apply. The lock delay is the time for which a key cannot be locked after its holder's
+/// session has ended.
 const LOCK_DELAY_MAX: Duration = Duration::from_secs(60);
-/// How many times the client asks for a confirmation within the time after which an unconfirmed lock is lost.
+/// How many times the client asks a server to confirm that it still holds a lock, within the period after which an unconfirmed lock counts
+/// as lost.
 const CONFIRMATIONS: u32 = 4;
 
-/// Reason why a key is not locked.
+/// The error of a failed attempt to acquire a lock.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LockError {
@@ -72,8 +76,8 @@ pub enum LockError {
 /// are then lost, and their keys are free after the lock delay.
 pub struct Lock {
     held: KeyUse,
-    /// This field is dropped after `held`, so that the release is queued before another task of the session can write
-    /// to the key.
+    /// Keeps the session's other tasks from locking the same key. This field is dropped after `held`, so that the release is queued before
+    /// another task can write to the key.
     _claim: Arc<Claim>,
     index: u64,
     /// The time until which the lock counts as held, or `None` once it is lost.
@@ -135,7 +139,7 @@ impl Session {
         DirEntry { key, value: Some(value.into()), flags: LOCK_FLAGS, session, ..DirEntry::default() }
     }
 
-    /// Returns a consistent read of the key, with the session's token and datacenter.
+    /// Builds a request for a consistent read of `key`, with the session's ACL token and datacenter.
     fn question(&self, key: &GoStr) -> KeyRequest {
         self.sign(KeyRequest { key: key.clone(), ..KeyRequest::default() }).consistent()
     }
@@ -160,7 +164,8 @@ impl Session {
         }
     }
 
-    /// Returns whether the session could lock the key that was read: nobody else holds it.
+    /// Returns true if the key in `read` does not exist, is unlocked, or is held by this session. Fails if the key exists but its flags do
+    /// not mark it as a lock.
     fn could_take(&self, read: &IndexedDirEntries) -> Result<bool, LockError> {
         match read.entries.iter().flatten().next() {
             None => Ok(true),
@@ -191,8 +196,8 @@ impl Session {
     async fn follow(self, key: GoStr, asked: Instant, claim: Weak<Claim>, held_until: watch::Sender<Option<Instant>>) {
         let span = unconfirmed(self.lock_delay());
         let (session, question, tell) = (&self, &self.question(&key), &held_until);
-        // The lock is monitored in two ways. The watch reports a change at once, but reports nothing if its server is
-        // unresponsive. The lease detects that case.
+        // The lock is monitored in two ways. A blocking query reports a change to the key at once, but reports nothing if its server is
+        // unresponsive. Periodic reads, which renew a local lease, detect that case.
         let mut watch = self.client().watch::<Get>(question.clone());
         let taken = async move { while session.holds(&next(&mut watch).await) {} };
         let confirmed = Lease::new(span, span / CONFIRMATIONS, asked).keep(|limit| async move {
@@ -214,7 +219,7 @@ impl Session {
         // Give the former holder the rest of the lock delay to stop its work. The servers enforce that delay against
         // other sessions, and this wait enforces it against the other tasks of this session.
         if end == End::Unconfirmed {
-            // The wait ends early if the holder drops its `Lock`. Either way, the claim is given up next.
+            // The wait ends early if the holder drops its `Lock`. Either way, the session's other tasks may then lock the key.
             let _ = timeout(span / 2, held_until.closed()).await;
         }
         if let Some(claim) = claim.upgrade() {
@@ -248,7 +253,7 @@ impl Lock {
         Self { held, _claim: claim, index, held_until }
     }
 
-    /// The key.
+    /// Returns the key in the key/value store that this lock is on.
     pub fn key(&self) -> &GoStr {
         self.held.key()
     }
@@ -261,7 +266,7 @@ impl Lock {
         self.index
     }
 
-    /// The session that holds it.
+    /// Returns the session that holds this lock.
     pub fn session(&self) -> &Session {
         &self.held.session
     }

@@ -1,4 +1,4 @@
-//! The keys of one session's locks, and the order of the session's writes to each of them.
+//! Tracks the keys that one Consul session locks, and makes the session's lock and unlock writes to each key run one at a time, in order.
 //!
 //! A write that overtakes another one can undo it: a late release would free the next lock, and a late attempt would
 //! lock a key that was just released. So each write takes a ticket, and waits until all earlier writes to its key have ended.
@@ -17,13 +17,13 @@ pub(crate) struct LockedKeys {
 
 #[derive(Debug, Default)]
 struct KeyState {
-    /// The number of locks that exist or are being acquired.
+    /// The number of this session's lock handles for the key, plus its attempts to acquire the key that are in progress.
     uses: usize,
     /// The session has locked the key, and has not released it.
     is_taken: bool,
-    /// The ticket of the next write that is queued.
+    /// The sequence number (ticket) that the next queued write to this key will get.
     next_ticket: u64,
-    /// The ticket of the write that may run. It equals `next_ticket` if no write is queued.
+    /// The sequence number (ticket) of the write to this key that may run. It equals `next_ticket` if no write is queued or in flight.
     current_ticket: u64,
 }
 
@@ -43,13 +43,13 @@ impl KeyState {
 }
 
 impl LockedKeys {
-    /// Counts a new use of the key by a lock that is being acquired.
+    /// Increments the key's reference count, for a new attempt to lock the key.
     pub(crate) fn begin_use(&self, key: &GoStr) {
         self.change(key, |state| state.uses += 1);
     }
 
-    /// Ends one use of the key. If it was the last use and the session holds the key, this queues a release and returns
-    /// its ticket.
+    /// Decrements the key's reference count. If it reaches zero while the session holds the key, this queues a release, and returns that
+    /// write's place in the queue.
     pub(crate) fn end_use(&self, key: &GoStr) -> Option<Ticket> {
         self.change(key, |state| {
             state.uses -= 1;
@@ -75,7 +75,7 @@ impl LockedKeys {
         self.wait_until(|keys| keys.get(key).is_some_and(|state| state.current_ticket == ticket.0)).await;
     }
 
-    /// Lets the next write to the key run.
+    /// Marks the write with this ticket as finished, so that the next queued write to the key can run.
     pub(crate) fn end_write(&self, key: &GoStr, ticket: Ticket) {
         self.change(key, |state| state.current_ticket = ticket.0 + 1);
         self.write_ended.notify_waiters();

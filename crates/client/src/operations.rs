@@ -1,4 +1,4 @@
-//! The retry policy of each of Consul's methods.
+//! Decides for each of Consul's RPC methods how the client retries a failed call.
 use proconsul_router::Persistence;
 use proconsul_types::{MethodRow, Operation};
 

@@ -1,4 +1,4 @@
-//! Settings of a client and of one call.
+//! The settings of a client and of a single call, such as timeouts, retries and concurrency limits, with their default values.
 use std::time::Duration;
 
 use proconsul_router::internal::CALL_BACKOFF;
@@ -11,40 +11,43 @@ use crate::{Backoff, SharedToken};
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The wait time of a blocking query that does not set one. This is Consul's `default_query_time`.
 pub const DEFAULT_QUERY_TIME: Duration = Duration::from_secs(300);
-/// Longest wait of a blocking query. Consul's `max_query_time`.
+/// The default upper limit on the wait time of a blocking query (a long poll). This is Consul's `max_query_time`.
 pub const MAX_QUERY_TIME: Duration = Duration::from_secs(600);
-/// The most calls that a client has in flight for each datacenter that its requests name. Each call has its own yamux
+/// The default maximum number of calls that a client has in flight for each datacenter that its requests name. Each call has its own yamux
 /// stream.
 pub const CALLS_MAX: usize = 4096;
-/// Number of further calls that wait for a call in flight to finish. Any call beyond that is rejected at once.
+/// The default maximum number of calls that may queue for a datacenter while its limit on calls in flight is reached. Any further call is
+/// rejected at once.
 pub const WAITING_MAX: usize = 16_384;
 
 /// Settings of a client.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// See [`CALL_TIMEOUT`]. Zero: no limit.
+    /// The timeout of a call that is not a blocking query, for all attempts together. Zero means no limit. The default is [`CALL_TIMEOUT`].
     pub call_timeout: Duration,
-    /// See [`DIAL_TIMEOUT`].
+    /// The timeout for connecting to a server. The default is [`DIAL_TIMEOUT`].
     pub dial_timeout: Duration,
     /// How long a failed call is retried; see [`HOLD`]. Zero turns retries off.
     pub hold: Duration,
-    /// See [`DEFAULT_QUERY_TIME`]; must equal the servers' setting.
+    /// The time for which the servers hold a blocking query that sets no wait time. It must equal the servers' setting. The default is
+    /// [`DEFAULT_QUERY_TIME`].
     pub default_query_time: Duration,
-    /// See [`MAX_QUERY_TIME`]; must equal the servers' setting.
+    /// The servers' upper limit on the wait time of a blocking query. It must equal the servers' setting. The default is
+    /// [`MAX_QUERY_TIME`].
     pub max_query_time: Duration,
     /// The backoff between the attempts of one call.
     pub backoff: Backoff,
-    /// See [`CALLS_MAX`]; at least one.
+    /// The maximum number of calls in flight for each datacenter. Zero is treated as one. The default is [`CALLS_MAX`].
     pub calls_max: usize,
-    /// See [`WAITING_MAX`].
+    /// The maximum number of calls that may queue for a datacenter while `calls_max` is reached. The default is [`WAITING_MAX`].
     pub waiting_max: usize,
-    /// See [`IDLE_STREAMS_MAX`].
+    /// The maximum number of idle yamux streams that a connection keeps for reuse. The default is [`IDLE_STREAMS_MAX`].
     pub idle_streams_max: usize,
     /// The source of random numbers for the jitter of the backoff. Tests can replace it.
     pub random: fn() -> u64,
-    /// Settings of the yamux connection: keepalive, windows.
+    /// The settings of yamux, the stream multiplexer on each connection, such as its keepalive and its flow-control windows.
     pub yamux: proconsul_yamux::Config,
-    /// Token of requests that have none of their own. `None`: they are anonymous.
+    /// The ACL token for requests that do not set a token. With `None`, such requests are anonymous.
     pub token: Option<SharedToken>,
 }
 
@@ -76,7 +79,7 @@ pub struct CallOptions {
     /// `None` selects [`Options::call_timeout`]. For a blocking query, it selects the query's wait time, plus the
     /// server's jitter, plus [`Options::hold`].
     pub timeout: Option<Duration>,
-    /// Makes one attempt only.
+    /// If true, the call is not retried with backoff, and is not treated as repeatable. A `Cluster` may still try each of its servers once.
     pub once: bool,
 }
 

@@ -1,6 +1,6 @@
-//! The router of a client that was given its servers by name.
+//! Chooses the server for the calls of a client that has a fixed list of server addresses.
 //!
-//! It stays with one server until that server fails or is cut off from its leader.
+//! The client stays with one server until that server fails, or loses contact with the Raft leader.
 use std::{
     io,
     sync::{Arc, OnceLock},

@@ -1,4 +1,5 @@
-//! Sessions in the catalog, renewed by a task.
+//! Creates Consul sessions, which own distributed locks. A background task renews each session, and destroys it when it is closed or
+//! dropped.
 use std::{fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
@@ -26,11 +27,12 @@ use crate::{
 pub const SESSION_TTL: Duration = Duration::from_secs(15);
 /// The default lock delay: when a session ends without releasing its keys, nobody can lock them for this long.
 pub const LOCK_DELAY: Duration = Duration::from_secs(15);
-/// The length of the lease for a session without a TTL, which is longer than any program runs.
+/// A stand-in for "never expires", used as the local lifetime of a session that has no TTL. It is longer than any program runs.
 const WITHOUT_TTL: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// Pause before another attempt to destroy a session.
 const END_RETRY: Duration = Duration::from_secs(5);
-/// The end of the error text that a server returns when a session asks for `serfHealth` on a node that has no agent.
+/// The end of the error text that a server returns when a session depends on `serfHealth`, the gossip liveness check, but its node has no
+/// agent and therefore no such check.
 const NO_SERF_CHECK: &str = "Missing check 'serfHealth' registration";
 
 /// Settings of a new session.
@@ -109,7 +111,7 @@ struct Inner {
 
 type CloseReply = oneshot::Sender<Result<(), CallError>>;
 
-/// Task that renews a session, and ends it.
+/// The background task that renews a session's TTL, and destroys the session on the servers when it is closed.
 struct Renewer {
     client: Client,
     renewal: SessionSpecificRequest,
@@ -208,7 +210,7 @@ impl Session {
         self.0.lock_delay
     }
 
-    /// Keys that its locks use.
+    /// Returns the state of the keys that this session holds, is locking or is releasing.
     pub(crate) fn locked_keys(&self) -> &LockedKeys {
         &self.0.locked_keys
     }

@@ -1,4 +1,4 @@
-//! Token that may change while a program runs.
+//! An ACL token that can be replaced while a program runs, and the code that inserts it into encoded requests.
 use std::{borrow::Cow, sync::Arc};
 
 use parking_lot::RwLock;

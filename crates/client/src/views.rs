@@ -23,7 +23,8 @@ pub use store::{NoView, VIEWS_MAX, Views};
 pub use update::{Update, UpdateError, Updates, decode};
 pub use view::{IDLE_TTL, Output, Topic, VIEW_BACKOFF, VIEW_RESET, View, ViewOptions};
 
-/// The most items that a view may hold. One more fails its subscription.
+/// The maximum number of items, such as service instances, in one materialized view. An event that exceeds it makes the view's subscription
+/// fail.
 const THINGS_MAX: usize = 1 << 20;
 
 #[cfg(test)]

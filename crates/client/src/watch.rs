@@ -1,4 +1,4 @@
-//! Repeated blocking queries.
+//! Watches the result of a read by repeating a blocking query (a long poll), and delivers the changes as a stream.
 use std::{
     fmt,
     future::poll_fn,

@@ -1,18 +1,21 @@
-//! The state of a watch between its queries. It does no I/O: the caller passes in the times and the random numbers.
+//! The state machine of a watch, which repeats a blocking query (a long poll). It decides whether a reply is a change, which index the next
+//! query waits on, and how long to back off.
+//!
+//! It does no I/O: the caller passes in the times and the random numbers.
 use std::time::Duration;
 
 use proconsul_structs::query::QueryMeta;
 
 use crate::Backoff;
 
-/// A reply without a change that arrives sooner than this counts as immediate. After several of them the watch backs
-/// off, because the server may be unable to block.
+/// A blocking query that returns unchanged data sooner than this counts as not having blocked. After several such replies in a row the
+/// watch backs off, to avoid a busy loop.
 const IMMEDIATE_ANSWER_MAX: Duration = Duration::from_millis(200);
 
-/// Whether a reply is a change for the watcher.
+/// Whether the reply to a blocking query is a change that the watch should report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AnswerKind {
-    /// The content is new. With `every_index`, a new index counts too.
+    /// The reply's content has changed. If the watch has the option `every_index`, a changed index counts too.
     News,
     /// The content is the same as in the previous reply.
     Nothing,
@@ -33,15 +36,15 @@ pub struct Watching {
     every_index: bool,
     /// The number of errors since the last reply.
     failures: u32,
-    /// The number of consecutive replies that came at once without a change.
+    /// The number of consecutive blocking queries that returned at once with unchanged data. The watch backs off if this grows.
     quick: u32,
-    /// See [`with_wait`](Self::with_wait).
+    /// The wait time of the blocking queries, which is needed to detect a reply that came early. See [`with_wait`](Self::with_wait).
     wait: Duration,
     recheck: Recheck,
 }
 
-/// The state of the extra non-blocking query that follows a reply which may have been caused by a restore. See
-/// [`Watching::with_wait`].
+/// The progress of the extra non-blocking query that a watch makes when a blocking query returns early with unchanged data, which may mean
+/// that a snapshot was restored. See [`Watching::with_wait`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Recheck {
     None,

@@ -1,4 +1,5 @@
-//! The list of a cluster's servers, kept up to date.
+//! Keeps a client's list of Consul servers current. It either resolves seed addresses and asks a server for its Raft peers, or uses the
+//! lists from the `WatchServers` gRPC stream.
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use proconsul_msgpack::{GoStr, from_slice};
@@ -13,7 +14,7 @@ use tokio::{
 use super::{CLUSTER_SERVERS_MAX, HERE};
 use crate::{Cause, ConnectError};
 
-/// The timeout of the call that asks a server for its peers.
+/// The timeout of the call that asks a server for the addresses of its Raft peers.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An empty msgpack map, which is the encoding of a request without fields.
@@ -21,19 +22,19 @@ const NO_FIELDS: &[u8] = &[0x80];
 
 /// Source of the servers' addresses.
 pub(super) enum AddressSource {
-    /// Seed names and addresses, whose servers are asked for the other servers.
+    /// The host names and addresses that the user gave. The servers at those addresses are asked for the addresses of the other servers.
     Seeds(Vec<String>),
     /// The lists that the cluster streams through `WatchServers`.
     #[cfg(feature = "grpc")]
     Lists {
         lists: tokio::sync::watch::Receiver<Arc<[String]>>,
         server_port: u16,
-        /// The watch runs as long as this is held.
+        /// Keeps the `WatchServers` stream running, which stops when its last handle is dropped.
         _watch: crate::grpc::ServerWatch,
     },
 }
 
-/// Keeps the router's servers up to date.
+/// The background task that adds discovered servers to the client's router, and removes servers that are gone.
 pub(super) struct ServerTracker {
     router: Router,
     source: AddressSource,
@@ -54,7 +55,8 @@ impl AddressSource {
         }
     }
 
-    /// Waits for a new list. For seeds, which never change, it waits forever.
+    /// Waits until the `WatchServers` stream delivers a new list of servers. If the source is a fixed list of seed addresses, it waits
+    /// forever.
     async fn changed(&mut self) {
         #[cfg(feature = "grpc")]
         if let Self::Lists { lists, .. } = self
@@ -71,7 +73,7 @@ impl ServerTracker {
         Self { router, source, refresh, known: BTreeSet::new() }
     }
 
-    /// Follows the cluster until dropped.
+    /// Runs the router's background work, and refreshes the list of servers periodically and whenever its source changes. It never returns.
     pub(super) async fn run(mut self) {
         let router = self.router.clone();
         let follow = async {
@@ -92,7 +94,8 @@ impl ServerTracker {
         tokio::join!(router.run(), follow);
     }
 
-    /// Resolves the names, and asks a server for its peers. If no server replies, the known servers are kept.
+    /// Refreshes the list of servers by resolving the source's host names, and asking a server for its Raft peers. If no server replies, it
+    /// keeps the known servers and returns an error.
     pub(super) async fn refresh(&mut self) -> Result<(), Arc<ConnectError>> {
         let (named, mut tried) = self.look_up().await;
         self.set(self.known.union(&named).copied().collect());

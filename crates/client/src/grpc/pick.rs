@@ -1,5 +1,5 @@
-//! The order in which a `ServerWatch` tries its servers: the least recently tried server first. This module does no
-//! I/O.
+//! Chooses the Consul server that a gRPC channel (`ServerWatch`) connects to next after a failure: the least recently tried server comes
+//! first. This module does no I/O.
 use std::sync::Arc;
 
 /// The known servers, each with the number of the attempt in which it was last tried.
@@ -14,7 +14,7 @@ struct KnownServer {
     name: Arc<str>,
     /// The number of the attempt in which the server was last tried, or 0 if it never was.
     tried: u64,
-    /// True if the server has not been tried since the latest list arrived.
+    /// True if the server has not been tried since the list of servers was last replaced.
     is_fresh: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Connections to gRPC ports, in plaintext or TLS. Unlike on the server port, no type byte precedes HTTP/2.
+//! Opens connections to the dedicated gRPC ports of Consul's servers, in plaintext or with TLS. Unlike a server's multiplexed RPC port,
+//! these ports expect no leading byte that selects the protocol.
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -19,9 +20,9 @@ const ALPN: &[u8] = b"h2";
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum GrpcPort {
-    /// Plaintext.
+    /// Connects without TLS.
     Plain,
-    /// TLS.
+    /// Connects with TLS, using this configuration and server name.
     Tls(Dial),
 }
 

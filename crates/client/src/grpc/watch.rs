@@ -33,11 +33,12 @@ use crate::{Backoff, task::Task};
 
 /// The default backoff between the failure of one server and the attempt on the next.
 pub const WATCH_BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), most: Duration::from_secs(60) };
-/// The backoff starts from its first step again after a connection that has lasted this long.
+/// By default, the reconnection backoff is reset to its initial delay after a connection to a server has lasted this long.
 pub const WATCH_RESET: Duration = Duration::from_secs(120);
-/// The default interval of the health check for a server whose `WatchServers` stream is not used.
+/// The default interval at which the connected server is probed with a call, if no `WatchServers` stream is open whose end would reveal a
+/// failure.
 pub const CHECK_EVERY: Duration = Duration::from_secs(60);
-/// The most servers that a watch tracks. Any further servers in a list are ignored.
+/// The maximum number of servers that a `ServerWatch` keeps as failover candidates. Any further servers are ignored.
 const SERVERS_MAX: usize = 256;
 /// The longest time for which a call waits while no server is connected, unless its deadline is sooner.
 pub const NOBODY_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -45,20 +46,20 @@ pub const NOBODY_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The settings of a [`ServerWatch`].
 #[derive(Clone, Debug)]
 pub struct ServerWatchOptions {
-    /// Transport of the gRPC ports.
+    /// Whether the servers' gRPC ports are reached in plaintext or with TLS.
     pub port: GrpcPort,
-    /// Token of every call that carries no token.
+    /// The ACL token that is added to every call that does not carry a token already.
     pub token: Option<Token>,
     /// The features that a server must support. A server that lacks any of them is skipped.
     pub needs: Vec<DataplaneFeatures>,
     /// Whether to use the list of servers from `WatchServers`. Turn this off behind a load balancer, where only the
     /// balancer's address can be reached.
     pub follow: bool,
-    /// See [`CHECK_EVERY`].
+    /// How often the connected server is probed if its `WatchServers` stream is not used. The default is [`CHECK_EVERY`].
     pub check_every: Duration,
-    /// See [`WATCH_BACKOFF`].
+    /// The backoff between the failure of one server and the attempt on the next. The default is [`WATCH_BACKOFF`].
     pub backoff: Backoff,
-    /// See [`WATCH_RESET`].
+    /// How long a connection must last for the backoff to be reset to its initial delay. The default is [`WATCH_RESET`].
     pub reset: Duration,
     /// Settings of the channel to each server.
     pub channel: GrpcOptions,
@@ -79,13 +80,13 @@ impl Default for ServerWatchOptions {
     }
 }
 
-/// The server in use.
+/// The server to which a [`ServerWatch`] is currently connected.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Current {
-    /// Its address.
+    /// The server's address, as `host:port`.
     pub server: Arc<str>,
-    /// Its features for data planes.
+    /// The features that the server reports as supported by its dataplane gRPC API.
     pub features: Vec<DataplaneFeatures>,
 }
 
@@ -179,12 +180,12 @@ impl ServerWatch {
     }
 }
 
-/// State of the task.
+/// The state of a `ServerWatch`'s background task, which connects to one server at a time, and fails over to the next.
 struct Runner {
     names: Vec<String>,
     options: ServerWatchOptions,
     token: Option<HeaderValue>,
-    /// The channel to the server that is being checked or is in use. The user's calls share its router.
+    /// The gRPC channel to the server that is being probed or is in use. The user's calls share its connection.
     channel: GrpcChannel,
     tell: Sender<Option<Current>>,
     tell_calls: Sender<Option<Overload>>,
@@ -205,7 +206,7 @@ impl Runner {
         }
     }
 
-    /// Uses the next server until it fails, and returns its last error.
+    /// Connects to the next server, and uses it until it fails. Returns the error with which it failed.
     async fn use_next(&mut self) -> Status {
         let server = match self.next() {
             Some(server) => server,
@@ -261,7 +262,7 @@ impl Runner {
         }
     }
 
-    /// Checks a server at intervals, until it fails.
+    /// Probes the connected server with a call at regular intervals, and returns the first error.
     async fn check(&self) -> Result<(), Status> {
         loop {
             sleep(self.options.check_every).await;
@@ -278,7 +279,7 @@ impl Runner {
         Ok(all.filter(|feature| feature.supported).map(|feature| feature.feature_name()).collect())
     }
 
-    /// Adopts every list of servers that the server sends, until its stream ends.
+    /// Opens a `WatchServers` stream, and replaces the known servers with each list that it delivers, until the stream ends.
     async fn follow(&mut self, server: &str) -> Result<(), Status> {
         let request = self.request(WatchServersRequest::default());
         let mut lists =

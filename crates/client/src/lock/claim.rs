@@ -1,4 +1,4 @@
-//! Mutual exclusion among the tasks of one session.
+//! Local mutexes that keep two tasks which share one Consul session from holding the same distributed lock at once.
 //!
 //! The servers grant a key to a session, so they would grant it to all tasks that share the session at once.
 use std::{
@@ -18,7 +18,8 @@ pub(crate) struct Claims(Mutex<HashMap<GoStr, Weak<KeyMutex<()>>>>);
 pub(super) struct Claim(Mutex<Option<OwnedMutexGuard<()>>>);
 
 impl Claims {
-    /// Waits for the key's earlier claims, in the order of their arrival.
+    /// Acquires the local mutex of `key`, which excludes the session's other tasks from locking that key. Waiting tasks are served in the
+    /// order of their arrival.
     pub(super) async fn claim(&self, key: &GoStr) -> Claim {
         Claim::new(self.mutex_of(key).lock_owned().await)
     }

@@ -1,5 +1,5 @@
-//! The writes that lock and release a key. Each runs in its own task, so that it completes even if its caller is
-//! cancelled.
+//! Sends the key/value writes that acquire and release a distributed lock. Each write runs in its own task, so that it completes even if
+//! its caller is cancelled.
 use proconsul_msgpack::GoStr;
 use proconsul_structs::{
     kvs::{DirEntry, KvOp, KvsRequest},
@@ -34,8 +34,8 @@ impl KeyUse {
 
     /// Locks the key if that is possible now.
     pub(super) async fn lock(&self) -> WriteResult {
-        // The task holds its own use of the key. If the caller is cancelled, that use is the last one, and ending it
-        // releases the key.
+        // The task holds its own counted reference to the key. If the caller is cancelled, that is the last reference, and dropping it
+        // releases the lock.
         let own_use = Self::begin(&self.session, self.entry.clone());
         let (session, entry) = (self.session.clone(), self.entry.clone());
         let ticket = session.locked_keys().queue_write(&entry.key);
@@ -51,7 +51,8 @@ impl KeyUse {
         writing.await.unwrap_or(Ok(false))
     }
 
-    /// Ends this use. If that starts a release, the receiver gets the result of its first attempt.
+    /// Gives up this counted reference to the key. If it was the last and the session holds the key, this starts the release, and returns a
+    /// receiver for the result of its first attempt.
     pub(super) fn end(&mut self) -> Option<oneshot::Receiver<WriteResult>> {
         if std::mem::replace(&mut self.has_ended, true) {
             return None;

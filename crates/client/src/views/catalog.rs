@@ -1,4 +1,5 @@
-//! Names of services, and config entries.
+//! Defines two kinds of materialized view (a local copy of server state that streamed events keep current): the names of all services, and
+//! the config entries of one kind.
 use std::collections::BTreeMap;
 
 use proconsul_bexpr::FilterError;
@@ -19,22 +20,22 @@ use super::{
 pub struct ServiceNames {
     /// The peered cluster from which the services were imported. If it is empty, the view has the local services.
     pub peer: GoStr,
-    /// Datacenter. Empty: the server's datacenter.
+    /// The datacenter whose services are listed. If it is empty, the datacenter of the connected server is used.
     pub datacenter: GoStr,
-    /// Token of the subscription.
+    /// The ACL token with which the view subscribes.
     pub token: Token,
 }
 
 /// A [`Topic`] for the config entries of one kind, sorted by name. It selects either one entry or all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entries {
-    /// Consul's topic for the kind of config entry.
+    /// The event stream topic to subscribe to, which selects the kind of config entry.
     pub topic: pbsubscribe::Topic,
     /// The name of the entry, or `None` for all entries of the kind.
     pub name: Option<GoStr>,
-    /// Datacenter. Empty: the server's datacenter.
+    /// The datacenter whose config entries are read. If it is empty, the datacenter of the connected server is used.
     pub datacenter: GoStr,
-    /// Token of the subscription.
+    /// The ACL token with which the view subscribes.
     pub token: Token,
 }
 
@@ -63,7 +64,7 @@ impl Topic for Entries {
     }
 }
 
-/// The state into which the events of [`ServiceNames`] are folded.
+/// The current set of service names in a [`ServiceNames`] view. Each streamed event adds or removes a name.
 #[derive(Debug)]
 pub struct Names {
     peer: GoStr,
@@ -71,7 +72,7 @@ pub struct Names {
     names: BTreeMap<GoStr, ServiceName>,
 }
 
-/// The state into which the events of [`Entries`] are folded.
+/// The current config entries in an [`Entries`] view, keyed by name. Each streamed event adds, replaces or removes an entry.
 #[derive(Debug, Default)]
 pub struct EntriesByName(BTreeMap<GoStr, ConfigEntry>);
 

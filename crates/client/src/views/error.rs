@@ -1,4 +1,5 @@
-//! Errors of subscriptions.
+//! Defines the error with which a materialized view's event subscription can fail, and tells transient failures from rejections by the
+//! server.
 use std::sync::Arc;
 
 use proconsul_stream::Violation;
@@ -7,7 +8,7 @@ use tonic::{Code, Status};
 
 use crate::grpc::is_answer;
 
-/// Failure of a view's subscription. The view subscribes again.
+/// The reason why the event subscription of a materialized view has failed. The view subscribes again by itself.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ViewError {

@@ -1,4 +1,7 @@
-//! Instances of a service, as `Health.ServiceNodes` lists them.
+//! A materialized view of one service's instances with their nodes and health checks: a local copy that events streamed from the servers
+//! keep current.
+//!
+//! It makes no `Health.ServiceNodes` call, but filters and orders the instances so that its result equals the reply of that RPC method.
 use std::collections::BTreeMap;
 
 use proconsul_bexpr::{Filter, FilterError};
@@ -26,29 +29,29 @@ use super::{
 /// It subscribes to Consul's topic `ServiceHealth`, or to `ServiceHealthConnect` if `connect` is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ServiceHealth {
-    /// The service.
+    /// The name of the service whose instances the view contains.
     pub service: GoStr,
     /// If true, the view has the service's mesh endpoints instead: its proxies, native instances and terminating
     /// gateways.
     pub connect: bool,
     /// The peered cluster from which the service was imported. It is empty for a local service.
     pub peer: GoStr,
-    /// Datacenter. Empty: the server's datacenter.
+    /// The datacenter whose instances are listed. If it is empty, the datacenter of the connected server is used.
     pub datacenter: GoStr,
-    /// Token of the subscription.
+    /// The ACL token with which the view subscribes.
     pub token: Token,
-    /// Only instances that match this expression. Empty: all.
+    /// A filter expression that instances must match to be included. If it is empty, it excludes no instance.
     pub filter: GoStr,
     /// Only instances that have all of these tags, compared without regard to case.
     pub tags: Vec<GoStr>,
     /// Only instances on nodes with this metadata.
     pub node_meta: BTreeMap<GoStr, GoStr>,
-    /// Instances to leave out, by their health.
+    /// Selects which instances are excluded from the result because of the status of their health checks.
     pub health: HealthFilterType,
 }
 
 impl ServiceHealth {
-    /// All instances of a service.
+    /// Returns the topic for a view of all instances of `service`, without any filter.
     pub fn new(service: impl Into<GoStr>) -> Self {
         Self { service: service.into(), ..Self::default() }
     }
@@ -98,14 +101,15 @@ impl Topic for ServiceHealth {
     }
 }
 
-/// The state into which the events of [`ServiceHealth`] are folded.
+/// The current service instances in a [`ServiceHealth`] view. Each streamed event adds, replaces or removes an instance.
 #[derive(Debug)]
 pub struct Instances {
     topic: ServiceHealth,
     filter: Option<Filter<CheckServiceNode, Consul>>,
-    /// The instances, keyed by the case-folded node name and instance ID. Unhealthy instances are kept here and removed
-    /// only from the output, because the server's way of removing them changes the order, which the view must
-    /// reproduce.
+    /// The instances, keyed by the case-folded node name and instance ID. Unhealthy instances are stored too, and are removed only from the
+    /// output.
+    ///
+    /// The server's algorithm for removing them reorders the remaining instances, and the view has to reproduce that order.
     instances: BTreeMap<(GoStr, GoStr), CheckServiceNode>,
 }
 

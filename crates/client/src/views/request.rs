@@ -1,4 +1,4 @@
-//! Requests of subscriptions.
+//! Builds the gRPC request with which a materialized view subscribes to a topic of Consul's event stream.
 use proconsul_msgpack::GoStr;
 use proconsul_proto::pbsubscribe::{NamedSubject, SubscribeRequest, Topic, subscribe_request::Subject};
 pub(super) use proconsul_structs::__private::folded;
@@ -6,8 +6,8 @@ use proconsul_structs::Token;
 
 use crate::shared_token::for_request;
 
-/// Builds a subscription request. `named` is a subject's name and its peer; with `None`, the request is for all
-/// subjects of the topic.
+/// Builds a request to subscribe to `topic`. `named` selects one service or config entry by its name and its peered cluster. With `None`,
+/// the request is for all events of the topic.
 pub(super) fn subscription(
     topic: Topic,
     named: Option<(&GoStr, &GoStr)>,

@@ -1,4 +1,5 @@
-//! Subscriptions over gRPC.
+//! Opens the event subscriptions that feed materialized views. It defines the `Source` trait, and implements it with gRPC streams from
+//! Consul's servers, including failover between servers.
 use std::{
     fmt,
     sync::{Arc, OnceLock},
@@ -23,7 +24,7 @@ use crate::{
 /// The backoff between attempts to connect to a server port for subscriptions. All views share one backoff.
 pub const SUBSCRIBE_REDIAL: Backoff = Backoff { first: Duration::from_millis(200), most: Duration::from_secs(10) };
 
-/// Messages of a subscription, until it ends.
+/// The stream of decoded messages that an open event subscription delivers.
 pub type Subscribed = BoxStream<'static, Result<Message<Updates>, Status>>;
 
 /// Something that opens subscriptions, either on remote servers or on a publisher in the same process.

@@ -1,4 +1,5 @@
-//! A cache of views, with one view for each topic.
+//! A cache of materialized views (local copies of server state), so that all readers of the same data share one view and one event
+//! subscription.
 use std::{
     collections::HashMap,
     fmt,
@@ -13,7 +14,8 @@ use super::{
     view::{Shared, Topic, View, ViewOptions},
 };
 
-/// The most views that a [`Views`] keeps by default. One more evicts the view that has been idle for the longest time.
+/// The default maximum number of materialized views in a [`Views`] cache. When the cache is full, a new view evicts the view that has had
+/// no readers for the longest time.
 pub const VIEWS_MAX: usize = 8192;
 
 /// A cache of views that share a source, with one view for each topic.
@@ -37,13 +39,13 @@ pub enum NoView {
     /// The topic's filter expression is invalid.
     #[error(transparent)]
     Filter(#[from] FilterError),
-    /// The store is full, and every view has readers.
+    /// The cache has reached this maximum number of views, and none can be evicted because all of them have readers.
     #[error("{0} views are in use, which is the limit")]
     Full(usize),
 }
 
 impl<T: Topic> Views<T> {
-    /// An empty store.
+    /// Creates an empty cache, whose views will open their subscriptions through `source`.
     pub fn new(source: impl Source, options: ViewOptions) -> Self {
         Self(Arc::new(Store { source: Arc::new(source), options, views: Arc::default() }))
     }
@@ -72,7 +74,7 @@ impl<T: Topic> Views<T> {
         Ok(view)
     }
 
-    /// Number of views, idle ones included.
+    /// Returns the number of cached views, including views that have no readers.
     pub fn len(&self) -> usize {
         self.0.views.lock().len()
     }
@@ -100,11 +102,11 @@ async fn run<T: Topic>(shared: Arc<Shared<T>>, source: Arc<dyn Source>, options:
     }
 }
 
-/// Removes an idle view from its store. Returns false, and removes nothing, if the view has a reader again.
+/// Removes a view that has no readers from the cache, and returns true. Returns false, and removes nothing, if the view has a reader again.
 fn is_removed<T: Topic>(shared: &Arc<Shared<T>>, views: &Weak<ByTopic<T>>) -> bool {
     let Some(views) = views.upgrade() else { return shared.usage.idle_since().is_some() };
     let mut views = views.lock();
-    // This check cannot race with a new reader, who would need the store's lock to get the view.
+    // This check cannot race with a new reader, which would need the cache's lock to get the view.
     let is_idle = shared.usage.idle_since().is_some();
     if is_idle && views.get(shared.topic()).is_some_and(|kept| Arc::ptr_eq(kept, shared)) {
         views.remove(shared.topic());

@@ -1,4 +1,4 @@
-//! Events of a subscription, decoded from their protobuf messages.
+//! Decodes the protobuf events of Consul's event stream into the updates that materialized views apply to their local state.
 use proconsul_bexpr::EvalError;
 use proconsul_convert::{ConvertError, Mirror};
 use proconsul_msgpack::GoStr;
@@ -13,40 +13,40 @@ use proconsul_stream::{Batch, Events, Message};
 use proconsul_structs::{config_entry::ConfigEntry, health::CheckServiceNode};
 use prost::Message as _;
 
-/// A change to one item of a subscription.
+/// A change to one service instance, config entry or service name, decoded from a streamed event.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Update {
-    /// An instance of a service.
+    /// A service instance was registered, has changed, or was deregistered.
     Instance {
-        /// Name of its node.
+        /// The name of the node on which the instance is registered.
         node: GoStr,
-        /// Its id on the node.
+        /// The instance's service ID, which is unique on its node.
         id: GoStr,
         /// The instance, with its node and checks; `None` when it is gone.
         now: Option<CheckServiceNode>,
     },
-    /// A config entry.
+    /// A config entry was created, changed or deleted.
     Entry {
-        /// Its name.
+        /// The name of the config entry.
         name: GoStr,
         /// The entry; `None` when it is gone.
         now: Option<ConfigEntry>,
     },
-    /// A service that has instances, or had some.
+    /// A service was added to or removed from the catalog's list of services.
     Service {
-        /// Its name.
+        /// The name of the service.
         name: GoStr,
-        /// Peered cluster that it was imported from. Empty: none.
+        /// The peered cluster from which the service was imported. It is empty for a local service.
         peer: GoStr,
-        /// It has instances now.
+        /// True if the service was added to the catalog, and false if its last instance was removed.
         exists: bool,
     },
-    /// An event that cannot be used.
+    /// An event that could not be decoded. Applying it to a view fails with this error.
     Unusable(UpdateError),
 }
 
-/// Reason why an event cannot be folded into a view.
+/// The reason why a streamed event cannot be applied to a materialized view.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpdateError {
@@ -56,7 +56,7 @@ pub enum UpdateError {
     /// The event belongs to a different topic than the view.
     #[error("the event is of another topic")]
     OtherTopic,
-    /// The content has no counterpart in Consul's structures.
+    /// The event's protobuf payload cannot be converted to the corresponding Rust type.
     #[error(transparent)]
     Content(#[from] ConvertError),
     /// The view would hold more items than its limit.
@@ -67,14 +67,14 @@ pub enum UpdateError {
     Filter(#[from] EvalError),
 }
 
-/// The updates that one Raft index has caused.
+/// A batch of the streamed updates that one Raft log entry has caused.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Updates {
-    /// The index.
+    /// The Raft index of the batch.
     pub index: u64,
-    /// Size of the message that brought them.
+    /// The encoded size in bytes of the protobuf message that carried the batch.
     pub bytes: usize,
-    /// The updates, each with an index. All indexes should be equal.
+    /// The updates, each with the Raft index of its own event. These indexes should all be equal.
     pub updates: Vec<(u64, Update)>,
 }
 

@@ -1,4 +1,4 @@
-//! Counts the handles of a view, and decides when a view without handles expires.
+//! Counts the readers' handles of a materialized view, and detects when the view has been unused for long enough to stop its subscription.
 use std::{
     sync::{
         Arc,
@@ -19,11 +19,11 @@ pub(super) struct HandleCount {
     handles: watch::Sender<usize>,
     /// Time at which the last handle was dropped.
     idle_since: Mutex<Instant>,
-    /// If true, the view lingers for a while after its last handle is dropped. Otherwise it stops at once.
+    /// If true, the view stays subscribed for an idle timeout after its last handle is dropped. Otherwise it stops at once.
     stays: AtomicBool,
 }
 
-/// Handle of a view; the view is in use while there is one.
+/// A reader's counted reference to a materialized view. The view is in use for as long as any such handle exists.
 #[derive(Debug)]
 pub(super) struct Handle(Arc<HandleCount>);
 
@@ -44,14 +44,13 @@ impl HandleCount {
         (*handles == 0).then(|| *self.idle_since.lock())
     }
 
-    /// Stops the view from lingering, so that it ends as soon as it has no handle.
+    /// Disables the view's idle timeout, so that it stops as soon as it has no handle.
     pub(super) fn stay_no_longer(&self) {
         self.stays.store(false, Relaxed);
         self.handles.send_modify(|_| {}); // wakes whoever waits in `idle`
     }
 
-    /// Waits until the view has had no handle for `ttl`. For a view that does not linger, it returns as soon as there
-    /// is no handle.
+    /// Waits until the view has had no handle for `ttl`. If its idle timeout is disabled, this returns as soon as there is no handle.
     pub(super) async fn idle(&self, ttl: Duration) {
         let mut changes = self.handles.subscribe();
         loop {

@@ -1,4 +1,5 @@
-//! A view: state that follows a subscription, and its readers.
+//! A materialized view: a local copy of server state that a background task keeps current from an event subscription. Readers can get the
+//! current state, or wait for a newer one.
 use std::{fmt, hash::Hash, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::BoxStream};
@@ -20,19 +21,20 @@ use super::{
 };
 use crate::Backoff;
 
-/// The backoff between the subscriptions of a view. As in Consul, the first failure is retried at once.
+/// The default backoff before a view resubscribes after its subscription has failed. As in Consul, the first failure is retried at once.
 pub const VIEW_BACKOFF: Backoff = Backoff { first: Duration::from_millis(400), most: Duration::from_secs(60) };
-/// The backoff starts from the beginning again after a subscription that has lasted this long.
+/// By default, a view's resubscription backoff is reset after a subscription has lasted this long.
 pub const VIEW_RESET: Duration = Duration::from_secs(30);
 /// How long a view in [`Views`](super::Views) stays subscribed without readers. This is Consul's value.
 pub const IDLE_TTL: Duration = Duration::from_secs(20 * 60);
 
-/// A resumed subscription that has neither failed nor sent an event for this long counts as accepted.
+/// If a subscription that resumes after an error stays open for this long, it counts as successful even without an event, and the error
+/// that readers see is cleared.
 const RESUMED_AFTER: Duration = Duration::from_secs(1);
 
 /// Describes what a view contains: the subscription to open, and how to fold its events into a state.
 pub trait Topic: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
-    /// Folds the events.
+    /// The type of the view's state, which applies each event to itself and produces the value that readers get.
     type Fold: Fold<Event = Update, Output: Send + Sync> + Send + 'static;
 
     /// Returns the subscription request. The view fills in the index from which to resume.
@@ -45,19 +47,19 @@ pub trait Topic: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
     fn fold(&self) -> Result<Self::Fold, FilterError>;
 }
 
-/// Value that readers of a topic get.
+/// The type of the value that readers get from a view of the topic `T`.
 pub type Output<T> = <<T as Topic>::Fold as Fold>::Output;
 
 /// Settings of views.
 #[derive(Clone, Debug)]
 pub struct ViewOptions {
-    /// See [`VIEW_BACKOFF`].
+    /// The backoff before a view resubscribes after a failure. The default is [`VIEW_BACKOFF`].
     pub backoff: Backoff,
-    /// See [`VIEW_RESET`].
+    /// How long a subscription must last for the backoff to be reset. The default is [`VIEW_RESET`].
     pub reset: Duration,
-    /// See [`IDLE_TTL`].
+    /// How long a cached view stays subscribed after its last reader is gone. The default is [`IDLE_TTL`].
     pub idle_ttl: Duration,
-    /// The most views that a [`Views`](super::Views) keeps; see [`VIEWS_MAX`](super::VIEWS_MAX).
+    /// The maximum number of views in a [`Views`](super::Views) cache. The default is [`VIEWS_MAX`](super::VIEWS_MAX).
     pub views_max: usize,
     /// The source of random numbers for the jitter of the backoff. Tests can replace it.
     pub random: fn() -> u64,
@@ -108,7 +110,7 @@ impl<T: Topic> View<T> {
         Ok(view)
     }
 
-    /// Returns a handle of a view that runs.
+    /// Returns a new reader's handle to a view that is already running.
     pub(super) fn of(shared: &Arc<Shared<T>>) -> Self {
         Self { shared: Arc::clone(shared), _handle: shared.usage.handle() }
     }
@@ -196,7 +198,7 @@ impl<T: Topic> Shared<T> {
         if fits(core.index()) { core.newer_than(0) } else { None }
     }
 
-    /// Keeps the state up to date. Does not return.
+    /// Keeps the view's state current, by subscribing again with backoff whenever its subscription ends. It never returns.
     pub(super) async fn follow(&self, source: Arc<dyn Source>, options: ViewOptions) {
         let mut failures = 0_u32;
         let mut seen = 0;
@@ -255,8 +257,10 @@ impl<T: Topic> Shared<T> {
         }
     }
 
-    /// Handles the end of a subscription. The state is discarded after a reset, when it may be wrong, and after a
-    /// rejection, when the token may no longer be allowed to see it.
+    /// Converts the status that ended a subscription to an error.
+    ///
+    /// The view's state is discarded if the server has reset the subscription (`ABORTED`), because the state may then be wrong. It is also
+    /// discarded if the server has rejected the subscription, because the ACL token may have lost the permission to see it.
     fn ended(&self, status: Status) -> ViewError {
         if status.code() == Code::Aborted || is_refusal(&status) {
             self.core.lock().discard();

@@ -1,4 +1,4 @@
-//! `ServiceHealth` compared with what the store answers to `Health.ServiceNodes`.
+//! Tests that a `ServiceHealth` view gives the same results as the state store gives for the RPC method `Health.ServiceNodes`.
 use std::collections::BTreeMap;
 
 use proconsul_convert::Mirror;
