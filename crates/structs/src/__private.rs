@@ -8,7 +8,7 @@ use proconsul_msgpack::GoStr;
 pub use crate::json::zero::zero_encoding;
 use crate::registry::{self, TypeRow};
 
-/// The rows of each file of the registry, sorted by name.
+/// The type registry, which maps Consul's Go type names to Rust types, as one slice per source file. Each slice is sorted by name.
 pub const PARTS: [&[TypeRow]; 5] = registry::PARTS;
 
 /// Folds a name to lower case, as Consul compares the names of nodes, services and checks. See [`proconsul_types::internal::fold::fold`].
@@ -18,7 +18,7 @@ pub fn folded(name: &[u8]) -> GoStr {
     if name.is_empty() { GoStr::EMPTY } else { GoStr::from(&*proconsul_types::internal::fold::fold(name)) }
 }
 
-/// Default fields of a line of an access log: names and Envoy's command operators.
+/// Default fields of an Envoy access log line, as pairs of a field name and the Envoy command operator that supplies its value.
 pub const ACCESS_LOG_FIELDS: [(&str, &str); 24] = [
     ("start_time", "%START_TIME%"),
     ("route_name", "%ROUTE_NAME%"),

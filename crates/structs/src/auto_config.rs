@@ -14,37 +14,40 @@ use crate::{
 };
 
 proto_messages! {
-    /// Answer of `AutoConfig.InitialConfiguration`: the agent's configuration, its certificate and its roots.
+    /// Reply of `AutoConfig.InitialConfiguration`: the agent's configuration, its certificate and the CA root certificates.
     AutoConfigResponse = "hashicorp.consul.internal.autoconf.AutoConfigResponse";
 }
 
-/// Error of Go's protobuf library for bytes that are no message. Behind the colon is a no-break space in Consul's build of that
-/// library, and a space in others: the library varies its texts so that nobody relies on them.
+/// The error text of Go's protobuf library for malformed input.
+///
+/// The colon is followed by a no-break space in Consul's build of that library, and by a normal space in other builds. The library varies
+/// its texts so that nobody relies on them.
 const BAD_WIRE_FORMAT: &str = "proto:\u{a0}cannot parse invalid wire-format data";
 const BAD_UTF8: &str = "string field contains invalid UTF-8";
 
-/// The numbers of the request's fields, which are all texts: datacenter, node, segment, JWT, Consul token, CSR, partition.
+/// Protobuf field numbers of `AutoConfigRequest`. All are strings: datacenter, node, segment, JWT, Consul token, CSR and partition.
 const TEXT_FIELDS: [u64; 7] = [1, 2, 4, 5, 6, 7, 8];
 const DATACENTER: u64 = 1;
 
-/// The largest number of a field.
+/// The largest valid protobuf field number.
 const FIELD_NUMBER_MAX: u64 = (1 << 29) - 1;
 
-/// Maximum nesting of groups, as in Go.
+/// Maximum nesting depth of protobuf groups, the same as in Go's protobuf library.
 const GROUPS_MAX: usize = 10_000;
 
-/// The request's full name.
+/// The fully qualified protobuf name of the request message.
 const FULL_NAME: &str = "hashicorp.consul.internal.autoconf.AutoConfigRequest";
 
-/// `AutoConfig.InitialConfiguration`: an agent's identity, with a web token that proves it. Its bytes are a message, and each of
-/// its texts is UTF-8.
+/// Request of `AutoConfig.InitialConfiguration`: an agent's identity, and a JWT that proves it.
+///
+/// The bytes have been checked to be a well-formed protobuf message whose string fields are valid UTF-8.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct AutoConfigRequest {
     datacenter: String,
     message: Bytes,
 }
 
-/// Bytes that are not the message they should be. The text is that of Go's library.
+/// Error for bytes that are not a valid protobuf `AutoConfigRequest`. The text matches the error of Go's protobuf library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct BadMessage(&'static str);
@@ -70,17 +73,18 @@ impl RpcInfo for AutoConfigRequest {
 }
 
 impl AutoConfigRequest {
-    /// Datacenter that handles the request. Empty: the server's own, for an agent that has no configuration may not know it.
+    /// Returns the datacenter that handles the request. Empty means the server's datacenter, because an unconfigured agent may not know the
+    /// name.
     pub fn datacenter(&self) -> &str {
         &self.datacenter
     }
 
-    /// The message itself.
+    /// Returns the encoded protobuf message.
     pub fn message(&self) -> &Bytes {
         &self.message
     }
 
-    /// The datacenter that a message names.
+    /// Validates the protobuf encoding of a request, and returns its datacenter field.
     fn parse(mut bytes: &[u8]) -> Result<String, &'static str> {
         let mut datacenter = String::new();
         let mut groups = Vec::new();
@@ -118,7 +122,7 @@ fn varint(bytes: &mut &[u8]) -> Result<u64, &'static str> {
     for shift in (0..64).step_by(7) {
         let (byte, rest) = bytes.split_first().ok_or(BAD_WIRE_FORMAT)?;
         *bytes = rest;
-        // The tenth byte has one bit left to fill.
+        // Nine bytes supply 63 bits, so the tenth byte may only be 0 or 1.
         if shift == 63 && *byte > 1 {
             break;
         }
@@ -138,7 +142,7 @@ fn take<'b>(bytes: &mut &'b [u8], length: u64) -> Result<&'b [u8], &'static str>
 }
 
 impl fmt::Debug for AutoConfigRequest {
-    /// Leaves out the message, which has secrets.
+    /// Omits the encoded message, because it contains secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AutoConfigRequest").field("datacenter", &self.datacenter).finish_non_exhaustive()
     }

@@ -1,4 +1,4 @@
-//! Catalog: registration, lists of nodes and services.
+//! Requests and replies of Consul's `Catalog` RPC service, which registers and lists nodes and services.
 
 use proconsul_msgpack::{GoStr, Wire};
 
@@ -12,7 +12,8 @@ use crate::{
     service::{NodeService, ServiceKind, ServiceNode},
 };
 
-/// `Catalog.Register`: a node, with services and checks to put on it. Also a raft log entry, and a record of snapshots.
+/// Request of `Catalog.Register`, which creates or updates a node, optionally with a service and checks. It is also a Raft log entry and a
+/// snapshot record.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct RegisterRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
@@ -25,7 +26,7 @@ pub struct RegisterRequest {
     /// The node's address.
     #[wire(carrier)]
     pub address: GoStr,
-    /// The node's further addresses.
+    /// Additional addresses of the node, keyed by a tag such as `lan` or `wan`.
     pub tagged_addresses: Map<GoStr>,
     /// The node's metadata.
     pub node_meta: Map<GoStr>,
@@ -37,19 +38,21 @@ pub struct RegisterRequest {
     pub checks: List<HealthCheck>,
     /// Region and zone of the node.
     pub locality: Option<Locality>,
-    /// Leaves the node as it is if it exists.
+    /// If true and the node already exists, the node is left unchanged and only the service and checks are registered.
     pub skip_node_update: bool,
-    /// The peered cluster that it was imported from. Clients must leave it empty.
+    /// Name of the cluster peer that the node was imported from. Clients must leave it empty.
     pub peer_name: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
-    /// In snapshots: raft indexes of the node's creation and its last change.
+    /// Snapshot record that holds Raft indexes of the node's creation and its last change.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// `Catalog.Deregister`: a service, else a check, else the node with all that is on it. Also a raft log entry.
+/// Request of `Catalog.Deregister`. It is also a Raft log entry.
+///
+/// It removes the service if one is named, otherwise the check if one is named, otherwise the node with all its services and checks.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DeregisterRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
@@ -62,68 +65,68 @@ pub struct DeregisterRequest {
     /// A check to remove; ignored when a service is named.
     #[wire("CheckID")]
     pub check_id: GoStr,
-    /// The peered cluster that it was imported from.
+    /// Name of the cluster peer that the record to remove was imported from.
     pub peer_name: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
 
-/// A read about the instances of one service.
+/// A read request about the instances of one service.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceSpecificRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Peered cluster whose imported services are asked for.
+    /// If set, the query is about the services imported from this cluster peer.
     pub peer_name: GoStr,
-    /// Group of clusters whose members are asked in turn.
+    /// Name of a sameness group: a group of clusters whose members are queried in failover order.
     pub sameness_group: GoStr,
     /// Only instances on nodes with this metadata.
     pub node_meta_filters: Map<GoStr>,
     /// The service.
     pub service_name: GoStr,
-    /// Only instances of this kind, for the methods that ask by kind.
+    /// The service kind to select, for the methods that look up instances by kind.
     pub service_kind: ServiceKind,
-    /// Only instances with this tag. From old clients; counts only when `service_tags` is empty.
+    /// Selects only instances with this tag. Old clients send it, and it is used only if `service_tags` is empty.
     pub service_tag: GoStr,
     /// Only instances with all of these tags.
     pub service_tags: List<GoStr>,
     /// Only instances whose service address is this one.
     pub service_address: GoStr,
-    /// Filters by the tags. Otherwise they do not count.
+    /// If true, the results are filtered by `service_tags` or `service_tag`. Otherwise those fields are ignored.
     pub tag_filter: bool,
-    /// Instances to leave out, by their health.
+    /// Which instances to exclude from the results because of their health status.
     pub health_filter_type: HealthFilterType,
-    /// Origin of the request, to order answers by distance.
+    /// Where the request comes from. It is used to sort the results by estimated round-trip time from that node.
     pub source: QuerySource,
-    /// Finds what the mesh can reach under this name: proxies and native instances.
+    /// If true, returns the mesh-capable instances for the service: its proxies and its mesh-native instances.
     pub connect: bool,
     /// Finds the ingress gateways that expose the service.
     pub ingress: bool,
-    /// Merges central settings into the proxies' own.
+    /// If true, the returned proxy registrations are merged with the `proxy-defaults` and `service-defaults` config entries.
     pub merge_central_config: bool,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Instances that an answer leaves out, by their health.
+/// Selects which service instances a query excludes because of their health status.
 #[derive(Wire, Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HealthFilterType(pub i32);
 
 impl HealthFilterType {
-    /// None.
+    /// Includes all instances, whatever their health.
     pub const INCLUDE_ALL: HealthFilterType = HealthFilterType(0);
-    /// Critical instances.
+    /// Excludes instances that have a critical check.
     pub const EXCLUDE_CRITICAL: HealthFilterType = HealthFilterType(1);
-    /// All but passing instances.
+    /// Includes only instances whose checks are all passing.
     pub const INCLUDE_ONLY_PASSING: HealthFilterType = HealthFilterType(2);
 }
 
-/// `Catalog.ListDatacenters`. It names no datacenter: whoever is asked answers.
+/// Request of `Catalog.ListDatacenters`. It names no datacenter, because the server that receives it always answers it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DatacentersRequest {
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
@@ -152,67 +155,68 @@ impl HasQueryOptions for DatacentersRequest {
     }
 }
 
-/// A read about one node.
+/// A read request about one node.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct NodeSpecificRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The node's name.
     pub node: GoStr,
-    /// Peered cluster whose imported nodes are asked for.
+    /// If set, the query is about a node imported from this cluster peer.
     pub peer_name: GoStr,
-    /// Merges central settings into the proxies' own.
+    /// If true, the returned proxy registrations are merged with the `proxy-defaults` and `service-defaults` config entries.
     pub merge_central_config: bool,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `Catalog.ListNodes`.
+/// Reply of `Catalog.ListNodes`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedNodes {
     /// The nodes.
     pub nodes: List<Shared<Node>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `Catalog.ListServices`.
+/// Reply of `Catalog.ListServices`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedServices {
     /// The union of all instances' tags, by service name.
     pub services: Map<List<GoStr>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `Catalog.ServiceNodes`.
+/// Reply of `Catalog.ServiceNodes`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedServiceNodes<Instance = Shared<ServiceNode>> {
-    /// The instances. Whoever has them encoded already writes an answer of `Verbatim` values.
+    /// The service instances. A server that already has them encoded can use `Verbatim` as the `Instance` type to avoid encoding them
+    /// again.
     pub service_nodes: List<Instance>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// A node with its services, by id.
+/// A node and its services, which are keyed by service ID.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct NodeServices {
     /// The node.
     pub node: Option<Shared<Node>>,
-    /// Its services, by id.
+    /// The node's services, by id.
     pub services: Map<Shared<NodeService>>,
 }
 
-/// Answer of `Catalog.NodeServices`.
+/// Reply of `Catalog.NodeServices`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedNodeServices {
     /// The node with its services; nil when there is no such node.
     pub node_services: Option<NodeServices>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
@@ -222,33 +226,33 @@ pub struct IndexedNodeServices {
 pub struct NodeServiceList {
     /// The node.
     pub node: Option<Shared<Node>>,
-    /// Its services.
+    /// The node's services.
     pub services: List<Shared<NodeService>>,
 }
 
-/// Answer of `Catalog.NodeServiceList`.
+/// Reply of `Catalog.NodeServiceList`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedNodeServiceList {
     /// The node with its services.
     pub node_services: NodeServiceList,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// A service's name on its own.
+/// The name of a service, wrapped in a struct as it is on the wire.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceName {
     /// The name.
     pub name: GoStr,
 }
 
-/// Answer of `Catalog.ServiceList`.
+/// Reply of `Catalog.ServiceList`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedServiceList {
     /// Names of services.
     pub services: List<ServiceName>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

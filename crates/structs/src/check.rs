@@ -4,79 +4,80 @@ use proconsul_msgpack::{GoStr, Wire};
 
 use crate::{GoDuration, List, Map, raft::RaftIndex};
 
-/// Status of a check that is well.
+/// Status of a healthy check.
 pub const PASSING: &str = "passing";
-/// Status of a check that is not well, but not out of service either.
+/// Status of a check that reports a problem, but does not take its node or service out of service.
 pub const WARNING: &str = "warning";
-/// Status of a check that is out of service.
+/// Status of a failed check.
 pub const CRITICAL: &str = "critical";
-/// Status of a node or service that an operator took out of service.
+/// Status of a node or service that an operator has put into maintenance mode.
 pub const MAINTENANCE: &str = "maintenance";
-/// In a query: checks of any status.
+/// Wildcard status, which matches checks of any status in a query.
 pub const ANY: &str = "any";
 
-/// Id of the check that says whether gossip thinks a node alive.
+/// ID of the Serf health check, which reports whether gossip considers a node alive.
 pub const SERF_CHECK_ID: &str = "serfHealth";
-/// Name of that check.
+/// Name of the Serf health check, which reports whether gossip considers a node alive.
 pub const SERF_CHECK_NAME: &str = "Serf Health Status";
-/// Its output while the node is alive.
+/// Output of the Serf (gossip) health check while the node is alive.
 pub const SERF_CHECK_ALIVE_OUTPUT: &str = "Agent alive and reachable";
-/// Its output when the node is not.
+/// Output of the Serf (gossip) health check when the node has failed.
 pub const SERF_CHECK_FAILED_OUTPUT: &str = "Agent not live or unreachable";
 
-/// A health check in the catalog: of a node, or of one service on it.
+/// A health check in the catalog. It belongs either to a node or to one service on that node.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct HealthCheck {
-    /// Name of the node it is on.
+    /// Name of the node that the check belongs to.
     pub node: GoStr,
-    /// Its id, unique on the node.
+    /// The check's id, unique on the node.
     #[wire("CheckID")]
     pub check_id: GoStr,
-    /// Its name, for people.
+    /// Human-readable name of the check.
     pub name: GoStr,
-    /// `passing`, `warning` or `critical`; an empty one is stored as critical.
+    /// `passing`, `warning` or `critical`. An empty status is stored as `critical`.
     pub status: GoStr,
-    /// Description for people.
+    /// Human-readable description.
     #[wire(carrier)]
     pub notes: GoStr,
-    /// Output of its last run.
+    /// Output of the check's last run.
     pub output: GoStr,
-    /// The service it checks; empty: the node.
+    /// ID of the service that is checked. Empty for a node-level check.
     #[wire("ServiceID")]
     pub service_id: GoStr,
-    /// Name of that service, filled in by the store.
+    /// Name of the checked service. The state store fills it in.
     pub service_name: GoStr,
-    /// Tags of that service, filled in by the store.
+    /// Tags of the checked service. The state store fills them in.
     pub service_tags: List<GoStr>,
     /// Type of the check: `http`, `tcp`, `ttl`...
     #[wire("Type")]
     pub check_type: GoStr,
-    /// Time between two checks in Go's notation, for people.
+    /// Interval between two runs of the check, as a Go duration string. It is only for display.
     pub interval: GoStr,
-    /// Time limit of one run in Go's notation, for people.
+    /// Timeout for one run of the check, as a Go duration string. It is only for display.
     pub timeout: GoStr,
     /// Port through which a proxy exposes the checked path, if it does.
     pub exposed_port: i64,
-    /// The peered cluster it was imported from. Empty: our own.
+    /// Name of the cluster peer that this record was imported from. Empty for a record of the local cluster.
     pub peer_name: GoStr,
-    /// Its definition. Agents run checks; servers only keep this, but for alias and session checks.
+    /// The check's definition. Agents run the checks, so servers only store it, except for the fields of alias and session checks.
     pub definition: HealthCheckDefinition,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// Definition of a registered check, as its agent got it. On this wire a plain map; its JSON form, with durations in Go's
-/// notation, is the HTTP interface's affair.
+/// Definition of a registered health check, as its agent received it.
+///
+/// In msgpack it is a plain map. The HTTP API is responsible for its JSON form, in which durations are Go duration strings.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct HealthCheckDefinition {
-    /// URL to ask.
+    /// URL that an HTTP check requests.
     #[wire("HTTP")]
     pub http: GoStr,
-    /// Server name to check the certificate against.
+    /// Server name against which the check verifies the target's TLS certificate.
     #[wire("TLSServerName")]
     pub tls_server_name: GoStr,
-    /// Accepts any certificate.
+    /// If true, the check does not verify the target's TLS certificate.
     #[wire("TLSSkipVerify")]
     pub tls_skip_verify: bool,
     /// Header fields of the HTTP request.
@@ -85,61 +86,62 @@ pub struct HealthCheckDefinition {
     pub method: GoStr,
     /// Body of the HTTP request.
     pub body: GoStr,
-    /// Takes a redirect for an answer.
+    /// If true, an HTTP check does not follow redirects, and evaluates the redirect response itself.
     pub disable_redirects: bool,
-    /// Address to connect to.
+    /// Address that a TCP check connects to.
     #[wire("TCP")]
     pub tcp: GoStr,
-    /// Speaks TLS on that connection.
+    /// If true, the TCP check uses TLS.
     #[wire("TCPUseTLS")]
     pub tcp_use_tls: bool,
-    /// Address to send a datagram to.
+    /// Address to which a UDP check sends a datagram.
     #[wire("UDP")]
     pub udp: GoStr,
     /// Address to ping over HTTP/2.
     #[wire("H2PING")]
     pub h2ping: GoStr,
-    /// Service of the operating system to look at.
+    /// Name of the operating system service that an OS service check monitors.
     #[wire("OSService")]
     pub os_service: GoStr,
-    /// Speaks TLS for the HTTP/2 ping.
+    /// If true, the HTTP/2 ping check uses TLS.
     #[wire("H2PingUseTLS")]
     pub h2ping_use_tls: bool,
-    /// Time between two checks.
+    /// Interval between two runs of the check.
     pub interval: GoDuration,
-    /// Maximum output to keep, in bytes.
+    /// Maximum size of the check's output that is stored, in bytes.
     pub output_max_size: u64,
-    /// Time limit of one run.
+    /// Timeout for one run of the check.
     pub timeout: GoDuration,
     /// Time after which a service that stays critical is removed. Zero: never.
     pub deregister_critical_service_after: GoDuration,
-    /// Command to run.
+    /// Command that a script check runs, with its arguments.
     pub script_args: List<GoStr>,
-    /// Container to run it in.
+    /// ID of the container in which a Docker check runs its command.
     #[wire("DockerContainerID")]
     pub docker_container_id: GoStr,
-    /// Shell to run it with, in that container.
+    /// Shell with which a Docker check runs its command in the container.
     pub shell: GoStr,
-    /// Address, and maybe service, to ask with gRPC's health protocol.
+    /// Address that a gRPC check probes with the gRPC health checking protocol, optionally followed by a service name.
     #[wire("GRPC")]
     pub grpc: GoStr,
-    /// Speaks TLS for that.
+    /// If true, the gRPC check uses TLS.
     #[wire("GRPCUseTLS")]
     pub grpc_use_tls: bool,
-    /// Node whose health is copied.
+    /// For an alias check: the node whose health status the check mirrors.
     pub alias_node: GoStr,
-    /// Service whose health is copied.
+    /// For an alias check: the service whose health status the check mirrors.
     pub alias_service: GoStr,
-    /// Name of the sessions whose life this check follows.
+    /// For a session check: the name of the sessions whose creation and invalidation set the check's status.
     pub session_name: GoStr,
-    /// Time for which the check keeps its status without an update from the service.
+    /// For a TTL check: how long the check keeps its status without an update from the service before it becomes critical.
     #[wire("TTL")]
     pub ttl: GoDuration,
 }
 
 impl HealthCheckDefinition {
-    /// Type of the check, as an agent would fill it in: that of the first way that is set up completely, empty when none is. All
-    /// but scripts, time to live and aliases need an interval.
+    /// Returns the check's type as an agent would report it, such as `http` or `ttl`: the first type whose required fields are set.
+    ///
+    /// Returns an empty string if there is none. Every type except script, TTL and alias checks requires an interval.
     pub fn kind(&self) -> &'static str {
         let regular = self.interval > GoDuration::ZERO;
         let script = self.script_args.as_ref().is_some_and(|args| !args.is_empty());
@@ -159,27 +161,27 @@ impl HealthCheckDefinition {
     }
 }
 
-/// Definition of a check, as an agent gets it within the definition of a service.
+/// Definition of a health check, as an agent receives it inside a service definition.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CheckType {
-    /// Id of the check. Empty: derived from the service's.
+    /// ID of the check. If it is empty, the ID is derived from the service's ID.
     #[wire("CheckID")]
     pub check_id: GoStr,
-    /// Name, for people.
+    /// Human-readable name of the check.
     pub name: GoStr,
-    /// Status to begin with. Empty: critical.
+    /// Initial status of the check. Empty means `critical`.
     pub status: GoStr,
-    /// Description for people.
+    /// Human-readable description.
     pub notes: GoStr,
-    /// Command to run.
+    /// Command that a script check runs, with its arguments.
     pub script_args: List<GoStr>,
-    /// URL to ask.
+    /// URL that an HTTP check requests.
     #[wire("HTTP")]
     pub http: GoStr,
     /// Address to ping over HTTP/2.
     #[wire("H2PING")]
     pub h2ping: GoStr,
-    /// Speaks TLS for the HTTP/2 ping.
+    /// If true, the HTTP/2 ping check uses TLS.
     #[wire("H2PingUseTLS")]
     pub h2ping_use_tls: bool,
     /// Header fields of the HTTP request.
@@ -188,53 +190,53 @@ pub struct CheckType {
     pub method: GoStr,
     /// Body of the HTTP request.
     pub body: GoStr,
-    /// Takes a redirect for an answer.
+    /// If true, an HTTP check does not follow redirects, and evaluates the redirect response itself.
     pub disable_redirects: bool,
-    /// Address to connect to.
+    /// Address that a TCP check connects to.
     #[wire("TCP")]
     pub tcp: GoStr,
-    /// Speaks TLS on that connection.
+    /// If true, the TCP check uses TLS.
     #[wire("TCPUseTLS")]
     pub tcp_use_tls: bool,
-    /// Address to send a datagram to.
+    /// Address to which a UDP check sends a datagram.
     #[wire("UDP")]
     pub udp: GoStr,
-    /// Time between two checks.
+    /// Interval between two runs of the check.
     pub interval: GoDuration,
-    /// Node whose health is copied.
+    /// For an alias check: the node whose health status the check mirrors.
     pub alias_node: GoStr,
-    /// Service whose health is copied.
+    /// For an alias check: the service whose health status the check mirrors.
     pub alias_service: GoStr,
-    /// Container to run the command in.
+    /// ID of the container in which a Docker check runs its command.
     #[wire("DockerContainerID")]
     pub docker_container_id: GoStr,
-    /// Shell to run it with, in that container.
+    /// Shell with which a Docker check runs its command in the container.
     pub shell: GoStr,
-    /// Address, and maybe service, to ask with gRPC's health protocol.
+    /// Address that a gRPC check probes with the gRPC health checking protocol, optionally followed by a service name.
     #[wire("GRPC")]
     pub grpc: GoStr,
-    /// Speaks TLS for that.
+    /// If true, the gRPC check uses TLS.
     #[wire("GRPCUseTLS")]
     pub grpc_use_tls: bool,
-    /// Service of the operating system to look at.
+    /// Name of the operating system service that an OS service check monitors.
     #[wire("OSService")]
     pub os_service: GoStr,
-    /// Server name to check the certificate against.
+    /// Server name against which the check verifies the target's TLS certificate.
     #[wire("TLSServerName")]
     pub tls_server_name: GoStr,
-    /// Accepts any certificate.
+    /// If true, the check does not verify the target's TLS certificate.
     #[wire("TLSSkipVerify")]
     pub tls_skip_verify: bool,
-    /// Time limit of one run.
+    /// Timeout for one run of the check.
     pub timeout: GoDuration,
-    /// Time for which the check keeps its status without an update from the service.
+    /// For a TTL check: how long the check keeps its status without an update from the service before it becomes critical.
     #[wire("TTL")]
     pub ttl: GoDuration,
-    /// Successes in a row that make it pass.
+    /// Number of consecutive successes after which the check becomes `passing`.
     pub success_before_passing: i64,
-    /// Failures in a row that make it warn.
+    /// Number of consecutive failures after which the check becomes `warning`.
     pub failures_before_warning: i64,
-    /// Failures in a row that make it critical.
+    /// Number of consecutive failures after which the check becomes `critical`.
     pub failures_before_critical: i64,
     /// Address that a proxy exposes for the HTTP check.
     #[wire("ProxyHTTP")]
@@ -244,6 +246,6 @@ pub struct CheckType {
     pub proxy_grpc: GoStr,
     /// Time after which a service that stays critical is removed. Zero: never.
     pub deregister_critical_service_after: GoDuration,
-    /// Maximum output to keep, in bytes.
+    /// Maximum size of the check's output that is stored, in bytes.
     pub output_max_size: i64,
 }

@@ -11,17 +11,19 @@ use crate::{
     health::CheckServiceNode,
 };
 
-/// True if metadata has all of the pairs.
+/// Returns true if `meta` contains every key/value pair in `pairs`.
 pub fn satisfies(meta: &Map<GoStr>, pairs: &BTreeMap<GoStr, GoStr>) -> bool {
     pairs.iter().all(|(key, value)| meta.as_ref().and_then(|meta| meta.get(key)) == Some(value))
 }
 
-/// True if a service's tags include all of the wanted ones, letter case aside.
+/// Returns true if a service's tags include all the wanted tags, ignoring case.
 pub fn has_tags(tags: &List<GoStr>, wanted: &[GoStr]) -> bool {
     wanted.iter().all(|tag| tags.iter().flatten().any(|own| fold::same(own, tag)))
 }
 
-/// Removes instances with a check in an unwanted state. The last instance moves to the place of a removed one, as in Consul.
+/// Removes the instances that have a check whose status the health filter excludes.
+///
+/// The order is not preserved: as in Consul, the last instance takes the place of a removed instance.
 pub fn remove_unhealthy(nodes: &mut List<CheckServiceNode>, wanted: HealthFilterType) {
     let Some(nodes) = nodes else { return };
     let mut at = 0;

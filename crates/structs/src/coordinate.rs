@@ -9,47 +9,48 @@ use crate::{
     text_set::text_set,
 };
 
-/// A point in the space in which distances are round-trip times, in seconds.
+/// A Vivaldi network coordinate. The distance between two points estimates the round-trip time between their nodes, in seconds.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct Point {
-    /// The Euclidean part.
+    /// The Euclidean components of the coordinate, in seconds.
     pub vec: List<f64>,
-    /// Estimated error; no unit.
+    /// Estimated error of the coordinate, which expresses the confidence in it. It has no unit.
     pub error: f64,
-    /// Correction for what the model cannot say.
+    /// Offset in seconds that is added to distances, to correct for latency that the Euclidean model cannot represent.
     pub adjustment: f64,
-    /// The part that every way from this node begins with.
+    /// The Vivaldi height, in seconds: the latency of the node's access link, which is added to every distance from this node.
     pub height: f64,
 }
 
-/// Number of dimensions of a point's Euclidean part, as Serf makes them.
+/// Number of Euclidean dimensions of the network coordinates that Serf computes.
 pub const DIMENSIONS: usize = 8;
-/// Error of a point of which nothing is known yet.
+/// Initial error estimate of a network coordinate, before any round-trip time has been measured.
 const ERROR_MAX: f64 = 1.5;
-/// The least height: ten microseconds.
+/// Minimum Vivaldi height of a network coordinate, in seconds (ten microseconds).
 const HEIGHT_MIN: f64 = 10e-6;
 
 impl Point {
-    /// Point of a node that has measured nothing yet, or has nobody to measure.
+    /// Returns the initial coordinate of a node that has not measured any round-trip time yet, or has no other node to measure.
     pub fn origin() -> Self {
         Self { vec: Some(vec![0.0; DIMENSIONS]), error: ERROR_MAX, adjustment: 0.0, height: HEIGHT_MIN }
     }
 
-    /// True if every number in it is finite.
+    /// Returns true if every component of the coordinate is finite.
     pub fn is_valid(&self) -> bool {
         let others = [self.error, self.adjustment, self.height];
         self.euclidean().iter().chain(&others).all(|number| number.is_finite())
     }
 
-    /// True if both are of the same space.
+    /// Returns true if both coordinates have the same number of dimensions.
     pub fn is_compatible_with(&self, other: &Self) -> bool {
         self.euclidean().len() == other.euclidean().len()
     }
 
-    /// The round-trip time between two points, in whole nanoseconds as Serf tells it, as seconds. Positive infinity when they
-    /// are of different spaces, for which Serf has no answer at all.
+    /// Returns the estimated round-trip time between two coordinates in seconds, truncated to whole nanoseconds as in Serf.
     ///
-    /// Points whose distance is beyond what nanoseconds in 64 bits can count, 292 years, are as far apart as that.
+    /// Returns positive infinity if the coordinates have different numbers of dimensions, a case for which Serf has no result.
+    ///
+    /// The result saturates at about 292 years, the most that a signed 64-bit count of nanoseconds can hold.
     pub fn distance_to(&self, other: &Self) -> f64 {
         if !self.is_compatible_with(other) {
             return f64::INFINITY;
@@ -66,40 +67,42 @@ impl Point {
     }
 }
 
-/// Seconds without what is below a nanosecond, put together as Go's `Duration.Seconds` does: not every digit is the same when
-/// the nanoseconds are divided in one go.
+/// Truncates a number of seconds to whole nanoseconds.
+///
+/// The whole seconds and the fraction are converted separately, as in Go's `Duration.Seconds`, because a single division can round
+/// differently.
 fn whole_nanoseconds(seconds: f64) -> f64 {
     const PER_SECOND: i64 = 1_000_000_000;
     let nanoseconds = (seconds * PER_SECOND as f64) as i64;
     (nanoseconds / PER_SECOND) as f64 + (nanoseconds % PER_SECOND) as f64 / PER_SECOND as f64
 }
 
-/// Position of a node.
+/// The network coordinate of a node.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct Coordinate {
     /// The node.
     pub node: GoStr,
-    /// Its network segment.
+    /// The node's network segment.
     #[wire(carrier)]
     pub segment: GoStr,
-    /// Its partition. Empty here always.
+    /// The node's admin partition. Partitions are a Consul Enterprise feature, so this is normally empty.
     pub partition: GoStr,
-    /// The point. Nil is not a coordinate, and must be refused.
+    /// The node's network coordinate. Nil is invalid and must be rejected.
     pub coord: Option<Point>,
 }
 
-/// `Coordinate.Update`: the position of a node, from its agent.
+/// Request of `Coordinate.Update`, with which an agent reports its node's network coordinate.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CoordinateUpdateRequest {
-    /// Datacenter that handles the request. Empty: that of the server asked.
+    /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The node.
     pub node: GoStr,
-    /// Its network segment.
+    /// The node's network segment.
     pub segment: GoStr,
-    /// The point. Nil must be refused.
+    /// The node's network coordinate. Nil is invalid and must be rejected.
     pub coord: Option<Point>,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -107,32 +110,32 @@ pub struct CoordinateUpdateRequest {
 /// Answer of the `Coordinate` methods that list nodes.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedCoordinates {
-    /// The nodes with their points.
+    /// The nodes and their network coordinates.
     pub coordinates: List<Coordinate>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
 text_set! {
-    /// A network that servers gossip over.
+    /// Identifies a gossip pool (network area) that servers belong to.
     pub enum AreaId {
-        /// Between datacenters.
+        /// The WAN gossip pool, which connects the servers of all datacenters.
         Wan = "wan",
-        /// Within one.
+        /// The LAN gossip pool of one datacenter.
         Lan = "lan",
     }
 }
 
-/// Servers of one datacenter, as seen over the wide area: an entry of the answer of `Coordinate.ListDatacenters`.
+/// The WAN network coordinates of one datacenter's servers. It is an entry in the reply of `Coordinate.ListDatacenters`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DatacenterMap {
     /// The datacenter.
     pub datacenter: GoStr,
-    /// The area it was seen over.
+    /// The network area (gossip pool) in which the coordinates were measured.
     #[wire("AreaID")]
     pub area_id: AreaId,
-    /// Its servers.
+    /// The network coordinates of the datacenter's servers.
     pub coordinates: List<Coordinate>,
 }
 

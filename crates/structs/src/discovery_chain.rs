@@ -12,89 +12,93 @@ use crate::{
     text_set::text_set,
 };
 
-/// `DiscoveryChain.Get`.
+/// Request of `DiscoveryChain.Get`, which compiles a service's routers, splitters and resolvers into a discovery chain.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DiscoveryChainRequest {
     /// The service.
     pub name: GoStr,
-    /// The datacenter that names are taken to be in. Empty: the datacenter of the responding server.
+    /// The datacenter in which the chain is evaluated, which is the default for its targets. Empty means the responding server's
+    /// datacenter.
     pub evaluate_in_datacenter: GoStr,
-    /// The namespace. Empty here always.
+    /// The namespace. Namespaces and admin partitions are Consul Enterprise features, so this is normally empty.
     pub evaluate_in_namespace: GoStr,
-    /// The partition. Empty here always.
+    /// The partition. Namespaces and admin partitions are Consul Enterprise features, so this is normally empty.
     pub evaluate_in_partition: GoStr,
-    /// Use of mesh gateways by traffic to other datacenters, whatever entries say. Empty mode: as they say.
+    /// Overrides the mesh gateway mode that the config entries specify. An empty mode means no override.
     pub override_mesh_gateway: MeshGatewayConfig,
-    /// Protocol of the chain, whatever entries say. Where that is another kind of protocol, routers and splitters are left
-    /// out. Empty: as they say.
+    /// Overrides the protocol that the config entries specify. Empty means no override.
+    ///
+    /// If the new protocol is not HTTP-based, routers and splitters are left out of the chain.
     pub override_protocol: GoStr,
-    /// Time limit for connecting, whatever entries say. Zero: as they say.
+    /// Overrides the connect timeout that the config entries specify. Zero means no override.
     pub override_connect_timeout: GoDuration,
     /// Datacenter that answers.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `DiscoveryChain.Get`.
+/// Reply of `DiscoveryChain.Get`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DiscoveryChainResponse {
     /// The chain.
     pub chain: Option<Shared<CompiledDiscoveryChain>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Graph of decisions behind a service's name, which ends in targets. Names of nodes and targets mean nothing outside the chain.
+/// A service's compiled discovery chain: a graph of router, splitter and resolver nodes that leads to targets.
+///
+/// Node names and target IDs have no meaning outside the chain.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CompiledDiscoveryChain {
     /// The service.
     pub service_name: GoStr,
-    /// The namespace that names were taken to be in: `default`.
+    /// The namespace in which the chain was evaluated: `default`.
     pub namespace: GoStr,
-    /// The partition that names were taken to be in: `default`.
+    /// The admin partition in which the chain was evaluated: `default`.
     pub partition: GoStr,
-    /// The datacenter that names were taken to be in.
+    /// The datacenter in which the chain was evaluated.
     pub datacenter: GoStr,
-    /// A digest of what the request had changed, to tell such chains from others. Empty: nothing.
+    /// Hash of the request's overrides that affected the chain, which distinguishes it from the service's other chains. Empty if none did.
     pub customization_hash: GoStr,
-    /// True if no router, splitter or resolver is part of the chain.
+    /// True if no `service-router`, `service-splitter` or `service-resolver` config entry contributed to the chain.
     pub default: bool,
     /// Protocol of all parts of the chain.
     pub protocol: GoStr,
-    /// Metadata of the service's `service-defaults`.
+    /// Metadata from the service's `service-defaults` config entry.
     pub service_meta: Map<GoStr>,
-    /// Changes to the generated Envoy configuration, in order.
+    /// Envoy extensions, which modify the generated Envoy configuration. They are applied in order.
     pub envoy_extensions: List<EnvoyExtension>,
-    /// The first node.
+    /// Name of the graph node at which evaluation of the chain starts.
     pub start_node: GoStr,
-    /// The nodes, by name.
+    /// The chain's router, splitter and resolver nodes, keyed by node name.
     pub nodes: Map<DiscoveryGraphNode>,
     /// The targets, by id.
     pub targets: Map<DiscoveryTarget>,
-    /// Addresses that stand for the service, chosen by the servers.
+    /// Virtual IPs that the servers assigned to the service automatically.
     #[wire("AutoVirtualIPs")]
     pub auto_virtual_ips: List<GoStr>,
-    /// Addresses that stand for the service, chosen by operators.
+    /// Virtual IPs that were assigned to the service manually.
     #[wire("ManualVirtualIPs")]
     pub manual_virtual_ips: List<GoStr>,
 }
 
 text_set! {
-    /// Kind of a chain's node, by its way to decide.
+    /// Type of a node in a discovery chain.
     pub enum DiscoveryGraphNodeType {
-        /// By the request.
+        /// A router, which selects the next node by matching the request against routes.
         Router = "router",
-        /// By share.
+        /// A splitter, which divides traffic among the next nodes by weight.
         Splitter = "splitter",
-        /// Not at all: it names a target.
+        /// A resolver, which ends the chain by naming a target.
         Resolver = "resolver",
     }
 }
 
-/// A node of a chain: a decision, and the nodes or the target that follow.
+/// A node in a discovery chain's graph: a router or splitter that leads to further nodes, or a resolver that names a target.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DiscoveryGraphNode {
     /// Kind of the node.
@@ -102,105 +106,105 @@ pub struct DiscoveryGraphNode {
     pub node_type: DiscoveryGraphNodeType,
     /// Name of this node in the chain, which is not a service name.
     pub name: GoStr,
-    /// Of a router: its routes, of which the first that fits counts. The last one always does.
+    /// For a router node: its routes. The first route that matches is used, and the last route matches every request.
     pub routes: List<DiscoveryRoute>,
-    /// Of a splitter: its shares.
+    /// For a splitter node: its weighted traffic splits.
     pub splits: List<DiscoverySplit>,
-    /// Of a resolver: its target.
+    /// For a resolver node: its target, timeouts and failover.
     pub resolver: Option<DiscoveryResolver>,
-    /// Of a splitter or resolver: load balancing among instances.
+    /// For a splitter or resolver node: the load balancing policy among instances.
     pub load_balancer: Option<LoadBalancer>,
 }
 
-/// A target, with its failover.
+/// The content of a resolver node in a discovery chain: a target, with its timeouts and failover.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DiscoveryResolver {
-    /// True if no `service-resolver` is behind it.
+    /// True if this is the default resolver, because the service has no `service-resolver` config entry.
     pub default: bool,
-    /// Time limit for connecting.
+    /// Timeout for establishing a connection to an instance of the target.
     pub connect_timeout: GoDuration,
     /// Time limit of a request. Zero: the proxy's default.
     pub request_timeout: GoDuration,
     /// Id of the target.
     pub target: GoStr,
-    /// Failover for when no instance is healthy.
+    /// Where to fail over to when the service has no healthy instance.
     pub failover: Option<DiscoveryFailover>,
 }
 
 /// Failover for when no instance of a target is healthy.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiscoveryFailover {
-    /// Ids of targets, to try in turn.
+    /// IDs of the failover targets, in the order in which they are tried.
     pub targets: List<GoStr>,
-    /// Choice among them. Only where the edition has it.
+    /// The policy for choosing among the failover targets. Consul Enterprise only.
     pub policy: Option<FailoverPolicy>,
-    /// Regions to choose from, in order.
+    /// Regions to fail over to, in order of preference.
     pub regions: List<GoStr>,
 }
 
-/// A route, with the node that follows.
+/// One route of a router node in a discovery chain, and the node that matching requests go to.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DiscoveryRoute {
-    /// The route as its entry has it.
+    /// The route as the `service-router` config entry defines it.
     pub definition: Option<ServiceRoute>,
     /// Name of the next node.
     pub next_node: GoStr,
 }
 
-/// A share, with the node that follows.
+/// One weighted traffic split of a splitter node in a discovery chain, and the node that its traffic goes to.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DiscoverySplit {
-    /// The share as its entry has it.
+    /// The split as the `service-splitter` config entry defines it.
     pub definition: Option<ServiceSplit>,
-    /// The share in percent. This one counts: where splitters follow each other it is not the definition's.
+    /// The effective percentage of the traffic. It differs from the weight in `definition` when nested splitters have been flattened.
     pub weight: f32,
     /// Name of the next node.
     pub next_node: GoStr,
 }
 
-/// Instances at the end of a chain.
+/// A target of a discovery chain: the set of service instances to which traffic is finally sent.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DiscoveryTarget {
-    /// Its id within the chain.
+    /// The target's id within the chain.
     #[wire("ID")]
     pub id: GoStr,
     /// The service.
     pub service: GoStr,
     /// A subset of the service. Empty: all instances.
     pub service_subset: GoStr,
-    /// Its namespace: `default`.
+    /// The target's namespace: `default`.
     pub namespace: GoStr,
-    /// Its partition: `default`.
+    /// The target's partition: `default`.
     pub partition: GoStr,
-    /// Its datacenter. Empty in peered clusters.
+    /// The target's datacenter. Empty if the target is in a cluster peer.
     pub datacenter: GoStr,
-    /// Its peered cluster. Empty: our own.
+    /// Name of the cluster peer that the target is in. Empty for the local cluster.
     pub peer: GoStr,
     /// Region and zone of its instances, if only the instances in one place are meant.
     pub locality: Option<Locality>,
-    /// Use of mesh gateways by traffic to it that leaves the datacenter.
+    /// Whether and how traffic to this destination is routed through mesh gateways when it leaves the datacenter.
     pub mesh_gateway: MeshGatewayConfig,
-    /// Conditions on the subset's instances.
+    /// Definition of the service subset: the conditions that its instances must meet.
     pub subset: ServiceResolverSubset,
-    /// Settings for the transparent mode.
+    /// Settings that apply when the proxy runs in transparent proxy mode.
     pub transparent_proxy: TransparentProxyConfig,
-    /// Time limit for connecting.
+    /// Timeout for establishing a connection to an instance of the target.
     pub connect_timeout: GoDuration,
-    /// True if it is called by a custom server name, outside the mesh.
+    /// True if the target is outside the service mesh, and is dialed with a custom TLS server name (SNI).
     pub external: bool,
-    /// Server name to call it by.
+    /// The TLS server name (SNI) to send when connecting to the target.
     #[wire("SNI")]
     pub sni: GoStr,
-    /// Name for it in a proxy's configuration.
+    /// The target's name in a proxy's configuration.
     pub name: GoStr,
-    /// Preference for near instances. Only where the edition has it.
+    /// Whether to prefer instances in the caller's region and zone. Consul Enterprise only.
     pub prioritize_by_locality: Option<DiscoveryPrioritizeByLocality>,
 }
 
-/// Preference for a target's near instances.
+/// Settings for preferring those instances of a target that are in the caller's region and zone.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct DiscoveryPrioritizeByLocality {
-    /// Kind of preference.
+    /// How instances are prioritized by locality.
     pub mode: LocalityMode,
 }
 

@@ -1,12 +1,11 @@
-//! Go's durations.
+//! `GoDuration`, which represents Go's `time.Duration` on the wire, and parses and prints Go duration strings such as `1m30s`.
 
 use std::{fmt, str::FromStr, time::Duration};
 
 use proconsul_msgpack::{Shape, Shaped};
 use serde::{Deserialize, Serialize};
 
-/// A span of time as Go has it: whole nanoseconds, possibly negative. What zero means is the field's own affair, mostly
-/// "not set".
+/// A Go `time.Duration`: a signed number of nanoseconds. Each field defines what zero means; it is usually "not set".
 #[derive(Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[serde(transparent)]
 pub struct GoDuration(pub i64);
@@ -18,26 +17,26 @@ impl Shaped for GoDuration {
 }
 
 impl GoDuration {
-    /// No time at all.
+    /// The zero duration.
     pub const ZERO: GoDuration = GoDuration(0);
 
-    /// The span, when it is longer than nothing.
+    /// Returns the value as a `Duration` if it is greater than zero, and `None` otherwise.
     pub fn positive(self) -> Option<Duration> {
         u64::try_from(self.0).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos)
     }
 }
 
 impl From<Duration> for GoDuration {
-    /// Spans of more than 292 years, which Go cannot hold, become the longest it can.
+    /// Saturates at Go's maximum duration, which is about 292 years.
     fn from(span: Duration) -> Self {
         Self(i64::try_from(span.as_nanos()).unwrap_or(i64::MAX))
     }
 }
 
-/// A text that is no duration, or one that Go cannot hold.
+/// Error for a string that is not a valid Go duration, or whose value is out of Go's range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DurationError {
-    /// Not of the form.
+    /// The string does not have the syntax of a duration, or uses an unknown unit.
     #[error(
         "is not a duration: write numbers with units (ns, us, ms, s, m, h), for example \"2s\", \"1m30s\", \"500ms\""
     )]
@@ -45,12 +44,12 @@ pub enum DurationError {
     /// A number without its unit.
     #[error("has a number without a unit (ns, us, ms, s, m, h): write for example \"2s\", \"1m30s\", \"500ms\"")]
     NoUnit,
-    /// More than 2^63 nanoseconds.
+    /// The duration does not fit into a signed 64-bit number of nanoseconds.
     #[error("is longer than a duration can be (292 years)")]
     Range,
 }
 
-/// Units and their length in nanoseconds. Both Unicode signs for micro are taken.
+/// The units of a Go duration string, with their lengths in nanoseconds. Both Unicode characters for "micro" are accepted.
 const UNITS: &[(&str, u64)] = &[
     ("ns", 1),
     ("us", 1_000),
@@ -62,7 +61,7 @@ const UNITS: &[(&str, u64)] = &[
     ("h", 3_600_000_000_000),
 ];
 
-/// The magnitude of Go's shortest duration, which is one more than that of its longest.
+/// Absolute value of Go's most negative duration, in nanoseconds. It is one more than the largest positive duration.
 const NANOS_MAX: u64 = 1 << 63;
 
 /// Reads a duration as Go's `time.ParseDuration` does: an optional sign, then decimal numbers with units, or a bare `0`.
@@ -93,10 +92,10 @@ impl FromStr for GoDuration {
 }
 
 impl GoDuration {
-    /// Reads a duration. Errors have the words of Go's `time.ParseDuration`, for those who are used to them.
+    /// Parses a duration, and reports errors in the same words as Go's `time.ParseDuration`.
     ///
     /// # Errors
-    /// Go's text.
+    /// Returns Go's error text if the input is not a valid duration or is out of range.
     pub fn parse_as_go(text: &[u8]) -> Result<Self, String> {
         let readable = std::str::from_utf8(text).map_err(|_| DurationError::Form);
         readable.and_then(str::parse).map_err(|error| {
@@ -111,7 +110,9 @@ impl GoDuration {
     }
 }
 
-/// The first unit in a text that is none.
+/// Returns the unit of the first component of a duration string that fails to parse, for Go's "unknown unit" error.
+///
+/// Returns `None` if every component parses, or if the failing component has no valid number or no unit.
 fn unknown_unit(text: &str) -> Option<&str> {
     let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
     loop {
@@ -128,7 +129,7 @@ fn unknown_unit(text: &str) -> Option<&str> {
     (counts && !(whole.is_empty() && fraction.is_empty()) && !unit.is_empty()).then_some(unit)
 }
 
-/// Quotes as Go's package `time` does: byte by byte where a text is more than plain letters.
+/// Quotes a string as Go's `time` package does in errors. Bytes below 0x20 and non-ASCII bytes are escaped as `\xNN`.
 fn go_quoted(text: &[u8]) -> String {
     let mut quoted = String::from("\"");
     for byte in text {
@@ -142,7 +143,7 @@ fn go_quoted(text: &[u8]) -> String {
     quoted
 }
 
-/// As Go's `Duration.String`: `0s`, `1.5ms`, `1m30s`, `2h0m0s`. Read again it is the same.
+/// Formats the duration like Go's `Duration.String`: `0s`, `1.5ms`, `1m30s`, `2h0m0s`. Parsing the output gives the same value.
 impl fmt::Display for GoDuration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nanos = self.0.unsigned_abs();
@@ -168,7 +169,7 @@ impl fmt::Display for GoDuration {
     }
 }
 
-/// Nanoseconds counted in a unit, with as many decimals as needed.
+/// Displays a number of nanoseconds as a decimal multiple of `unit`, without trailing zeros.
 struct Decimal {
     nanos: u64,
     unit: u64,
@@ -186,7 +187,7 @@ impl fmt::Display for Decimal {
     }
 }
 
-/// One number with its unit, and what follows.
+/// Parses the first number and unit of a duration string. Returns their value in nanoseconds, and the rest of the string.
 fn part(text: &str) -> Result<(u64, &str), DurationError> {
     let (whole, rest) = digits(text);
     let (fraction, rest) = rest.strip_prefix('.').map_or(("", rest), digits);
@@ -208,7 +209,8 @@ fn digits(text: &str) -> (&str, &str) {
     text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()))
 }
 
-/// `unit` times `0.fraction`, rounded down. No unit divides beyond 18 digits: what follows is below a nanosecond.
+/// Returns `unit` times `0.fraction`, rounded down. Digits after the 18th are ignored, because they amount to less than a nanosecond in
+/// every unit.
 fn fraction_of(unit: u64, fraction: &str) -> u64 {
     let (mut nanos, mut scale) = (0u128, 1u128);
     for digit in fraction.bytes().take(18) {

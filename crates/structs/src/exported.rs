@@ -1,34 +1,34 @@
-//! Services across clusters: those exported to peered ones, and those imported from them.
+//! Types for the services that a cluster exports to its cluster peers, and for the services that it imports from them.
 
 use proconsul_msgpack::{GoStr, Wire};
 
 use crate::{List, Map, catalog::ServiceName, query::QueryMeta, rpc::has_query_meta};
 
-/// A service's name with the cluster that it is in.
+/// A service name, qualified by the cluster peer that the service belongs to.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeeredServiceName {
     /// The name.
     pub service_name: ServiceName,
-    /// The peered cluster. Empty: our own.
+    /// Name of the cluster peer. Empty for the local cluster.
     pub peer: GoStr,
 }
 
-/// Answer of `Internal.ExportedPeeredServices`.
+/// Reply of `Internal.ExportedPeeredServices`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedExportedServiceList {
     /// Exported services, by the name of the peered cluster that may see them.
     pub services: Map<List<ServiceName>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `Internal.PeeredUpstreams`.
+/// Reply of `Internal.PeeredUpstreams`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedPeeredServiceList {
-    /// Imported services that may be called.
+    /// Services imported from cluster peers that are available as upstreams.
     pub services: List<PeeredServiceName>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

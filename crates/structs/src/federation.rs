@@ -1,4 +1,5 @@
-//! FederationState: mesh gateways through which datacenters reach each other.
+//! Types of Consul's `FederationState` RPC service. A federation state lists a datacenter's mesh gateways, through which other datacenters
+//! reach it.
 
 use proconsul_msgpack::{GoStr, Time, Wire};
 
@@ -14,40 +15,43 @@ use crate::{
 text_set! {
     /// Operation on a federation state.
     pub enum FederationStateOp {
-        /// Stores it.
+        /// Creates or updates the federation state.
         Upsert = "upsert",
-        /// Removes it.
+        /// Deletes the federation state.
         Delete = "delete",
     }
 }
 
-/// Facts about a datacenter for the others: it tells the primary, which tells all others.
+/// A datacenter's federation state, which lists its mesh gateways. Each datacenter reports it to the primary datacenter, from which the
+/// others replicate it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct FederationState {
-    /// The datacenter that it is about.
+    /// The datacenter that this state describes.
     #[wire(carrier)]
     pub datacenter: GoStr,
-    /// Its mesh gateways.
+    /// The datacenter's mesh gateways.
     pub mesh_gateways: List<CheckServiceNode>,
-    /// Time at which the datacenter last told about itself.
+    /// Time at which the datacenter last updated this state.
     pub updated_at: Time,
-    /// Modify index that it has in the primary datacenter, to replicate by.
+    /// This record's modify index in the primary datacenter. Replication compares it to detect changes.
     pub primary_modify_index: u64,
-    /// Raft indexes of its creation and its last change here.
+    /// Raft indexes at which this record was created and last modified in the local datacenter.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// `FederationState.Apply`: a change, in the primary datacenter. Also a raft entry and a snapshot record. The reply is true.
+/// Request of `FederationState.Apply`, which changes a federation state in the primary datacenter. The reply is true.
+///
+/// It is also a Raft log entry and a snapshot record.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct FederationStateRequest {
     /// Datacenter that handles the request: the primary datacenter, or the leader's datacenter.
     pub datacenter: GoStr,
     /// Operation to carry out.
     pub op: FederationStateOp,
-    /// The state; to remove one, its datacenter is enough. Nil is an error.
+    /// The federation state. For a delete, only its datacenter is needed. A request in which this is nil is rejected.
     pub state: Option<Shared<FederationState>>,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -55,41 +59,41 @@ pub struct FederationStateRequest {
 /// `FederationState.Get`: the state of one datacenter.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct FederationStateQuery {
-    /// Datacenter that the question is about.
+    /// The datacenter whose federation state is requested.
     pub datacenter: GoStr,
     /// Datacenter that answers.
     pub target_datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `FederationState.Get`.
+/// Reply of `FederationState.Get`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct FederationStateResponse {
     /// The state; nil when there is none.
     pub state: Option<Shared<FederationState>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `FederationState.List`.
+/// Reply of `FederationState.List`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedFederationStates {
     /// The states.
     pub states: List<Shared<FederationState>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `FederationState.ListMeshGateways`.
+/// Reply of `FederationState.ListMeshGateways`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DatacenterIndexedCheckServiceNodes {
     /// Healthy mesh gateways by datacenter.
     pub datacenter_nodes: Map<List<CheckServiceNode>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

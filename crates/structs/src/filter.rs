@@ -1,7 +1,7 @@
-//! Fields that filter expressions can select.
+//! Defines which fields of nodes, services and checks a Consul filter expression can select.
 //!
-//! Names and kinds follow Consul's Go structures: Go field names, without raft indexes, localities, opaque settings and fields
-//! that only agents use. To an expression, a nil list or map is empty.
+//! Names and types follow Consul's Go structs. Raft indexes, localities, opaque configuration and fields that only agents use are not
+//! selectable. An expression treats a nil list or map as empty.
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use proconsul_bexpr::{Elements, Field, Kind, Mapping, Selectable, Structure, Value};
@@ -20,20 +20,20 @@ use crate::{
     service::{NodeService, ServiceAddress, ServiceConnect, ServiceKind, ServiceNode, Weights},
 };
 
-/// Schema with the field names of Consul's Go structures.
+/// Marker type for the filter schema in which fields have the names of Consul's Go structs.
 #[derive(Debug)]
 pub enum Consul {}
 
-/// Stands in for text that is not UTF-8, since expressions compare strings. It equals no text that a client can mean.
+/// Placeholder for a value that is not valid UTF-8, because filter expressions compare strings. No meaningful filter matches it.
 const NOT_TEXT: &str = "\u{fffd}";
 
-/// Field of a row; nil where Go has nil.
+/// Converts a struct field to a filter expression's value. A nil pointer becomes absent, and a nil list or map becomes empty.
 trait Part {
     const KIND: Kind;
     fn part(&self) -> Value<'_, Consul>;
 }
 
-/// Go's nil list and nil map.
+/// Presents a nil Go list or map to filter expressions as an empty collection.
 struct Nil;
 
 impl Elements<Consul> for Nil {
@@ -90,7 +90,7 @@ impl Selectable<Consul> for GoStr {
     }
 }
 
-/// A shared record has the fields of its contents.
+/// A `Shared<T>` has the same selectable fields as `T`.
 impl<T: Selectable<Consul>> Selectable<Consul> for Shared<T> {
     const KIND: Kind = T::KIND;
     fn value(&self) -> Value<'_, Consul> {
@@ -112,7 +112,7 @@ macro_rules! pointers {
 
 pointers!(Shared<Node>, Shared<NodeService>, Weights);
 
-/// Makes closed sets of words selectable, by their text on the wire.
+/// Makes string enums selectable in filter expressions, which see each variant as its string on the wire.
 macro_rules! words {
     ($($set:ty),* $(,)?) => {$(
         impl Selectable<Consul> for $set {

@@ -1,4 +1,4 @@
-//! Gateways, and the services behind them.
+//! Types that associate an ingress or terminating gateway with the services behind it.
 
 use proconsul_msgpack::{GoStr, Wire};
 
@@ -10,9 +10,9 @@ use crate::{
 text_set! {
     /// Kind of a service behind a gateway, as far as the catalog knows.
     pub enum GatewayServiceKind {
-        /// Neither: nothing of that name is registered.
+        /// Neither a service nor a destination of that name is registered.
         Unregistered = "",
-        /// A destination outside the mesh, by its `service-defaults`.
+        /// A destination outside the service mesh, which a `service-defaults` config entry defines.
         Destination = "destination",
         /// A registered service.
         Service = "service",
@@ -28,39 +28,40 @@ pub struct GatewayService {
     pub service: ServiceName,
     /// Kind of the gateway.
     pub gateway_kind: ServiceKind,
-    /// Ingress: port of the listener. Zero otherwise.
+    /// For an ingress gateway: the port of the listener. Zero otherwise.
     pub port: i64,
     /// Protocol of the listener.
     pub protocol: GoStr,
-    /// Ingress: host names that lead to it. Empty: those made from its name.
+    /// For an ingress gateway: the host names that are routed to the service. If empty, host names derived from the service's name are
+    /// used.
     pub hosts: List<GoStr>,
-    /// Terminating: file on the gateway with the authority that the service's certificate must come from.
+    /// For a terminating gateway: path of the CA file, on the gateway, with which the service's certificate is verified.
     #[wire("CAFile")]
     pub ca_file: GoStr,
-    /// Terminating: file on the gateway with the certificate to show to the service.
+    /// For a terminating gateway: path of the client certificate file, on the gateway, that is presented to the service.
     pub cert_file: GoStr,
-    /// Terminating: file on the gateway with that certificate's key.
+    /// For a terminating gateway: path of the file, on the gateway, with the client certificate's private key.
     pub key_file: GoStr,
-    /// Terminating: server name to ask the service for.
+    /// For a terminating gateway: the TLS server name (SNI) to send to the service.
     #[wire("SNI")]
     pub sni: GoStr,
-    /// True if the entry does not name it, but has `*`.
+    /// True if the gateway's config entry matches the service through the wildcard `*` instead of naming it.
     pub from_wildcard: bool,
     /// Kind of the service.
     pub service_kind: GatewayServiceKind,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
-    /// Terminating: puts the service's own host name into HTTP requests.
+    /// For a terminating gateway: whether the host header of HTTP requests is rewritten to the service's host name.
     pub auto_host_rewrite: bool,
 }
 
-/// Answer of `Catalog.GatewayServices`.
+/// Reply of `Catalog.GatewayServices`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedGatewayServices {
     /// The services.
     pub services: List<Shared<GatewayService>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

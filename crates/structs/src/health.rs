@@ -1,4 +1,4 @@
-//! Health: checks, and services with their checks.
+//! Requests and replies of Consul's `Health` RPC service, which lists health checks, and service instances together with their checks.
 
 use proconsul_msgpack::{GoStr, Wire};
 
@@ -18,13 +18,13 @@ pub struct ChecksInStateRequest {
     pub datacenter: GoStr,
     /// Only checks on nodes with this metadata.
     pub node_meta_filters: Map<GoStr>,
-    /// A status, or [`crate::check::ANY`].
+    /// The check status to select, or [`crate::check::ANY`] for all checks.
     pub state: GoStr,
-    /// Origin of the request, to order answers by distance.
+    /// Where the request comes from. It is used to sort the results by estimated round-trip time from that node.
     pub source: QuerySource,
-    /// Peered cluster whose imported checks are asked for.
+    /// If set, the query is about the checks imported from this cluster peer.
     pub peer_name: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
@@ -34,18 +34,19 @@ pub struct ChecksInStateRequest {
 pub struct CheckServiceNode {
     /// The node.
     pub node: Option<Shared<Node>>,
-    /// The service on it.
+    /// The service instance on that node.
     pub service: Option<Shared<NodeService>>,
     /// Checks of the node and of the service.
     pub checks: List<Shared<HealthCheck>>,
 }
 
-/// Answer of `Health.ServiceNodes`.
+/// Reply of `Health.ServiceNodes`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedCheckServiceNodes<Instance = CheckServiceNode> {
-    /// The instances. Whoever has them encoded already writes an answer of `Verbatim` values.
+    /// The service instances. A server that already has them encoded can use `Verbatim` as the `Instance` type to avoid encoding them
+    /// again.
     pub nodes: List<Instance>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
@@ -55,7 +56,7 @@ pub struct IndexedCheckServiceNodes<Instance = CheckServiceNode> {
 pub struct IndexedHealthChecks {
     /// The checks.
     pub health_checks: List<Shared<HealthCheck>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

@@ -1,4 +1,4 @@
-//! Intention: allowed and denied calls between services of the mesh.
+//! Intentions, which allow or deny calls between services in the service mesh, and the requests and replies of the `Intention` RPC service.
 
 mod query; // requests about intentions
 
@@ -20,9 +20,9 @@ pub use query::{
 };
 
 text_set! {
-    /// Decision on calls from a source to a destination.
+    /// Whether an intention allows or denies calls from its source to its destination.
     pub enum IntentionAction {
-        /// Permissions decide, request by request.
+        /// No action is set: the intention's layer 7 permissions decide for each request.
         ByPermissions = "",
         /// Allows the calls.
         Allow = "allow",
@@ -32,9 +32,9 @@ text_set! {
 }
 
 text_set! {
-    /// Kind of a source.
+    /// Type of an intention's source.
     pub enum IntentionSourceType {
-        /// Not said: as with [`Self::Consul`].
+        /// Not specified, which is treated as [`Self::Consul`].
         Unset = "",
         /// A service in the catalog.
         Consul = "consul",
@@ -44,210 +44,213 @@ text_set! {
 text_set! {
     /// Operation on an intention.
     pub enum IntentionOp {
-        /// Makes one, in the older form.
+        /// Creates an intention through the legacy, ID-based API.
         Create = "create",
-        /// Changes one, in the older form.
+        /// Updates an intention through the legacy, ID-based API.
         Update = "update",
-        /// Removes one.
+        /// Deletes an intention.
         Delete = "delete",
-        /// Removes all that are in the older form, once they have been moved to entries.
+        /// Deletes all legacy intentions, after they have been migrated to `service-intentions` config entries.
         DeleteAll = "delete-all",
-        /// Makes or changes one, in the newer form.
+        /// Creates or updates an intention, identified by source and destination, in a `service-intentions` config entry.
         Upsert = "upsert",
     }
 }
 
-/// Decision on calls from a source to a destination. In the older form, one record for each pair.
+/// An intention, which allows or denies calls from a source service to a destination service.
+///
+/// Legacy intentions, which predate `service-intentions` config entries, are stored as one such record for each pair of services.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct Intention {
-    /// Its id, a UUID; empty for those that live in a configuration entry.
+    /// The ID of a legacy intention, a UUID. Empty for an intention that was created directly in a config entry.
     #[wire("ID")]
     pub id: GoStr,
-    /// Description for people.
+    /// Human-readable description.
     #[wire(carrier)]
     pub description: GoStr,
-    /// Namespace of the source. `default` or empty here.
+    /// Namespace of the source. `default` or empty in Consul's community edition.
     #[wire("SourceNS")]
     pub source_ns: GoStr,
-    /// Name of the source, or `*`.
+    /// Name of the source (calling) service, or `*` for every service.
     pub source_name: GoStr,
-    /// Namespace of the destination. `default` or empty here.
+    /// Namespace of the destination. `default` or empty in Consul's community edition.
     #[wire("DestinationNS")]
     pub destination_ns: GoStr,
-    /// Name of the destination, or `*`.
+    /// Name of the destination (called) service, or `*` for every service.
     pub destination_name: GoStr,
-    /// Partition of the source. `default` or empty here.
+    /// Partition of the source. `default` or empty in Consul's community edition.
     pub source_partition: GoStr,
-    /// Partition of the destination. `default` or empty here.
+    /// Partition of the destination. `default` or empty in Consul's community edition.
     pub destination_partition: GoStr,
-    /// Peered cluster of the source. Empty: our own.
+    /// Name of the cluster peer of the source. Empty for the local cluster.
     pub source_peer: GoStr,
-    /// Group of clusters of the source.
+    /// Sameness group of the source: a named group of clusters whose services of the same name count as one service.
     pub source_sameness_group: GoStr,
-    /// Kind of the source.
+    /// Type of the intention's source.
     pub source_type: IntentionSourceType,
-    /// Decision on its calls to the destination.
+    /// Whether calls from the source to the destination are allowed or denied.
     pub action: IntentionAction,
-    /// Rules for single requests, in order.
+    /// Layer 7 permissions, which allow or deny individual HTTP requests. They are evaluated in order.
     pub permissions: List<IntentionPermission>,
-    /// Demands on the caller's web token.
+    /// Requirements that the caller's JWT must meet.
     #[wire("JWT")]
     pub jwt: Option<IntentionJwtRequirement>,
-    /// Of the oldest form; not used, and not sent when empty.
+    /// A legacy field that is not used. It is omitted from the encoding when empty.
     #[wire(omit_empty)]
     pub default_addr: GoStr,
-    /// Of the oldest form; not used, and not sent when zero.
+    /// A legacy field that is not used. It is omitted from the encoding when zero.
     #[wire(omit_empty)]
     pub default_port: i64,
     /// Metadata.
     pub meta: Map<GoStr>,
-    /// Rank: the higher, the earlier it is looked at. It follows from how exact the names are.
+    /// Intentions with a higher precedence are evaluated first. It is computed from the names: exact names rank above wildcards.
     pub precedence: i64,
-    /// Time of its creation.
+    /// Time at which the intention was created.
     pub created_at: Time,
-    /// Time of its last change.
+    /// Time at which the intention was last updated.
     pub updated_at: Time,
-    /// A digest of its content, to replicate by.
+    /// Hash of the intention's content. Replication between datacenters compares it to detect changes.
     pub hash: Option<Bytes>,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// A rule for single requests.
+/// A layer 7 permission of an intention, which allows or denies the HTTP requests that match it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IntentionPermission {
-    /// Decision on them; never left to permissions here.
+    /// Whether matching requests are allowed or denied. It must not be empty.
     pub action: IntentionAction,
-    /// Conditions on the HTTP requests that it is about.
+    /// Conditions that an HTTP request must meet to match this permission.
     #[wire("HTTP")]
     pub http: Option<IntentionHttpPermission>,
-    /// Demands on the caller's web token.
+    /// Requirements that the caller's JWT must meet.
     #[wire("JWT")]
     pub jwt: Option<IntentionJwtRequirement>,
 }
 
-/// Conditions on the HTTP requests of a rule. At most one of the paths is set; all that is set must match.
+/// The conditions on an HTTP request in an intention's permission. At most one path field is set, and all conditions that are set must
+/// match.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IntentionHttpPermission {
-    /// The whole path.
+    /// Matches if the request's path equals this value.
     pub path_exact: GoStr,
-    /// Beginning of the path.
+    /// Matches if the request's path starts with this value.
     pub path_prefix: GoStr,
     /// A regular expression for the path.
     pub path_regex: GoStr,
-    /// Header fields.
+    /// Conditions on the request's headers, all of which must match.
     pub header: List<IntentionHttpHeaderPermission>,
-    /// Methods. Empty: all.
+    /// HTTP methods that match. Empty means all methods.
     pub methods: List<GoStr>,
 }
 
-/// A header field that a rule looks at, in one of several ways.
+/// A condition on one HTTP request header in an intention's permission.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct IntentionHttpHeaderPermission {
-    /// Name of the field.
+    /// Name of the header.
     pub name: GoStr,
-    /// True if the field must be there.
+    /// If true, matches if the header is present with any value.
     pub present: bool,
-    /// Its whole value.
+    /// Matches if the header's value equals this string.
     pub exact: GoStr,
-    /// Beginning of its value.
+    /// Matches if the header's value starts with this string.
     pub prefix: GoStr,
-    /// End of its value.
+    /// Matches if the header's value ends with this string.
     pub suffix: GoStr,
-    /// Text that its value contains.
+    /// Matches if the header's value contains this string.
     pub contains: GoStr,
-    /// A regular expression for its value.
+    /// Matches if the header's value matches this regular expression.
     pub regex: GoStr,
-    /// Inverts the match: the rule holds when the field does not match.
+    /// Inverts the result, so that the condition holds when the header does not match.
     pub invert: bool,
     /// Compares without regard to case.
     pub ignore_case: bool,
 }
 
-/// Demands on a caller's web token: one from any of these providers.
+/// Requires the caller to present a valid JWT from any one of the listed providers.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IntentionJwtRequirement {
     /// The providers.
     pub providers: List<IntentionJwtProvider>,
 }
 
-/// A provider of web tokens, with demands on what it claims.
+/// A JWT provider that an intention accepts, and the claims that its tokens must have.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IntentionJwtProvider {
-    /// Name of its `jwt-provider` entry.
+    /// Name of the provider's `jwt-provider` config entry.
     pub name: GoStr,
-    /// Claims that must hold.
+    /// Claims that the JWT must have.
     pub verify_claims: List<IntentionJwtClaimVerification>,
 }
 
-/// A claim that a web token must make.
+/// A claim that a JWT must make.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IntentionJwtClaimVerification {
     /// Path of the claim in the token.
     pub path: List<GoStr>,
-    /// Value that it must have.
+    /// Value that the claim must have.
     pub value: GoStr,
 }
 
-/// One source in a destination's `service-intentions` entry.
+/// One source service in a `service-intentions` config entry, which holds all intentions for one destination service.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct SourceIntention {
-    /// Name of the source, or `*`.
+    /// Name of the source (calling) service, or `*` for every service.
     pub name: GoStr,
-    /// Decision on its calls to the destination.
+    /// Whether calls from the source to the destination are allowed or denied.
     pub action: IntentionAction,
-    /// Rules for single requests, in order.
+    /// Layer 7 permissions, which allow or deny individual HTTP requests. They are evaluated in order.
     pub permissions: List<IntentionPermission>,
     /// See [`Intention::precedence`].
     pub precedence: i64,
-    /// Id it had in the older form.
+    /// The intention's ID, if it was created as a legacy (ID-based) intention.
     #[wire("LegacyID")]
     pub legacy_id: GoStr,
-    /// Kind of the source.
+    /// Type of the intention's source.
     #[wire("Type")]
     pub source_type: IntentionSourceType,
-    /// Description for people.
+    /// Human-readable description.
     #[wire(carrier)]
     pub description: GoStr,
-    /// Metadata it had in the older form.
+    /// The intention's metadata, if it was created as a legacy (ID-based) intention.
     pub legacy_meta: Map<GoStr>,
-    /// Time of its creation in the older form.
+    /// Time at which the intention was created, if it was created as a legacy (ID-based) intention.
     pub legacy_create_time: Option<Time>,
-    /// Time of its last change in the older form.
+    /// Time at which the intention was last updated, if it was created as a legacy (ID-based) intention.
     pub legacy_update_time: Option<Time>,
-    /// Peered cluster of the source. Empty: our own.
+    /// Name of the cluster peer of the source. Empty for the local cluster.
     pub peer: GoStr,
-    /// Group of clusters of the source.
+    /// Sameness group of the source: a named group of clusters whose services of the same name count as one service.
     pub sameness_group: GoStr,
 }
 
-/// A change of one source in a destination's entry, as the leader writes it to the log.
+/// A change to one source in a destination's `service-intentions` config entry, as the leader writes it to the Raft log.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IntentionMutation {
-    /// Id in the older form, for changes by id.
+    /// The legacy intention ID, for changes that identify the intention by ID.
     #[wire("ID")]
     pub id: GoStr,
     /// The destination.
     pub destination: ServiceName,
     /// The source.
     pub source: ServiceName,
-    /// New value; nil to remove it.
+    /// The new value of the source intention, or nil to delete it.
     pub value: Option<SourceIntention>,
 }
 
-/// `Intention.Apply`: a change in either form. Also a raft log entry.
+/// Request of `Intention.Apply`, which creates, updates or deletes an intention. It is also a Raft log entry.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IntentionRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Operation to carry out.
     pub op: IntentionOp,
-    /// The intention, in the older form.
+    /// The intention to apply, as a standalone record.
     pub intention: Option<Intention>,
-    /// The change, in the newer form. Clients must leave it nil.
+    /// The same change as an edit of a `service-intentions` config entry. The leader fills it in, and clients must leave it nil.
     pub mutation: Option<IntentionMutation>,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -259,29 +262,29 @@ pub struct IntentionListRequest {
     pub datacenter: GoStr,
     /// Lists only legacy intentions, to replicate them.
     pub legacy: bool,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `Intention.List` and `Intention.Get`.
+/// Reply of `Intention.List` and `Intention.Get`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedIntentions {
-    /// The intentions, those that are looked at first in front.
+    /// The intentions, with the highest precedence first.
     pub intentions: List<Shared<Intention>>,
-    /// `config` or `legacy`: the form they are stored in.
+    /// How the intentions are stored: `config` for config entries, or `legacy` for standalone records.
     pub data_origin: GoStr,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `Intention.Match`: a list for each entry of the request.
+/// Reply of `Intention.Match`: a list for each entry of the request.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedIntentionMatches {
     /// The lists, in the order of the request.
     pub matches: List<List<Shared<Intention>>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

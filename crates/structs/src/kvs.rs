@@ -1,4 +1,4 @@
-//! KVS: keys, values and operations on them.
+//! Entries of Consul's key/value (KV) store, and the requests and replies of the `KVS` RPC service.
 
 use bytes::Bytes;
 use proconsul_msgpack::{GoStr, Wire};
@@ -11,27 +11,27 @@ use crate::{
     text_set::text_set,
 };
 
-/// A key with its value, as it is stored, sent and saved.
+/// An entry of the KV store: a key with its value and lock state. The state store, RPC messages and snapshots all use this type.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DirEntry {
     /// Number of times that the key has been locked.
     pub lock_index: u64,
-    /// The key: any bytes, `/` by custom between levels.
+    /// The key. It may contain any bytes; by convention, `/` separates the levels of a hierarchy.
     #[wire(carrier)]
     pub key: GoStr,
-    /// A number that clients may keep with the key; it means nothing here.
+    /// An opaque number that clients can store with the key. Consul does not interpret it.
     pub flags: u64,
-    /// The value. None is nil on the wire, which is kept apart from an empty one.
+    /// The value. `None` is nil on the wire, which is distinct from an empty value.
     pub value: Option<Bytes>,
-    /// The session that holds the lock, empty when nobody does.
+    /// ID of the session that holds the lock on the key. Empty if the key is not locked.
     pub session: GoStr,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
 text_set! {
-    /// Operation on keys by a write, or by one step of a transaction.
+    /// Operation on the KV store, in a `KVS.Apply` request or in a transaction.
     pub enum KvOp {
         /// Stores the entry.
         Set = "set",
@@ -39,19 +39,20 @@ text_set! {
         Delete = "delete",
         /// Removes the key if its modify index still equals the given index.
         DeleteCas = "delete-cas",
-        /// Removes every key that begins with this one.
+        /// Deletes every key that has the given key as a prefix.
         DeleteTree = "delete-tree",
-        /// Stores the entry if its modify index still equals the given index; zero means: if there is no such key.
+        /// Check-and-set: stores the entry only if the key's modify index equals the given index. An index of zero requires that the key
+        /// does not exist.
         Cas = "cas",
-        /// Stores the entry and takes the lock for its session.
+        /// Acquires the key's lock for the entry's session, and stores the entry.
         Lock = "lock",
-        /// Stores the entry and gives the lock back.
+        /// Releases the lock that the entry's session holds on the key, and stores the entry.
         Unlock = "unlock",
         /// Transactions only: reads the key, which must exist.
         Get = "get",
-        /// Transactions only: reads the key, or an empty entry.
+        /// Transactions only: reads the key, and returns an empty entry if the key does not exist.
         GetOrEmpty = "get-or-empty",
-        /// Transactions only: reads every key that begins with this one.
+        /// Transactions only: reads every key that has the given key as a prefix.
         GetTree = "get-tree",
         /// Transactions only: fails unless the session holds the lock.
         CheckSession = "check-session",
@@ -62,28 +63,28 @@ text_set! {
     }
 }
 
-/// `KVS.Apply`: a change of one key, or of all below a prefix. Also a raft log entry.
+/// Request of `KVS.Apply`, which changes one key, or deletes all keys with a prefix. It is also a Raft log entry.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct KvsRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Operation to carry out.
     pub op: KvOp,
-    /// The key it is about, with what the operation needs of the rest.
+    /// The KV entry to operate on: its key, and whichever other fields the operation needs.
     pub dir_ent: DirEntry,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
 
-/// `KVS.Get` (one key) and `KVS.List` (all keys that begin with it).
+/// Request of `KVS.Get`, which reads one key, and of `KVS.List`, which reads all keys with a prefix.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct KeyRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The key, or the prefix.
     pub key: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
@@ -95,30 +96,31 @@ pub struct KeyListRequest {
     pub datacenter: GoStr,
     /// Only keys that begin with this.
     pub prefix: GoStr,
-    /// Separator: each name is cut after the first one behind the prefix. Empty: whole names. The wire has it misspelt.
+    /// If set, each key is truncated after the first occurrence of this separator that follows the prefix. The field's name on the wire is
+    /// misspelled.
     #[wire("Seperator")]
     pub separator: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `KVS.Get` and `KVS.List`.
+/// Reply of `KVS.Get` and `KVS.List`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedDirEntries {
     /// Entries found, in order of key bytes; nil when there are none.
     pub entries: List<DirEntry>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `KVS.ListKeys`.
+/// Reply of `KVS.ListKeys`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedKeyList {
-    /// Names, in order of their bytes.
+    /// The key names, sorted bytewise.
     pub keys: List<GoStr>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

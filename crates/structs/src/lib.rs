@@ -66,8 +66,9 @@ pub use token::Token;
 use proconsul_msgpack::GoStr;
 use std::collections::BTreeMap;
 
-/// A Go slice: `None` is nil (`c0` on the wire), which is not the same as an empty one (`90`).
+/// A Go slice. `None` is nil (msgpack byte `c0`), which is distinct from an empty slice (`90`).
 pub type List<T> = Option<Vec<T>>;
 
-/// A Go map: `None` is nil (`c0` on the wire), which is not the same as an empty one (`80`). Written in order of key bytes.
+/// A Go map with string keys. `None` is nil (msgpack byte `c0`), which is distinct from an empty map (`80`). Entries are encoded in
+/// bytewise key order.
 pub type Map<V> = Option<BTreeMap<GoStr, V>>;

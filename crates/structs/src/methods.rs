@@ -1,4 +1,4 @@
-//! The method table, and a type per method.
+//! The table that describes each of Consul's net/rpc methods, and a marker type for each method.
 //!
 //! [`METHODS`] has one row for each net/rpc method of Consul. A handler is registered for a [`Method`], a marker type that ties a row to
 //! its request and reply types. So a handler without a row does not compile.
@@ -39,11 +39,11 @@ pub use table::{METHOD_COUNT, METHODS};
 pub trait Method {
     /// Request that a client sends.
     type Request: RpcInfo;
-    /// Reply that it gets when all went well.
+    /// Reply that the client receives when the call succeeds.
     type Reply;
     /// The method's position in [`METHODS`].
     const INDEX: u16;
-    /// The method's row.
+    /// The method's row in [`METHODS`], which describes its properties.
     const ROW: &'static MethodRow;
 }
 
@@ -56,8 +56,8 @@ pub fn find(name: impl AsRef<[u8]>) -> Option<u16> {
 /// Returns true if a request may run twice, even at the same time, so that a client may retry and hedge it. `body` is its encoded
 /// argument. An unknown method is not repeatable.
 ///
-/// These are the reads, and the renewal of a session. Consul lists all operations on the gossip keys as one read, but only the
-/// listing is one.
+/// The repeatable requests are reads and session renewals. Consul classifies all gossip keyring operations as reads, but only listing the
+/// keys is repeatable.
 ///
 /// ```
 /// use proconsul_structs::is_repeatable;
@@ -79,7 +79,7 @@ pub fn has_service(service: impl AsRef<[u8]>) -> bool {
     METHODS.iter().any(|row| row.service().as_bytes() == service.as_ref())
 }
 
-/// As [`find`], at compile time; a name without a row does not compile.
+/// Returns a method's position in `METHODS` like [`find`], but at compile time. An unknown method name is a compile error.
 const fn index_of(service: &str, method: &str) -> u16 {
     let mut index = 0;
     while index < METHOD_COUNT {
@@ -92,20 +92,20 @@ const fn index_of(service: &str, method: &str) -> u16 {
     panic!("no row of METHODS has this name");
 }
 
-/// A marker type as a value, for tools that know a method only when they run.
+/// Describes one RPC method and its request and reply types as a value, for tools that choose the method at run time.
 #[derive(Clone, Copy, Debug)]
 pub struct Marker {
     /// The method's position in [`METHODS`].
     pub index: u16,
     /// Purpose of the method, in a line.
     pub meaning: &'static str,
-    /// Shape of the request.
+    /// Returns the run-time description of the request type.
     pub request: fn() -> Shape,
-    /// Shape of the reply.
+    /// Returns the run-time description of the reply type.
     pub reply: fn() -> Shape,
 }
 
-/// Every marker type, service by service.
+/// Returns the description of every RPC method, grouped by service.
 pub fn markers() -> impl Iterator<Item = &'static Marker> {
     SERVICES.iter().copied().flatten()
 }
@@ -115,12 +115,14 @@ pub fn meaning(index: u16) -> &'static str {
     markers().find(|marker| marker.index == index).map(|marker| marker.meaning).unwrap_or_default()
 }
 
-/// Declares the marker types of one service. It has a line in [`SERVICES`], too.
+/// Declares a marker type for each method of one RPC service. The service must also be listed in [`SERVICES`].
+///
+/// The first line of each method's doc comment is also its description at run time, so it must be a complete sentence.
 macro_rules! methods {
     ($service:literal {
         $(#[doc = $meaning:literal] $(#[$method_doc:meta])* $method:ident($request:ty) -> $reply:ty;)*
     }) => {
-        /// The marker types of this service.
+        /// The run-time descriptions of this RPC service's methods.
         pub(super) const MARKERS: &[super::Marker] = &[$(super::Marker {
             index: <$method as super::Method>::INDEX,
             meaning: $meaning.trim_ascii(),
@@ -145,7 +147,8 @@ macro_rules! methods {
                 type Request = $request;
                 type Reply = $reply;
                 const NAME: &'static str = <Self as super::Method>::ROW.name;
-                // A keyring operation changes the gossip keys, which are not in the state store.
+                // Consul classifies `Internal.KeyringOperation` as a read, but it can change the gossip keys, which are not in the state
+                // store.
                 const IS_READ_ONLY: bool = <Self as super::Method>::ROW.changes_nothing()
                     && !proconsul_types::internal::same_text(Self::NAME, "Internal.KeyringOperation");
             }
@@ -154,7 +157,7 @@ macro_rules! methods {
 }
 pub(crate) use methods;
 
-/// The marker types of each service.
+/// The run-time descriptions of the methods of each RPC service.
 const SERVICES: &[&[Marker]] = &[
     acl::MARKERS,
     auto_config::MARKERS,

@@ -5,7 +5,9 @@ use std::ops::{Deref, DerefMut};
 use proconsul_msgpack::{Shape, Shaped, nested};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 
-/// A structure that Go hands to the codec already encoded: one raw that holds the encoding. Otherwise it is the structure.
+/// Wraps a struct that is encoded twice, as Go does for some types: on the wire, one msgpack raw value contains the struct's own encoding.
+///
+/// In Rust, the wrapper dereferences to the struct.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Nested<T>(pub T);
 

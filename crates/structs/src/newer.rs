@@ -1,7 +1,8 @@
-//! Fields and kinds of Consul versions after 1.21.
+//! Support for the fields and config entry kinds that Consul added after version 1.21.
 //!
-//! No structure has a field for them. Each stored record keeps its unknown fields as a [`Carrier`] or in its `rest`, and the
-//! functions here read the ones that a server acts on. [`check_write`] decides whether a leader accepts a request that has some.
+//! The Rust structs have no members for these fields. Each stored record keeps its unknown fields in encoded form, as a [`Carrier`] or in
+//! its `rest` map, and the functions here read the fields that a server acts on. [`check_write`] decides whether a leader accepts a write
+//! request that has unknown fields.
 
 use proconsul_msgpack::{
     Carrier, GoStr, Shape, Shaped, Value, Verbatim, from_slice,
@@ -20,10 +21,11 @@ use crate::{
     service::ServicePort,
 };
 
-/// Largest size of the unknown fields of one request, keys and values together. It is Consul's default limit of a transaction.
+/// Maximum total size of the unknown fields (keys and values) in one request, in bytes. It equals Consul's default size limit for a
+/// transaction.
 pub const UNKNOWN_BYTES_MAX: usize = 512 * 1024;
 
-/// Longest path of a field that an error repeats, in characters.
+/// Maximum length, in characters, of a field path that is quoted in an error message.
 const PATH_CHARS_MAX: usize = 200;
 
 /// Kind of the config entry with the cluster's rate limits, since Consul 2.0.
@@ -34,13 +36,15 @@ pub(crate) const INFERENCE_GATEWAY: &str = "inference-gateway";
 const TOKEN_NAME: &str = "Name";
 const TOKEN_NAME_FORMAT: &str = "TokenNameFormat";
 
-/// Returns true for a kind of config entries that only newer Consul has.
+/// Returns true for the config entry kinds that Consul added after version 1.21.
 pub fn is_newer_kind(kind: &ConfigEntryKind) -> bool {
     matches!(kind, ConfigEntryKind::Unknown(kind) if *kind == RATE_LIMIT || *kind == INFERENCE_GATEWAY)
 }
 
-/// Returns false if newer Consul has this field with another type. Its agents could not decode a reply with such a value.
-/// `structure` is Rust's name of the type that has the field, and `value` is encoded.
+/// Returns false if a Consul version after 1.21 defines this field with a type that `value` does not have.
+///
+/// Agents of that version could not decode a reply with such a value. `structure` is the Rust name of the struct that has the field, and
+/// `value` is encoded as msgpack.
 pub fn has_valid_type(structure: &str, key: &[u8], value: &[u8]) -> bool {
     fn is<T: DeserializeOwned>(value: &[u8]) -> bool {
         from_slice::<T>(value).is_ok()
@@ -54,8 +58,10 @@ pub fn has_valid_type(structure: &str, key: &[u8], value: &[u8]) -> bool {
     }
 }
 
-/// Checks that the unknown fields of an encoded write request will all be kept. Those of the request itself are options of the
-/// call and need not be, nor do zero values.
+/// Checks that storing an encoded write request will preserve all its unknown fields.
+///
+/// Top-level fields of the request are options of the call and need not be preserved. Fields with a zero value need not be preserved
+/// either.
 ///
 /// # Errors
 /// Names the first field that has no place in a stored record, has the wrong type, or exceeds [`UNKNOWN_BYTES_MAX`].
@@ -75,7 +81,9 @@ pub fn check_write(request: Shape, body: &[u8]) -> Result<(), WireText> {
     refusal.or(unreadable).map_or(Ok(()), |text| Err(WireText::other(text)))
 }
 
-/// `bytes` is the size of the request's kept fields up to this one.
+/// Returns the reason why an unknown field cannot be stored, or `None` if it is acceptable.
+///
+/// `bytes` is the total size of the request's preserved unknown fields, up to and including this field.
 fn fault_of(field: &UnknownField<'_>, bytes: usize) -> Option<String> {
     if !field.is_kept || is_taken_when_stored(field) {
         let is_lost = !field.is_top_level() && !field.is_zero();
@@ -91,7 +99,8 @@ fn fault_of(field: &UnknownField<'_>, bytes: usize) -> Option<String> {
     }
 }
 
-/// Returns true if a record is stored or saved as another structure, in which the field's key has a meaning.
+/// Returns true if an unknown field's key collides with a known field of the struct that its record is converted to for storage or
+/// snapshots.
 fn is_taken_when_stored(field: &UnknownField<'_>) -> bool {
     let stored = match field.structure {
         "Node" => RegisterRequest::shape(),
@@ -111,7 +120,8 @@ impl AclToken {
         text(self.unknown_fields().get(TOKEN_NAME))
     }
 
-    /// Sets the token's `Name`. It is attached to [`description`](Self::description), so set that first.
+    /// Sets the token's `Name`. Unknown fields such as this are stored inside the [`description`](Self::description) value, so assign the
+    /// description first.
     ///
     /// # Errors
     /// The name is longer than MessagePack can express.
@@ -124,7 +134,7 @@ impl AclToken {
 }
 
 impl AclAuthMethod {
-    /// Returns the method's `TokenNameFormat`: the template of the names of its tokens. Empty: they have no name.
+    /// Returns the auth method's `TokenNameFormat`: the template for the names of the tokens that it creates. Empty if they get no name.
     pub fn token_name_format(&self) -> GoStr {
         text(self.unknown_fields().get(TOKEN_NAME_FORMAT))
     }

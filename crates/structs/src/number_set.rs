@@ -1,6 +1,6 @@
 //! The macro that declares a numeric enumeration. Unknown numbers from a newer peer are preserved.
 
-/// Declares a number whose members have names. One that is not among them is kept as it came. Zero is the default.
+/// Declares an integer newtype with named constants. A number without a name is preserved unchanged. The default is zero.
 macro_rules! number_set {
     ($(#[doc = $doc:literal])* pub struct $name:ident($number:ty) { $($(#[doc = $member_doc:literal])* $member:ident = $value:literal $word:literal,)+ }) => {
         $(#[doc = $doc])*
@@ -11,7 +11,7 @@ macro_rules! number_set {
         impl $name {
             $($(#[doc = $member_doc])* pub const $member: $name = $name($value);)+
 
-            /// The member's name; `None` for a number that this program does not know.
+            /// Returns the name of this value, or `None` for a number that this program does not know.
             pub fn name(self) -> Option<&'static str> {
                 match self.0 {
                     $($value => Some($word),)+

@@ -1,4 +1,4 @@
-//! Operator: Raft's configuration, autopilot, and the cluster's usage counts.
+//! Requests and replies of Consul's `Operator` RPC service, which manages the Raft peer set and autopilot, and counts services and nodes.
 
 mod autopilot; // configuration of the autopilot, and health of the servers
 mod usage; // counts of services and nodes
@@ -13,46 +13,46 @@ pub use autopilot::{
 };
 pub use usage::{OperatorUsageRequest, ServiceUsage, Usage};
 
-/// A server that takes part in consensus.
+/// A server in the Raft configuration.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftServer {
-    /// Its id: a UUID that stays when its address changes.
+    /// The server's Raft ID: a UUID that stays the same when its address changes.
     #[wire("ID")]
     pub id: GoStr,
-    /// Its node's name; `(unknown)` when gossip knows no such server.
+    /// The server's node's name; `(unknown)` when gossip knows no such server.
     pub node: GoStr,
-    /// Address of its server port.
+    /// Address of the server's RPC port.
     pub address: GoStr,
-    /// True if it leads.
+    /// True if the server is the Raft leader.
     pub leader: bool,
-    /// Version of the raft protocol it speaks, or `unknown`.
+    /// Version of the Raft protocol it speaks, or `unknown`.
     pub protocol_version: GoStr,
-    /// True if it has a vote.
+    /// True if the server is a Raft voter.
     pub voter: bool,
-    /// Index of the last entry in its log. Zero when that is not known.
+    /// Index of the last entry in the server's Raft log. Zero when that is not known.
     pub last_index: u64,
 }
 
-/// Answer of `Operator.RaftGetConfiguration`.
+/// Reply of `Operator.RaftGetConfiguration`.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftConfigurationResponse {
-    /// The servers that take part in consensus.
+    /// The servers in the Raft configuration.
     pub servers: List<RaftServer>,
     /// Index of the log entry with this configuration.
     pub index: u64,
 }
 
-/// `Operator.RaftRemovePeerByAddress` and `Operator.RaftRemovePeerByID`: takes a server out of consensus.
+/// Request of `Operator.RaftRemovePeerByAddress` and `Operator.RaftRemovePeerByID`, which remove a server from the Raft configuration.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct RaftRemovePeerRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Address of the server's port, for the first of them.
+    /// For `Operator.RaftRemovePeerByAddress`: the RPC address of the server to remove.
     pub address: GoStr,
-    /// The server's id, for the second.
+    /// For `Operator.RaftRemovePeerByID`: the Raft ID of the server to remove.
     #[wire("ID")]
     pub id: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }

@@ -1,4 +1,4 @@
-//! Maps whose keys are not text.
+//! `Pairs`, which represents a Go map whose keys are not strings as a list of key/value pairs.
 
 use std::{fmt, marker::PhantomData};
 
@@ -8,7 +8,7 @@ use serde::{
     de::{MapAccess, Visitor},
 };
 
-/// A Go map with structures for keys, in the order read or built. Go writes such maps in any order.
+/// A Go map whose keys are structs, as a list of pairs in the order in which they were decoded or added. Go encodes such maps in any order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pairs<K, V>(pub Vec<(K, V)>);
 

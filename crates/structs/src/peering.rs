@@ -5,22 +5,22 @@ use crate::protobuf::proto_messages;
 proto_messages! {
     /// Snapshot record: a peering.
     Peering = "hashicorp.consul.internal.peering.Peering";
-    /// Snapshot record: what a peer's certificates come from.
+    /// Snapshot record: a cluster peer's trust bundle, which holds its CA root certificates.
     PeeringTrustBundle = "hashicorp.consul.internal.peering.PeeringTrustBundle";
     /// Snapshot record: secrets shared with a peer.
     PeeringSecrets = "hashicorp.consul.internal.peering.PeeringSecrets";
-    /// Raft entry: stores a peering.
+    /// Raft log entry that stores a peering.
     PeeringWriteRequest = "hashicorp.consul.internal.peering.PeeringWriteRequest";
-    /// Raft entry: removes a peering.
+    /// Raft log entry that removes a peering.
     PeeringDeleteRequest = "hashicorp.consul.internal.peering.PeeringDeleteRequest";
-    /// Raft entry: ends a peering.
+    /// Raft log entry that marks a cluster peering as terminated.
     PeeringTerminateByIdRequest = "hashicorp.consul.internal.peering.PeeringTerminateByIDRequest";
-    /// Raft entry: stores what a peer's certificates come from.
+    /// Raft log entry that stores a cluster peer's trust bundle (its CA root certificates).
     PeeringTrustBundleWriteRequest = "hashicorp.consul.internal.peering.PeeringTrustBundleWriteRequest";
-    /// Raft entry: removes what a peer's certificates come from.
+    /// Raft log entry that deletes a cluster peer's trust bundle (its CA root certificates).
     PeeringTrustBundleDeleteRequest = "hashicorp.consul.internal.peering.PeeringTrustBundleDeleteRequest";
-    /// Raft entry: stores secrets shared with a peer.
+    /// Raft log entry that stores secrets shared with a peer.
     SecretsWriteRequest = "hashicorp.consul.internal.peering.SecretsWriteRequest";
-    /// Raft entry: an operation on second-generation resources.
+    /// Raft log entry with an operation on the resources of Consul's v2 resource API.
     StorageLog = "hashicorp.consul.internal.storage.raft.Log";
 }

@@ -14,7 +14,7 @@ use crate::{
 text_set! {
     /// Operation on a prepared query.
     pub enum PreparedQueryOp {
-        /// Makes a new one; the reply is its id.
+        /// Creates a prepared query. The reply is its ID.
         Create = "create",
         /// Replaces the query with the same id.
         Update = "update",
@@ -24,93 +24,95 @@ text_set! {
 }
 
 text_set! {
-    /// Way in which a template matches names other than its own.
+    /// How a prepared query template matches the names that callers look up.
     pub enum QueryTemplateType {
-        /// Not at all.
+        /// The query is not a template, and matches only its exact name.
         None = "",
-        /// By their beginning; of several queries the longest counts.
+        /// The template matches every name that starts with the template's name. If several templates match, the longest prefix wins.
         NamePrefixMatch = "name_prefix_match",
     }
 }
 
-/// A question about a service, stored under a name.
+/// A prepared query: a stored lookup of a service's healthy instances, which callers execute by name or ID.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PreparedQuery {
-    /// Its id, a UUID. The server chooses it.
+    /// The prepared query's id, a UUID. The server chooses it.
     #[wire("ID")]
     pub id: GoStr,
-    /// Its name; for templates the prefix. Empty: by id only.
+    /// The query's name, which is a name prefix for a template. An ordinary query without a name can be executed only by ID.
     #[wire(carrier)]
     pub name: GoStr,
-    /// A session that it ends with. Empty: none.
+    /// ID of a session that the query is tied to: the query is deleted when the session is invalidated. Empty for no session.
     pub session: GoStr,
-    /// Token that the query executes with, in place of the caller's token. Empty: the caller's token. Hidden as `<hidden>` in replies to
-    /// those who may not see it.
+    /// The ACL token with which the query executes. If empty, the caller's token is used.
+    ///
+    /// Replies replace it with `<hidden>` for callers that may not see it.
     pub token: Token,
-    /// Settings of a template, if it is one.
+    /// The template settings, if the query is a template.
     pub template: QueryTemplateOptions,
     /// Service to find, with conditions on its instances.
     pub service: ServiceQuery,
     /// Settings for DNS answers.
     #[wire("DNS")]
     pub dns: QueryDnsOptions,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// Settings of a template: a query that matches more names than its own.
+/// Settings of a prepared query template: a query that serves many names, and is rendered for the name that was looked up.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueryTemplateOptions {
-    /// Way in which it matches names.
+    /// How the template matches the names that callers look up.
     #[wire("Type")]
     pub template_type: QueryTemplateType,
-    /// A regular expression for the name; what it captures can be used in the query's other fields.
+    /// A regular expression that is applied to the looked-up name. Its capture groups can be interpolated into the query's other fields.
     pub regexp: GoStr,
-    /// Leaves out tags that came out empty.
+    /// If true, tags that are empty after the template is rendered are removed.
     pub remove_empty_tags: bool,
 }
 
 /// Service to find, with conditions on its instances.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceQuery {
-    /// Its name.
+    /// The service's name.
     pub service: GoStr,
-    /// A group of clusters to look in, one after the other. Excludes failover.
+    /// A sameness group (a named group of clusters) whose members are queried in order. It cannot be combined with `failover`.
     pub sameness_group: GoStr,
-    /// Failover for when no instance is healthy.
+    /// Where to fail over to when the service has no healthy instance.
     pub failover: QueryFailoverOptions,
-    /// Only instances whose checks all pass. Otherwise warnings are let through.
+    /// If true, only instances whose checks are all passing are returned. Otherwise instances with warnings are included.
     pub only_passing: bool,
-    /// Checks that do not count.
+    /// IDs of health checks that are ignored when instances are filtered by health.
     #[wire("IgnoreCheckIDs")]
     pub ignore_check_ids: List<GoStr>,
-    /// The node that answers are to be near to; `_agent` is the caller's node, `_ip` the node with the caller's address.
+    /// Sorts the results by round-trip time from this node. `_agent` means the caller's agent, and `_ip` the node with the caller's IP
+    /// address.
     pub near: GoStr,
-    /// Tags that instances must have; with `!` in front: must not have.
+    /// Tags that an instance must have. A tag with the prefix `!` is a tag that the instance must not have.
     pub tags: List<GoStr>,
     /// Metadata that the instance's node must have.
     pub node_meta: Map<GoStr>,
     /// Metadata that the instance must have.
     pub service_meta: Map<GoStr>,
-    /// Finds what the mesh can reach under the name: proxies and native instances.
+    /// If true, only mesh-capable instances of the service (proxies and mesh-native services) are returned.
     pub connect: bool,
-    /// A peered cluster to ask about. Empty: our own.
+    /// Name of the cluster peer whose imported services are queried. Empty for the local cluster.
     pub peer: GoStr,
 }
 
-/// Failover for when no instance is healthy.
+/// Where to fail over to when the service has no healthy instance.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueryFailoverOptions {
-    /// Number of the nearest other datacenters to ask. Zero: none.
+    /// Number of other datacenters to fail over to, nearest first by round-trip time. Zero means none.
     pub nearest_n: i64,
-    /// Datacenters to ask after those, in this order.
+    /// Datacenters to fail over to, in this order, after the `nearest_n` datacenters.
     pub datacenters: List<GoStr>,
-    /// Clusters to ask, in this order. Excludes the other two.
+    /// Datacenters or cluster peers to fail over to, in this order. It cannot be combined with `nearest_n` or `datacenters`.
     pub targets: List<QueryFailoverTarget>,
 }
 
-/// A cluster to ask: either a peer or a datacenter.
+/// A failover target of a prepared query: either a cluster peer or a datacenter.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueryFailoverTarget {
     /// A peered cluster.
@@ -122,21 +124,22 @@ pub struct QueryFailoverTarget {
 /// Settings for a query's DNS answers.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueryDnsOptions {
-    /// Their time to live, in Go's notation (`10s`). Empty: as for other answers.
+    /// TTL of the DNS records, as a Go duration string (`10s`). If empty, the agent's usual DNS TTL applies.
     #[wire("TTL")]
     pub ttl: GoStr,
 }
 
-/// `PreparedQuery.Apply`: a change. Also a raft entry. The reply is the query's id.
+/// Request of `PreparedQuery.Apply`, which creates, updates or deletes a prepared query. It is also a Raft log entry. The reply is the
+/// query's ID.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PreparedQueryRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Operation to carry out.
     pub op: PreparedQueryOp,
-    /// The query; to remove one, its id is enough. Nil is an error.
+    /// The prepared query. For a delete, only its ID is needed. A request in which this is nil is rejected.
     pub query: Option<Shared<PreparedQuery>>,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -149,22 +152,23 @@ pub struct PreparedQuerySpecificRequest {
     /// The query's id.
     #[wire("QueryID")]
     pub query_id: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `PreparedQuery.Get` and `PreparedQuery.List`.
+/// Reply of `PreparedQuery.Get` and `PreparedQuery.List`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedPreparedQueries {
     /// The queries.
     pub queries: List<Shared<PreparedQuery>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// `PreparedQuery.Execute`: asks a query; and `PreparedQuery.Explain`: reads it with everything filled in.
+/// Request of `PreparedQuery.Execute`, which runs a prepared query, and of `PreparedQuery.Explain`, which returns it with its template
+/// rendered.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PreparedQueryExecuteRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
@@ -172,62 +176,64 @@ pub struct PreparedQueryExecuteRequest {
     /// The query's id or name.
     #[wire("QueryIDOrName")]
     pub query_id_or_name: GoStr,
-    /// Maximum number of instances. Zero: all.
+    /// Maximum number of instances to return. Zero means no limit.
     pub limit: i64,
-    /// Finds what the mesh can reach, whatever the query says.
+    /// If true, only mesh-capable instances (proxies and mesh-native services) are returned, even if the prepared query does not ask for
+    /// that.
     pub connect: bool,
-    /// Origin of the request, to order answers by distance.
+    /// Where the request comes from. It is used to sort the results by estimated round-trip time from that node.
     pub source: QuerySource,
-    /// The agent that passes the question on: what `_agent` means.
+    /// The agent that sent the request. The special node name `_agent` refers to it.
     pub agent: QuerySource,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// `PreparedQuery.ExecuteRemote`: asks in another datacenter. Servers use it among themselves.
+/// Request of `PreparedQuery.ExecuteRemote`, with which a server runs a prepared query in another datacenter during failover.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PreparedQueryExecuteRemoteRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// The query itself, with everything filled in: the other datacenter does not know it.
+    /// The complete query, with its template already rendered, because the other datacenter does not store it.
     pub query: PreparedQuery,
-    /// Maximum number of instances. Zero: all.
+    /// Maximum number of instances to return. Zero means no limit.
     pub limit: i64,
-    /// Finds what the mesh can reach, whatever the query says.
+    /// If true, only mesh-capable instances (proxies and mesh-native services) are returned, even if the prepared query does not ask for
+    /// that.
     pub connect: bool,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `PreparedQuery.Execute` and `PreparedQuery.ExecuteRemote`.
+/// Reply of `PreparedQuery.Execute` and `PreparedQuery.ExecuteRemote`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PreparedQueryExecuteResponse {
     /// The service that was asked for.
     pub service: GoStr,
-    /// Its instances, near ones first.
+    /// The service's instances. They are sorted nearest first if sorting by distance was requested.
     pub nodes: List<CheckServiceNode>,
     /// Settings for DNS answers.
     #[wire("DNS")]
     pub dns: QueryDnsOptions,
-    /// The datacenter that they are in.
+    /// The datacenter that the returned instances are in.
     pub datacenter: GoStr,
-    /// The peered cluster that they are in. Empty: our own.
+    /// The cluster peer that the returned instances are in. Empty for the local cluster.
     pub peer_name: GoStr,
-    /// Number of other clusters that were asked.
+    /// Number of other datacenters or cluster peers that were queried during failover.
     pub failovers: i64,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `PreparedQuery.Explain`.
+/// Reply of `PreparedQuery.Explain`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PreparedQueryExplainResponse {
-    /// The query, with everything filled in.
+    /// The prepared query, with its template rendered.
     pub query: PreparedQuery,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

@@ -11,22 +11,22 @@ use serde::{
     de::{Error, Visitor},
 };
 
-/// A protobuf message, as its bytes.
+/// An encoded protobuf message whose type is known by name.
 pub trait ProtoMessage: From<Bytes> {
-    /// The message's full name.
+    /// The fully qualified protobuf name of the message type.
     const FULL_NAME: &'static str;
 
-    /// Its bytes, which nobody has checked to be an encoding.
+    /// Returns the encoded message. The bytes have not been validated.
     fn message(&self) -> &Bytes;
 }
 
-/// Declares messages that are one raw value in msgpack.
+/// Declares newtypes for encoded protobuf messages, each of which is serialized as a single msgpack raw value.
 macro_rules! proto_messages {
     ($($(#[$doc:meta])* $name:ident = $full_name:literal;)+) => {
         $(
             $(#[$doc])*
             ///
-            /// Its bytes do not show in `Debug`.
+            /// The `Debug` output does not show the message's bytes.
             #[derive(Clone, Default, PartialEq, Eq)]
             pub struct $name(pub bytes::Bytes);
 
@@ -72,7 +72,7 @@ macro_rules! proto_messages {
 }
 pub(crate) use proto_messages;
 
-/// A byte string, as where people read.
+/// Serializes a message's bytes as an ordinary byte string. Human-readable formats such as JSON are also decoded through this type.
 #[derive(Wire, Default)]
 struct ByteString(Bytes);
 
@@ -81,7 +81,7 @@ pub(crate) fn serialize<S: Serializer>(message: &Bytes, to: S) -> Result<S::Ok, 
     ByteString(message.clone()).serialize(to)
 }
 
-/// Reads a message from one raw value; nil is an empty one.
+/// Reads an encoded protobuf message from one msgpack raw value. Nil is read as an empty message.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Bytes, D::Error> {
     if from.is_human_readable() {
         return ByteString::deserialize(from).map(|message| message.0);

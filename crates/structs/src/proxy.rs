@@ -1,4 +1,4 @@
-//! Settings of a service for the mesh.
+//! The configuration of a service mesh proxy in a service registration, including its upstreams, exposed paths and access logs.
 
 use std::collections::BTreeMap;
 
@@ -6,29 +6,29 @@ use proconsul_msgpack::{GoStr, Value, Wire};
 
 use crate::{List, text_set::text_set};
 
-/// Settings that only proxies understand, passed through as they are.
+/// Opaque proxy configuration: a map that is passed through to the proxy unchanged.
 pub type Opaque = Option<BTreeMap<GoStr, Value>>;
 
 text_set! {
     /// Mode in which traffic reaches a proxy.
     pub enum ProxyMode {
-        /// Not said: what central settings say, else [`Self::Direct`].
+        /// Not specified: the mode comes from config entries, and defaults to [`Self::Direct`].
         Inherited = "",
-        /// Traffic is led to the proxy without the service knowing.
+        /// Transparent proxy mode: the service's traffic is redirected through the proxy without the application's involvement.
         Transparent = "transparent",
-        /// Callers name the proxy's own address.
+        /// Direct mode: applications must dial the proxy's listeners explicitly.
         Direct = "direct",
     }
 }
 
 text_set! {
-    /// Acceptance of connections without mutual TLS by a proxy.
+    /// Whether a proxy accepts inbound connections that do not use mutual TLS.
     pub enum MutualTlsMode {
-        /// Not said: what central settings say, else [`Self::Strict`].
+        /// Not specified: the mode comes from config entries, and defaults to [`Self::Strict`].
         Inherited = "",
-        /// Takes none.
+        /// The proxy accepts only mutual TLS connections.
         Strict = "strict",
-        /// Takes them; the `mesh` entry must allow it.
+        /// The proxy also accepts connections without mutual TLS. The `mesh` config entry must allow this mode.
         Permissive = "permissive",
     }
 }
@@ -36,9 +36,9 @@ text_set! {
 text_set! {
     /// Mesh gateways through which traffic leaves its datacenter.
     pub enum MeshGatewayMode {
-        /// Not said: what central settings say, else [`Self::None`].
+        /// Not specified: the mode comes from config entries, and defaults to [`Self::None`].
         Inherited = "",
-        /// None.
+        /// No mesh gateway is used: traffic goes directly to the destination.
         None = "none",
         /// Through a gateway of the local datacenter, then a gateway of the remote datacenter.
         Local = "local",
@@ -50,7 +50,7 @@ text_set! {
 text_set! {
     /// Destination of a proxy's log.
     pub enum LogSink {
-        /// Not said: [`Self::StdOut`].
+        /// Not specified, which is treated as [`Self::StdOut`].
         Unset = "",
         /// A file.
         File = "file",
@@ -64,36 +64,36 @@ text_set! {
 /// Settings of a proxy or gateway.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ConnectProxyConfig {
-    /// Changes to the generated Envoy configuration, in order.
+    /// Envoy extensions, which modify the generated Envoy configuration. They are applied in order.
     pub envoy_extensions: List<EnvoyExtension>,
-    /// The service it stands for.
+    /// Name of the service that this proxy represents.
     pub destination_service_name: GoStr,
-    /// The one instance it stands for, if it stands beside one.
+    /// ID of the service instance that this proxy represents, if the proxy is a sidecar.
     #[wire("DestinationServiceID")]
     pub destination_service_id: GoStr,
-    /// Address of that instance. Empty: `127.0.0.1`.
+    /// Address at which the proxy reaches its local service instance. Empty means `127.0.0.1`.
     pub local_service_address: GoStr,
-    /// Port of that instance. Zero: its own.
+    /// Port at which the proxy reaches its local service instance. Zero means the instance's registered port.
     pub local_service_port: i64,
-    /// Socket of that instance, in place of a port.
+    /// Path of the Unix domain socket at which the proxy reaches its local service instance, instead of a port.
     #[wire(carrier)]
     pub local_service_socket_path: GoStr,
     /// Mode in which traffic reaches the proxy.
     pub mode: ProxyMode,
-    /// Settings that only proxies understand.
+    /// Opaque configuration, which is passed through to the proxy.
     pub config: Opaque,
-    /// Services that it makes reachable for the service that it stands for.
+    /// The upstreams: the services that the proxy makes reachable for its local service.
     pub upstreams: List<Upstream>,
-    /// Use of mesh gateways by traffic to other datacenters.
+    /// Whether and how traffic to other datacenters is routed through mesh gateways.
     pub mesh_gateway: MeshGatewayConfig,
-    /// Paths that it exposes without mutual TLS.
+    /// HTTP paths that the proxy exposes without mutual TLS.
     pub expose: ExposeConfig,
-    /// Settings for the transparent mode.
+    /// Settings that apply when the proxy runs in transparent proxy mode.
     pub transparent_proxy: TransparentProxyConfig,
-    /// Acceptance of connections without mutual TLS.
+    /// Whether the proxy accepts inbound connections that do not use mutual TLS.
     #[wire("MutualTLSMode")]
     pub mutual_tls_mode: MutualTlsMode,
-    /// Its access logs.
+    /// The proxy's access logs.
     pub access_logs: AccessLogsConfig,
 }
 
@@ -102,15 +102,15 @@ pub struct ConnectProxyConfig {
 pub struct Upstream {
     /// `service` or `prepared_query`; empty: service.
     pub destination_type: GoStr,
-    /// Namespace of the destination. Empty here always.
+    /// Namespace of the destination. Namespaces and admin partitions are Consul Enterprise features, so this is normally empty.
     pub destination_namespace: GoStr,
-    /// Partition of the destination. Empty here always.
+    /// Partition of the destination. Namespaces and admin partitions are Consul Enterprise features, so this is normally empty.
     pub destination_partition: GoStr,
-    /// Peered cluster of the destination. Empty: our own.
+    /// Name of the cluster peer of the destination. Empty for the local cluster.
     pub destination_peer: GoStr,
     /// Name of the destination.
     pub destination_name: GoStr,
-    /// Datacenter of the destination. Empty: our own.
+    /// Datacenter of the destination. Empty means the local datacenter.
     pub datacenter: GoStr,
     /// Address to listen on. Empty: `127.0.0.1`.
     pub local_bind_address: GoStr,
@@ -118,20 +118,20 @@ pub struct Upstream {
     pub local_bind_port: i64,
     /// Socket to listen on, in place of a port.
     pub local_bind_socket_path: GoStr,
-    /// Permissions on that socket, octal.
+    /// File permissions of the Unix domain socket that the proxy listens on, in octal.
     #[wire(carrier)]
     pub local_bind_socket_mode: GoStr,
-    /// Settings that only proxies understand.
+    /// Opaque configuration, which is passed through to the proxy.
     pub config: Opaque,
-    /// Use of mesh gateways by traffic to it that leaves the datacenter.
+    /// Whether and how traffic to this destination is routed through mesh gateways when it leaves the datacenter.
     pub mesh_gateway: MeshGatewayConfig,
-    /// For an ingress gateway: host names that lead to it.
+    /// For an ingress gateway: the host names that are routed to this upstream.
     pub ingress_hosts: List<GoStr>,
-    /// True if it comes from central settings and has no separate listener.
+    /// True if the upstream comes from a config entry instead of the proxy's registration, and has no listener of its own.
     pub centrally_configured: bool,
 }
 
-/// Use of mesh gateways by traffic to other datacenters.
+/// Whether and how traffic to other datacenters is routed through mesh gateways.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshGatewayConfig {
     /// Gateways that the traffic passes through.
@@ -147,26 +147,26 @@ pub struct ExposeConfig {
     pub paths: List<ExposePath>,
 }
 
-/// A path that is let through.
+/// An HTTP path of a service that its proxy exposes without mutual TLS.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExposePath {
-    /// Port where the proxy listens for it.
+    /// Port on which the proxy listens for requests to this path.
     pub listener_port: i64,
     /// The path.
     #[wire(carrier)]
     pub path: GoStr,
-    /// Port of the service that serves it.
+    /// Port on which the local service serves this path.
     pub local_path_port: i64,
     /// `http` or `http2`; empty: http.
     pub protocol: GoStr,
-    /// True if it was derived from a check.
+    /// True if this path was generated from a health check instead of being configured explicitly.
     pub parsed_from_check: bool,
 }
 
-/// Settings of a transparent proxy, to which traffic is led without its service knowing.
+/// Settings for transparent proxy mode, in which a service's traffic is redirected through its proxy without the application's involvement.
 #[derive(Wire, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransparentProxyConfig {
-    /// Port that outgoing traffic is led to. Zero: 15001.
+    /// Port to which the service's outbound traffic is redirected. Zero means 15001.
     pub outbound_listener_port: i64,
     /// Allows other proxies to dial this instance by its own address.
     pub dialed_directly: bool,
@@ -177,32 +177,32 @@ pub struct TransparentProxyConfig {
 pub struct AccessLogsConfig {
     /// Enables the logs.
     pub enabled: bool,
-    /// Leaves out connections that no listener took.
+    /// Disables the listener logs, which record connections that the proxy rejected because they matched no listener filter.
     pub disable_listener_logs: bool,
     /// Destination of the logs.
     #[wire("Type")]
     pub sink: LogSink,
-    /// The file.
+    /// Path of the log file, if the logs are written to a file.
     pub path: GoStr,
-    /// Form of a line, as a JSON object. Excludes the text form.
+    /// Format of a log line, as a JSON object. It cannot be combined with `text_format`.
     #[wire("JSONFormat")]
     pub json_format: GoStr,
-    /// Form of a line, as text.
+    /// Format of a log line, as a text template.
     pub text_format: GoStr,
 }
 
-/// A change to the generated Envoy configuration.
+/// An Envoy extension, which modifies the Envoy configuration that is generated for a proxy.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct EnvoyExtension {
     /// Name of the extension: `builtin/lua` and such.
     pub name: GoStr,
-    /// Fails rather than going on without it.
+    /// If true, a failure to apply the extension is an error. Otherwise the proxy is configured without the extension.
     pub required: bool,
-    /// Its settings.
+    /// The extension's settings.
     pub arguments: Opaque,
-    /// Versions of Consul it is meant for.
+    /// Constraint on the Consul versions for which the extension is applied.
     #[wire(carrier)]
     pub consul_version: GoStr,
-    /// Versions of Envoy it is meant for.
+    /// Constraint on the Envoy versions for which the extension is applied.
     pub envoy_version: GoStr,
 }

@@ -7,101 +7,103 @@ use crate::{GoDuration, Map, Token, rpc::rpc_info};
 /// Common options of reads. Embedded in most requests.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct QueryOptions {
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(default = "Token::missing")]
     pub token: Token,
-    /// Index above which there is an answer: the server waits for it. Zero: it answers at once.
+    /// If not zero, makes this a blocking query: the server waits until the result's index exceeds this value, or until `max_query_time`
+    /// elapses.
     pub min_query_index: u64,
-    /// Maximum time to wait for that. Zero: the server's default; the server also caps it and adds jitter.
+    /// Maximum time that a blocking query waits. Zero means the server's default. The server also caps the time and adds jitter.
     pub max_query_time: GoDuration,
-    /// Allows any server to answer from what it has, however old.
+    /// Allows any server, not only the leader, to answer from its local state, which may be stale.
     pub allow_stale: bool,
-    /// Makes the leader confirm that it still leads before it answers. Excludes `allow_stale`.
+    /// Makes the leader confirm with a quorum that it is still the leader before it answers. It cannot be combined with `allow_stale`.
     pub require_consistent: bool,
-    /// For a client agent's cache; servers do not look at it.
+    /// Asks a client agent to answer from its cache. Servers ignore it.
     pub use_cache: bool,
-    /// With `allow_stale`: maximum time since the answering server heard of the leader. Zero: any time.
+    /// With `allow_stale`: the longest acceptable time since the responding server last heard from the leader. Zero means no limit.
     pub max_stale_duration: GoDuration,
-    /// For a client agent's cache: maximum age of its answer.
+    /// For a client agent's cache: the maximum age of a cached result that may be returned.
     pub max_age: GoDuration,
-    /// For a client agent's cache: asks the servers in any case.
+    /// For a client agent's cache: if true, the result is fetched from the servers even if it is cached.
     pub must_revalidate: bool,
-    /// For a client agent's cache: maximum age of an answer when the servers cannot be asked.
+    /// For a client agent's cache: the maximum age of a cached result that may be returned when the servers cannot be reached.
     pub stale_if_error: GoDuration,
-    /// Filter expression that entries of the answer must match. Empty: all do.
+    /// Filter expression that each result must match. Empty means no filtering.
     pub filter: GoStr,
-    /// Allows "not modified" in place of an answer that the caller has already.
+    /// Allows the server to set `NotModified` and omit the result of a blocking query if the result has not changed.
     pub allow_not_modified_response: bool,
 }
 
-/// Facts about the answer to a read. Embedded in most replies.
+/// Metadata about the result of a read, such as its index and how stale it may be. Most replies embed it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct QueryMeta {
-    /// Index that the answer belongs to: the `min_query_index` to wait for the next one with. Never zero in an answer.
+    /// The Raft index of the result. Use it as `min_query_index` in the next blocking query. It is never zero in a reply.
     pub index: u64,
-    /// Time since the answering server heard of the leader. Zero at the leader itself.
+    /// Time since the answering server last heard from the leader. Zero at the leader itself.
     pub last_contact: GoDuration,
     /// True if there is a leader as far as the answering server knows.
     pub known_leader: bool,
-    /// `leader`, `stale` or `consistent`: how the question was answered. Empty where the method does not tell.
+    /// The consistency mode in which the query was served: `leader`, `stale` or `consistent`. Empty if the method does not report it.
     pub consistency_level: GoStr,
-    /// True if the answer was left out since the caller has it already.
+    /// True if the result was omitted because it has not changed since the caller's previous query.
     pub not_modified: bool,
-    /// Mechanism that kept the answer up to date.
+    /// Whether the result was served by a blocking query or by the streaming backend.
     pub backend: QueryBackend,
-    /// True if something was left out of the answer since the token does not give the right to see it.
+    /// True if some results were removed because the caller's ACL token may not read them.
     #[wire("ResultsFilteredByACLs")]
     pub results_filtered_by_acls: bool,
 }
 
-/// Mechanism that keeps an answer up to date.
+/// The mechanism that served a query's result: blocking queries, or the streaming backend.
 #[derive(Wire, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueryBackend(pub i64);
 
 impl QueryBackend {
     /// Blocking queries.
     pub const BLOCKING: QueryBackend = QueryBackend(0);
-    /// A subscription to events.
+    /// The streaming backend, which keeps a view up to date by subscribing to change events.
     pub const STREAMING: QueryBackend = QueryBackend(1);
 }
 
 /// Common options of writes. Embedded in requests.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct WriteRequest {
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(default = "Token::missing")]
     pub token: Token,
 }
 
-/// Origin of a request, to order answers by distance and to leave the asker out.
+/// Identifies where a request comes from, so that results can be sorted by round-trip time from there.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct QuerySource {
-    /// The asker's datacenter.
+    /// The caller's datacenter.
     pub datacenter: GoStr,
-    /// The asker's network segment.
+    /// The caller's network segment.
     pub segment: GoStr,
-    /// The node that answers are to be near to. `_agent` and `_ip` are resolved by client agents before they ask.
+    /// The node from which round-trip times are estimated to sort the results. Client agents resolve `_agent` and `_ip` before they send
+    /// the request.
     pub node: GoStr,
-    /// Partition of that node. Empty here always.
+    /// Admin partition of the source node. Partitions are a Consul Enterprise feature, so this is normally empty.
     pub node_partition: GoStr,
-    /// Ignores the node, even if it is named.
+    /// If true, `node` is ignored even if it is set.
     pub disable_node: bool,
-    /// Address of the asker, to find its node.
+    /// The caller's IP address, which is used to find the caller's node.
     pub ip: GoStr,
 }
 
-/// A read about a datacenter as a whole.
+/// A read request about a whole datacenter, as opposed to one service or node.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct DcSpecificRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Only nodes with this metadata.
     pub node_meta_filters: Map<GoStr>,
-    /// Origin of the request, to order answers by distance.
+    /// Where the request comes from. It is used to sort the results by estimated round-trip time from that node.
     pub source: QuerySource,
-    /// Peered cluster whose imports are asked for.
+    /// If set, the query is about the data imported from this cluster peer.
     pub peer_name: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }

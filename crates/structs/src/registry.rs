@@ -1,6 +1,6 @@
-//! Finds a structure by its name in Consul, for tools and tests that choose a type at run time.
+//! The type registry, which finds a Rust type by its Go name in Consul, for tools and tests that choose a type at run time.
 //!
-//! Names are those of [`crate::METHODS`] (`arg` and `reply`) and of the raft log's payloads. One file per part of the crate.
+//! The names are the `arg` and `reply` names in [`crate::METHODS`], and the names of Raft log payloads.
 
 mod acl; // tokens, policies, roles, and logins
 mod config; // config entries and the messages that carry them
@@ -14,18 +14,19 @@ use proconsul_msgpack::{from_slice, to_vec};
 #[cfg(feature = "recode")]
 use serde::{Serialize, de::DeserializeOwned};
 
-/// A structure, known by its name.
+/// An entry of the type registry: a wire type, identified by its Go name in Consul.
 #[derive(Clone, Copy, Debug)]
 pub struct TypeRow {
-    /// Consul's name: `structs.KVSRequest`.
+    /// The type's Go name in Consul, such as `structs.KVSRequest`.
     pub name: &'static str,
-    /// Its shape on the wire.
+    /// Returns the run-time description of the type's wire format.
     pub shape: fn() -> Shape,
-    /// Reads the one value that bytes hold and writes it again, through the structure itself.
+    /// Decodes one msgpack value into the Rust type, and encodes it again.
     #[cfg(feature = "recode")]
     pub recode: fn(&[u8]) -> Result<Vec<u8>, RecodeError>,
-    /// Reads JSON of [`crate::json::Form::Wire`] and writes its encoding, through the structure itself: what it does not know is
-    /// passed over. [`crate::json::to_wire`] is for people.
+    /// Decodes JSON in the [`crate::json::Form::Wire`] form into the Rust type, and encodes it as msgpack.
+    ///
+    /// Fields that the type does not know are skipped. For JSON that a person wrote, use [`crate::json::to_wire`].
     #[cfg(feature = "recode")]
     pub from_json: fn(&serde_json::Value) -> Result<Vec<u8>, RecodeError>,
 }
@@ -33,10 +34,10 @@ pub struct TypeRow {
 /// Failure to read bytes as a type, or to write them again.
 #[derive(Debug, thiserror::Error)]
 pub enum RecodeError {
-    /// The bytes are not of this type. The text is Consul's.
+    /// The bytes could not be decoded as this type. The error text matches Consul's.
     #[error("{}", .0.wire_text())]
     Decode(#[from] proconsul_msgpack::DecodeError),
-    /// The value has no encoding.
+    /// The value could not be encoded as msgpack.
     #[error(transparent)]
     Encode(#[from] proconsul_msgpack::EncodeError),
     /// The JSON is not of this type.
@@ -44,13 +45,13 @@ pub enum RecodeError {
     Json(#[from] serde_json::Error),
 }
 
-/// One row of the registry.
+/// Creates the type registry's entry for `T`, under its Go name in Consul.
 #[cfg(feature = "recode")]
 const fn row<T: Shaped + Serialize + DeserializeOwned>(name: &'static str) -> TypeRow {
     TypeRow { name, shape: T::shape, recode: recode::<T>, from_json: from_json::<T> }
 }
 
-/// One row of the registry.
+/// Creates the type registry's entry for `T`, under its Go name in Consul.
 #[cfg(not(feature = "recode"))]
 const fn row<T: Shaped>(name: &'static str) -> TypeRow {
     TypeRow { name, shape: T::shape }
@@ -63,26 +64,27 @@ fn recode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<Vec<u8>, Reco
 
 #[cfg(feature = "recode")]
 fn from_json<T: Serialize + DeserializeOwned>(value: &serde_json::Value) -> Result<Vec<u8>, RecodeError> {
-    // A reply that is a list is never nil on the wire, though Go shows it so.
+    // Go's JSON shows an empty list reply as `null`, although it is never nil on the wire. Decoding msgpack nil gives the type's empty
+    // value.
     if value.is_null() {
         return recode::<T>(&[NIL]);
     }
     Ok(to_vec(&T::deserialize(value)?)?)
 }
 
-/// Nil on the wire.
+/// The msgpack encoding of nil.
 #[cfg(feature = "recode")]
 const NIL: u8 = 0xc0;
 
-/// The rows of each file, sorted by name.
+/// The type registry's entries, as one slice per submodule. Each slice is sorted by name.
 pub(crate) const PARTS: [&[TypeRow]; 5] = [frame::TYPES, core::TYPES, acl::TYPES, config::TYPES, rest::TYPES];
 
-/// Every structure that there is a name for, part by part.
+/// Returns every entry of the type registry, grouped by submodule.
 pub fn types() -> impl Iterator<Item = &'static TypeRow> {
     PARTS.into_iter().flatten()
 }
 
-/// The structure with this name.
+/// Looks up a type by its Go name in Consul, such as `structs.KVSRequest`.
 pub fn find(name: &str) -> Option<&'static TypeRow> {
     types().find(|row| row.name == name)
 }

@@ -7,7 +7,8 @@ use crate::{
     query::{QueryMeta, QueryOptions},
 };
 
-/// Facts about a request whatever its method: enough to forward it, to check permissions, and to wait.
+/// Access to the request fields that a server needs for any method: to forward the request, check its ACL token, and run it as a blocking
+/// query.
 pub trait RpcInfo {
     /// Datacenter that handles the request; empty for the local datacenter.
     fn datacenter(&self) -> &GoStr;
@@ -21,7 +22,7 @@ pub trait RpcInfo {
     }
 }
 
-/// A request with a datacenter and a caller's token, to fill in.
+/// A request whose datacenter and ACL token a client can fill in.
 pub trait HasCaller {
     /// Datacenter that handles the request; empty for the local datacenter.
     fn datacenter_mut(&mut self) -> &mut GoStr;
@@ -30,29 +31,30 @@ pub trait HasCaller {
     fn token_mut(&mut self) -> &mut Token;
 }
 
-/// A request with the options of a query.
+/// A request that embeds `QueryOptions`.
 pub trait HasQueryOptions {
-    /// The options, to read.
+    /// Returns the request's query options.
     fn options(&self) -> &QueryOptions;
 
-    /// The options, to fill in.
+    /// Returns the request's query options for modification.
     fn options_mut(&mut self) -> &mut QueryOptions;
 }
 
-/// A reply that carries the facts of a query.
+/// A reply that embeds `QueryMeta`, the metadata of a read such as its index.
 pub trait HasQueryMeta {
-    /// The facts, to read.
+    /// Returns the reply's query metadata.
     fn meta(&self) -> &QueryMeta;
 
-    /// The facts, to fill in.
+    /// Returns the reply's query metadata for modification.
     fn meta_mut(&mut self) -> &mut QueryMeta;
 }
 
-/// An empty text, for requests that have no field to borrow one from.
+/// An empty string to return by reference, for example as the datacenter of a request that has no such field.
 pub(crate) static NO_TEXT: GoStr = GoStr::EMPTY;
 
-/// Implements [`RpcInfo`] and what a client fills in for requests by where their options are: `query` ones have
-/// `query_options`, `write` ones a `write_request`, `dc` ones a `dc_specific` that has options.
+/// Implements [`RpcInfo`], `HasCaller` and (for reads) `HasQueryOptions` for request types.
+///
+/// The keyword says where a request keeps its options: `query` in `query_options`, `write` in `write_request`, and `dc` in `dc_specific`.
 macro_rules! rpc_info {
     (query: $($query:ty),* $(,)?) => {
         $crate::rpc::rpc_info!(query in datacenter: $($query),*);

@@ -1,13 +1,13 @@
-//! Values that logs must not show.
+//! `Secret`, a wrapper that keeps a sensitive value such as a private key out of `Debug` output and logs.
 
 use std::fmt;
 
 use proconsul_msgpack::{GoStr, Wire};
 
-/// A private key, a password, or a structure that may hold one. On the wire it is what it wraps.
+/// Wraps a private key, a password, or a struct that may hold one. It is encoded exactly like the wrapped value.
 ///
-/// `Debug` does not show it, and there is no `Display`: whoever needs it says so with [`Secret::reveal`]. For a caller's permissions
-/// there is [`crate::Token`].
+/// `Debug` hides the value and there is no `Display`, so code must call [`Secret::reveal`] to read it. For ACL tokens, use
+/// [`crate::Token`].
 #[derive(Wire, Clone, Default, PartialEq, Eq)]
 pub struct Secret<T = GoStr>(#[wire(secret)] T);
 
@@ -17,12 +17,12 @@ impl<T> Secret<T> {
         Self(secret.into())
     }
 
-    /// The secret itself. Not for logs, spans, metrics or errors.
+    /// Returns the secret value. Do not put it into logs, spans, metrics or errors.
     pub fn reveal(&self) -> &T {
         &self.0
     }
 
-    /// The secret itself, to change it.
+    /// Returns the secret value for modification.
     pub fn reveal_mut(&mut self) -> &mut T {
         &mut self.0
     }

@@ -1,4 +1,4 @@
-//! Services on nodes.
+//! The types that describe a service instance: as an agent receives its definition, as the catalog stores it, and as queries return it.
 
 mod ports; // named ports
 mod validate; // validates a service definition
@@ -11,7 +11,7 @@ use crate::{
 
 pub use ports::ServicePort;
 
-/// Name and id of the service that the servers themselves are.
+/// The name and ID of the service under which Consul servers register themselves.
 pub const CONSUL_SERVICE: &str = "consul";
 
 text_set! {
@@ -19,7 +19,7 @@ text_set! {
     pub enum ServiceKind {
         /// An ordinary service.
         Typical = "",
-        /// A proxy beside a service.
+        /// A service mesh proxy, usually a sidecar of one service instance.
         ConnectProxy = "connect-proxy",
         /// A gateway between datacenters or clusters.
         MeshGateway = "mesh-gateway",
@@ -29,9 +29,9 @@ text_set! {
         IngressGateway = "ingress-gateway",
         /// A gateway from outside into the mesh, set up by `api-gateway` entries.
         ApiGateway = "api-gateway",
-        /// A destination outside, by address. Only in indexes.
+        /// A destination outside the service mesh, identified by address. This kind is used only in the state store's indexes.
         Destination = "destination",
-        /// A service that the mesh can reach. Only in indexes.
+        /// A service that is reachable through the service mesh. This kind is used only in the state store's indexes.
         ConnectEnabled = "connect-enabled",
     }
 }
@@ -46,46 +46,46 @@ impl ServiceKind {
 /// A service as it is registered on a node.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct NodeService {
-    /// Its role in the mesh.
+    /// The kind of service: an ordinary service, a service mesh proxy, or one of the gateways.
     pub kind: ServiceKind,
-    /// Its id, unique on the node. Empty in a registration: the name.
+    /// The instance's ID, which is unique on its node. If it is empty in a registration, the service name is used.
     #[wire("ID")]
     pub id: GoStr,
-    /// Its name, shared by all instances.
+    /// The service's name, shared by all instances.
     pub service: GoStr,
     /// Tags to filter by.
     pub tags: List<GoStr>,
-    /// Its address. Empty: the node's.
+    /// The service's address. If it is empty, the node's address applies.
     pub address: GoStr,
-    /// Further addresses by name.
+    /// Additional addresses of the service, keyed by a tag such as `lan` or `wan`.
     pub tagged_addresses: Map<ServiceAddress>,
-    /// Metadata to filter by.
+    /// Arbitrary key/value metadata, which queries can filter by.
     pub meta: Map<GoStr>,
-    /// Its port.
+    /// The service's port.
     pub port: i64,
-    /// Path of the socket it listens on, in place of a port.
+    /// Path of the Unix domain socket on which the service listens, instead of a port.
     #[wire(carrier)]
     pub socket_path: GoStr,
-    /// Its share of requests. Nil: one each.
+    /// Load balancing weights of the instance, by health status. Nil means a weight of 1 for both passing and warning.
     pub weights: Option<Weights>,
-    /// Allows changes of tags in the catalog, which its agent does not change back.
+    /// If true, the tags may be changed in the catalog, and the agent's anti-entropy sync does not revert them.
     pub enable_tag_override: bool,
     /// Region and zone. Nil: the locality of its node.
     pub locality: Option<Locality>,
-    /// For a proxy or gateway: its settings.
+    /// The proxy configuration, if the service is a proxy or a gateway.
     pub proxy: ConnectProxyConfig,
     /// Service mesh settings of the instance.
     pub connect: ServiceConnect,
-    /// True if its agent made it out of a nested definition.
+    /// True if the agent registered this service from the `sidecar_service` block of another service's definition.
     pub locally_registered_as_sidecar: bool,
-    /// The peered cluster it was imported from. Empty: our own.
+    /// Name of the cluster peer that this record was imported from. Empty for a record of the local cluster.
     pub peer_name: GoStr,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// A service together with what matters about its node: one row of an answer.
+/// A service instance together with its node's details, flattened into one record of a catalog query's result.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceNode {
     /// The node's id.
@@ -97,7 +97,7 @@ pub struct ServiceNode {
     pub address: GoStr,
     /// The node's datacenter.
     pub datacenter: GoStr,
-    /// The node's further addresses.
+    /// Additional addresses of the node, keyed by a tag such as `lan` or `wan`.
     pub tagged_addresses: Map<GoStr>,
     /// The node's metadata.
     pub node_meta: Map<GoStr>,
@@ -138,7 +138,7 @@ pub struct ServiceNode {
     pub raft_index: RaftIndex,
 }
 
-/// One of a service's further addresses.
+/// An additional (tagged) address of a service, with its port.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceAddress {
     /// Address.
@@ -147,78 +147,78 @@ pub struct ServiceAddress {
     pub port: i64,
 }
 
-/// A service's share of requests, by its health.
+/// Load balancing weights of a service instance, depending on its health status.
 #[derive(Wire, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Weights {
-    /// Share while all its checks pass. At least 1.
+    /// The weight while all the instance's checks are passing. It is at least 1.
     pub passing: i64,
-    /// Share while some warn. Zero: none.
+    /// The weight while a check has the status `warning`. Zero means that the instance then gets no requests.
     pub warning: i64,
 }
 
-/// A service's own ties to the mesh.
+/// The service mesh settings of a service instance.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceConnect {
-    /// True if it speaks the mesh's protocol itself.
+    /// True if the service is mesh-native: it handles the mesh's mutual TLS itself, without a proxy.
     pub native: bool,
-    /// A proxy to register beside it; agents take it out before they register.
+    /// Definition of a sidecar proxy to register with the service. Agents remove it before they register the service in the catalog.
     pub sidecar_service: Option<Box<ServiceDefinition>>,
-    /// Names to reach it by in the peered cluster it was imported from.
+    /// For a service imported from a cluster peer: the TLS names and the protocol that are needed to connect to it.
     pub peer_meta: Option<PeeringServiceMeta>,
 }
 
-/// Names to reach a service of a peered cluster by.
+/// The TLS names and the protocol that are needed to connect to a service imported from a cluster peer.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PeeringServiceMeta {
-    /// Server names to send.
+    /// TLS server names (SNI) to send when connecting to the service.
     #[wire("SNI")]
     pub sni: List<GoStr>,
-    /// Identities its certificate may have.
+    /// SPIFFE IDs that the service's certificate may have.
     #[wire("SpiffeID")]
     pub spiffe_id: List<GoStr>,
-    /// Protocol it speaks.
+    /// The protocol that the service uses.
     pub protocol: GoStr,
 }
 
 /// A service as an agent is told to register it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceDefinition {
-    /// Its role in the mesh.
+    /// The kind of service: an ordinary service, a service mesh proxy, or one of the gateways.
     pub kind: ServiceKind,
-    /// Its id. Empty: the name.
+    /// The instance's ID. If it is empty, the service name is used.
     #[wire("ID")]
     pub id: GoStr,
-    /// Its name.
+    /// The service's name.
     pub name: GoStr,
     /// Tags to filter by.
     pub tags: List<GoStr>,
-    /// Its address. Empty: the node's.
+    /// The service's address. If it is empty, the node's address applies.
     pub address: GoStr,
-    /// Further addresses by name.
+    /// Additional addresses of the service, keyed by a tag such as `lan` or `wan`.
     pub tagged_addresses: Map<ServiceAddress>,
-    /// Metadata to filter by.
+    /// Arbitrary key/value metadata, which queries can filter by.
     pub meta: Map<GoStr>,
-    /// Its port.
+    /// The service's port.
     pub port: i64,
-    /// Path of the socket it listens on, in place of a port.
+    /// Path of the Unix domain socket on which the service listens, instead of a port.
     pub socket_path: GoStr,
-    /// A check.
+    /// A single health check for the service.
     pub check: CheckType,
-    /// More checks.
+    /// Health checks for the service, in addition to `check`.
     pub checks: List<CheckType>,
-    /// Its share of requests.
+    /// Load balancing weights of the instance, by health status.
     pub weights: Option<Weights>,
-    /// The token to register it with.
+    /// The ACL token with which the agent registers the service.
     pub token: Token,
     /// See [`NodeService::enable_tag_override`].
     pub enable_tag_override: bool,
     /// Region and zone.
     pub locality: Option<Locality>,
-    /// For a proxy or gateway: its settings.
+    /// The proxy configuration, if the service is a proxy or a gateway.
     pub proxy: Option<ConnectProxyConfig>,
     /// Service mesh settings of the instance.
     pub connect: Option<ServiceConnect>,
-    /// Its named ports, in place of `port`. Consul has them since 1.22.
+    /// The service's named ports, in place of `port`. Consul has them since 1.22.
     #[wire(omit_empty)]
     pub ports: List<ServicePort>,
 }

@@ -14,56 +14,56 @@ use crate::{
     rpc::{has_query_meta, rpc_info},
 };
 
-/// `ConfigEntry.ResolveServiceConfig`.
+/// Request of `ConfigEntry.ResolveServiceConfig`, which merges the config entries that apply to one service's proxies.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceConfigRequest {
     /// The service.
     pub name: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Use of mesh gateways by traffic to other datacenters, as the proxy's own registration has it.
+    /// The mesh gateway settings from the proxy's own registration.
     pub mesh_gateway: MeshGatewayConfig,
-    /// Mode in which traffic reaches the proxy, as its own registration has it.
+    /// The proxy mode (transparent or direct) from the proxy's own registration.
     pub mode: ProxyMode,
-    /// Services that it calls.
+    /// The service's upstreams: the services that it calls.
     pub upstream_service_names: List<PeeredServiceName>,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `ConfigEntry.ResolveServiceConfig`. On the wire it is one raw that holds its encoding.
+/// Reply of `ConfigEntry.ResolveServiceConfig`. It is encoded twice: on the wire, one msgpack raw value holds the struct's encoding.
 pub type ServiceConfigResponse = Nested<ServiceConfig>;
 
 /// Settings of one service's proxies, merged from configuration entries.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceConfig {
-    /// Settings that only proxies understand, and `protocol`.
+    /// The opaque proxy configuration, which also carries the service's `protocol`.
     pub proxy_config: Opaque,
-    /// Settings of its proxies for its upstreams. The upstream `*` is for all others.
+    /// The configuration for each upstream. The entry for the upstream `*` applies to all upstreams without their own entry.
     pub upstream_configs: List<OpaqueUpstreamConfig>,
-    /// Use of mesh gateways by traffic to other datacenters.
+    /// Whether and how traffic to other datacenters is routed through mesh gateways.
     pub mesh_gateway: MeshGatewayConfig,
-    /// Paths that its proxies expose without mutual TLS.
+    /// HTTP paths that the service's proxies expose without mutual TLS.
     pub expose: ExposeConfig,
-    /// Settings for the transparent mode.
+    /// Settings that apply when the proxy runs in transparent proxy mode.
     pub transparent_proxy: TransparentProxyConfig,
-    /// Acceptance of connections without mutual TLS by its proxies.
+    /// Whether the service's proxies accept inbound connections that do not use mutual TLS.
     #[wire("MutualTLSMode")]
     pub mutual_tls_mode: MutualTlsMode,
-    /// Mode in which traffic reaches its proxies.
+    /// The mode (transparent or direct) of the service's proxies.
     pub mode: ProxyMode,
-    /// Its addresses and port, if it is outside the mesh.
+    /// The service's addresses and port, if it is a destination outside the service mesh.
     pub destination: DestinationConfig,
-    /// Access logs of its proxies.
+    /// Access log settings of the service's proxies.
     pub access_logs: AccessLogsConfig,
-    /// Rate limits for requests to it.
+    /// Rate limits for requests to the service.
     pub rate_limits: RateLimits,
-    /// Metadata of its `service-defaults`.
+    /// Metadata from the service's `service-defaults` config entry.
     pub meta: Map<GoStr>,
-    /// Changes to the generated Envoy configuration, in order.
+    /// Envoy extensions, which modify the generated Envoy configuration. They are applied in order.
     pub envoy_extensions: List<EnvoyExtension>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
@@ -73,7 +73,7 @@ pub struct ServiceConfig {
 pub struct OpaqueUpstreamConfig {
     /// The upstream.
     pub upstream: PeeredServiceName,
-    /// Its settings: the fields of [`crate::config_entry::UpstreamConfig`], with names like `connect_timeout_ms`.
+    /// The upstream's settings: the fields of [`crate::config_entry::UpstreamConfig`], with names like `connect_timeout_ms`.
     pub config: Opaque,
 }
 

@@ -14,72 +14,73 @@ use crate::{
 text_set! {
     /// Operation on a session.
     pub enum SessionOp {
-        /// Makes one.
+        /// Creates a session.
         Create = "create",
-        /// Ends one.
+        /// Destroys a session.
         Destroy = "destroy",
     }
 }
 
 text_set! {
-    /// Treatment of the keys that a session holds when it ends.
+    /// What happens to the keys that a session has locked when the session is invalidated.
     pub enum SessionBehavior {
-        /// Gives the keys back.
+        /// The locks are released, and the keys remain.
         Release = "release",
         /// Deletes the keys.
         Delete = "delete",
     }
 }
 
-/// A claim on keys, which ends with its time to live, its node, or one of its checks.
+/// A session, which can hold locks on KV keys. It is invalidated when its TTL expires, its node is deregistered, or one of its checks
+/// becomes critical.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct Session {
-    /// Its id, a UUID. The server chooses it.
+    /// The session's id, a UUID. The server chooses it.
     #[wire("ID")]
     pub id: GoStr,
-    /// Its name, for people.
+    /// Human-readable name of the session.
     #[wire(carrier)]
     pub name: GoStr,
-    /// The node it lives on.
+    /// Name of the node that the session belongs to.
     pub node: GoStr,
-    /// Time after its end for which keys cannot be locked again. Zero: none.
+    /// Time after the session is invalidated during which its locks cannot be acquired again. Zero means no delay.
     pub lock_delay: GoDuration,
-    /// Treatment of its keys when it ends. Empty in a request: release.
+    /// What happens to the session's locked keys when it is invalidated. Empty in a request means `release`.
     pub behavior: SessionBehavior,
-    /// Time to live without being renewed, in Go's notation. Empty: unlimited.
+    /// How long the session lives without being renewed, as a Go duration string. Empty means that it does not expire.
     #[wire("TTL")]
     pub ttl: GoStr,
-    /// Ids of checks of its node that it ends with.
+    /// IDs of node health checks. The session is invalidated if any of them becomes critical.
     pub node_checks: List<GoStr>,
-    /// Checks of services that it ends with.
+    /// Service health checks. The session is invalidated if any of them becomes critical.
     pub service_checks: List<ServiceCheck>,
-    /// Older form of `node_checks`, which old peers send and read.
+    /// The deprecated predecessor of `node_checks`, which older Consul versions send and read.
     pub checks: List<GoStr>,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// A check of a service that a session ends with.
+/// Identifies a service health check whose failure invalidates a session.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceCheck {
     /// Id of the check.
     #[wire("ID")]
     pub id: GoStr,
-    /// Its namespace. Empty here always.
+    /// The check's namespace. Namespaces and admin partitions are Consul Enterprise features, so this is normally empty.
     pub namespace: GoStr,
 }
 
-/// `Session.Apply`: makes or ends a session. Also a raft log entry.
+/// Request of `Session.Apply`, which creates or destroys a session. It is also a Raft log entry.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct SessionRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Operation to carry out.
     pub op: SessionOp,
-    /// The session; to end one, its id is enough.
+    /// The session. To destroy a session, only its ID is needed.
     pub session: Session,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -92,9 +93,9 @@ pub struct SessionSpecificRequest {
     /// The session's id.
     #[wire("SessionID")]
     pub session_id: GoStr,
-    /// The session's id, from old clients; counts when the other is empty.
+    /// The session's ID as old clients send it. It is used only if `session_id` is empty.
     pub session: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
@@ -104,7 +105,7 @@ pub struct SessionSpecificRequest {
 pub struct IndexedSessions {
     /// The sessions.
     pub sessions: List<Shared<Session>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

@@ -5,9 +5,9 @@ use std::{ops::Deref, sync::Arc};
 use proconsul_msgpack::{Shape, Shaped};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A record in a reply's list, cloned by counting: what the store holds goes into a reply without being copied.
+/// A reference-counted record, so that a reply can contain a record of the state store without copying it.
 ///
-/// On the wire it is the record itself.
+/// It is encoded exactly like the record itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shared<T>(pub Arc<T>);
 

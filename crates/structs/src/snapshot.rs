@@ -1,4 +1,6 @@
-//! The messages of the snapshot protocol (type byte 5): one request and one response, each followed by a stream of bytes.
+//! The messages of Consul's snapshot protocol, which a connection selects with type byte 5.
+//!
+//! There is one request and one response; the snapshot's bytes follow the request (restore) or the response (save).
 
 use proconsul_msgpack::{GoStr, Wire};
 
@@ -7,21 +9,21 @@ use crate::{HasCaller, RpcInfo, Token, number_set::number_set, query::QueryMeta,
 number_set! {
     /// Operation on a snapshot.
     pub struct SnapshotOp(i64) {
-        /// The server sends a snapshot behind its answer.
+        /// Saves a snapshot: the server streams it after its response.
         SAVE = 0 "save",
-        /// The client sends a snapshot behind its request.
+        /// Restores a snapshot: the client streams it after its request.
         RESTORE = 1 "restore",
     }
 }
 
-/// Request of a client of byte 5.
+/// Request to save or restore a snapshot. A client sends it on a connection that starts with the snapshot protocol's type byte, 5.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct SnapshotRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     pub token: Token,
-    /// Allows any server to answer from what it has, however old. Only to save.
+    /// When saving: allows any server, not only the leader, to take the snapshot from its local state, which may be stale.
     pub allow_stale: bool,
     /// Operation to carry out.
     pub op: SnapshotOp,
@@ -50,7 +52,7 @@ impl HasCaller for SnapshotRequest {
 /// Answer to a [`SnapshotRequest`].
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct SnapshotResponse {
-    /// Error text. Empty: it went well.
+    /// The error text. Empty on success.
     pub error: GoStr,
     /// Metadata of the query. The index is the snapshot's index.
     #[wire(embed)]

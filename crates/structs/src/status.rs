@@ -1,4 +1,4 @@
-//! Status: leader, peers and liveness.
+//! Requests and replies of Consul's `Status` RPC service, which reports the Raft leader, the Raft peers and whether a server is alive.
 
 use proconsul_msgpack::{GoStr, Wire};
 
@@ -18,7 +18,7 @@ impl RpcInfo for EmptyReadRequest {
     }
 }
 
-/// A reply without anything in it, and the request of `Coordinate.ListDatacenters`: the empty map.
+/// An empty map on the wire. It is the reply of methods that return nothing, and the request of `Coordinate.ListDatacenters`.
 #[derive(Wire, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Empty {}
 
@@ -32,13 +32,13 @@ impl RpcInfo for Empty {
     }
 }
 
-/// Progress of a server's log; the leader asks for it to judge its followers.
+/// The progress of a server's Raft log. The leader requests it to assess the health of its followers.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftStats {
-    /// Time since this server heard of the leader, in Go's notation (`71ms`); `0` at the leader, `never` if it never did.
+    /// Time since this server last heard from the leader, as a Go duration string (`71ms`); `0` at the leader, `never` if it never did.
     pub last_contact: GoStr,
-    /// Term of the last entry in its log.
+    /// Term of the last entry in the server's Raft log.
     pub last_term: u64,
-    /// Index of the last entry in its log.
+    /// Index of the last entry in the server's Raft log.
     pub last_index: u64,
 }

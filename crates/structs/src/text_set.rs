@@ -1,22 +1,24 @@
 //! The macro that declares an enum whose values are strings on the wire. Unknown strings from a newer peer are preserved.
 
-/// Declares an enum whose members are words on the wire. A word that is not among them is kept as it came, so that it can be
-/// named in an error or passed on unchanged. The default is what the empty word means.
+/// Declares an enum whose variants are strings on the wire.
+///
+/// An unknown string is preserved in the `Unknown` variant, so that it can be quoted in an error or forwarded unchanged. The default value
+/// is whatever the empty string decodes to.
 macro_rules! text_set {
     ($(#[doc = $doc:literal])* pub enum $name:ident { $($(#[doc = $member_doc:literal])* $member:ident = $word:literal,)+ }) => {
         $(#[doc = $doc])*
         #[derive(Clone, Debug, PartialEq, Eq, Hash)]
         pub enum $name {
             $($(#[doc = $member_doc])* $member,)+
-            /// A word that this program does not know, as it came.
+            /// A string that this program does not know, preserved as it was received.
             Unknown(proconsul_msgpack::GoStr),
         }
 
         impl $name {
-            /// The members that this program knows.
+            /// All variants except `Unknown`.
             pub const KNOWN: &[$name] = &[$(Self::$member,)+];
 
-            /// The word of a known member.
+            /// Returns the wire string of a known variant, or the preserved string of `Unknown` as the error.
             fn word(&self) -> Result<&'static str, &proconsul_msgpack::GoStr> {
                 match self {
                     $(Self::$member => Ok($word),)+

@@ -1,4 +1,4 @@
-//! ACL tokens on the wire.
+//! `Token`, which holds the secret ID of an ACL token in a request and keeps it out of `Debug` output.
 
 use std::{
     fmt,
@@ -10,12 +10,13 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::rpc::NO_TEXT;
 
-/// A token's secret id as it stands in a request: the right to do what the token may do. Empty is the anonymous caller.
+/// The secret ID of an ACL token, as a request carries it. An empty token means an anonymous caller.
 ///
-/// The default is a token that was never set, which a client replaces with its own token. Every other token [is set](Self::is_set), also
-/// an empty one and a decoded one. A token that was never set equals the empty token, and is the empty text on the wire.
+/// The default value is an unset token, which a client replaces with its configured token. Every other token [is set](Self::is_set),
+/// including an explicitly empty token and a decoded token. An unset token compares equal to the empty token, and is encoded as an empty
+/// string.
 ///
-/// `Debug` does not show it, and there is no `Display`: whoever needs the text says so with [`Token::reveal`].
+/// `Debug` hides the secret and there is no `Display`, so code must call [`Token::reveal`] to read it.
 #[derive(Clone, Default)]
 pub struct Token(Option<GoStr>);
 
@@ -25,12 +26,14 @@ impl Token {
         Self(Some(secret.into()))
     }
 
-    /// Returns the token of a decoded request that has none. A program that relays the request must not lend it its own token.
+    /// Returns the value for a decoded request that has no token field: an empty token that counts as set.
+    ///
+    /// A program that relays the request therefore does not substitute its own token.
     pub(crate) fn missing() -> Self {
         Self::new(GoStr::EMPTY)
     }
 
-    /// The secret itself. Not for logs, spans, metrics or errors.
+    /// Returns the secret ID. Do not put it into logs, spans, metrics or errors.
     pub fn reveal(&self) -> &GoStr {
         self.0.as_ref().unwrap_or(&NO_TEXT)
     }

@@ -4,52 +4,53 @@ use proconsul_msgpack::{GoStr, Wire};
 
 use crate::{List, Map, health::CheckServiceNode, query::QueryMeta, rpc::has_query_meta};
 
-/// A service's neighbours. Names in the maps are as in addresses: `web`, or `web.dc2` for other datacenters.
+/// A service's upstreams and downstreams in the service mesh. The maps are keyed by service name: `web`, or `web.dc2` for another
+/// datacenter.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceTopology {
-    /// Instances of the services that it calls.
+    /// Instances of the upstream services, which this service calls.
     pub upstreams: List<CheckServiceNode>,
-    /// Instances of the services that call it.
+    /// Instances of the downstream services, which call this service.
     pub downstreams: List<CheckServiceNode>,
-    /// Decisions on its calls to them, by name.
+    /// Whether intentions allow this service to call each upstream, keyed by the upstream's name.
     pub upstream_decisions: Map<IntentionDecisionSummary>,
-    /// Decisions on their calls to it, by name.
+    /// Whether intentions allow each downstream to call this service, keyed by the downstream's name.
     pub downstream_decisions: Map<IntentionDecisionSummary>,
-    /// Protocol that it speaks.
+    /// The protocol that the service uses.
     pub metrics_protocol: GoStr,
-    /// True if traffic of all its instances is led to their proxies without the service knowing.
+    /// True if all instances of the service use transparent proxy mode.
     pub transparent_proxy: bool,
-    /// Reason for each upstream, by name: `proxy-registration`, `specific-intention`, `wildcard-intention`, `default-allow`,
-    /// `routing-config`.
+    /// Why each service counts as an upstream, keyed by its name: `proxy-registration`, `specific-intention`, `wildcard-intention`,
+    /// `default-allow` or `routing-config`.
     pub upstream_sources: Map<GoStr>,
-    /// Reason for each downstream, likewise.
+    /// Why each service counts as a downstream, keyed by its name, such as `proxy-registration` or `specific-intention`.
     pub downstream_sources: Map<GoStr>,
 }
 
-/// Decision of intentions on one pair of services.
+/// Summarizes whether intentions allow one service to call another.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct IntentionDecisionSummary {
-    /// True if calls are let through. With permissions: false, as it depends on the request.
+    /// True if the calls are allowed. It is false if the intention has layer 7 permissions, because the result then depends on the request.
     pub allowed: bool,
-    /// True if permissions decide on each request.
+    /// True if the intention has layer 7 permissions, which decide for each request.
     pub has_permissions: bool,
-    /// Other system that keeps the intention: `nomad`, `kubernetes`. Empty: none.
+    /// The external system that manages the intention, such as `nomad` or `kubernetes`. Empty if there is none.
     pub external_source: GoStr,
-    /// True if an intention names both, without `*`.
+    /// True if an intention names both the source and the destination exactly, without the wildcard `*`.
     pub has_exact: bool,
-    /// True if calls are allowed where no intention says anything.
+    /// True if calls are allowed by default when no intention matches.
     pub default_allow: bool,
 }
 
-/// Answer of `Internal.ServiceTopology`.
+/// Reply of `Internal.ServiceTopology`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedServiceTopology {
-    /// The neighbours; nil when the service does not exist.
+    /// The service's upstreams and downstreams. Nil if the service does not exist.
     pub service_topology: Option<ServiceTopology>,
-    /// True if the token may not read all instances.
+    /// True if some instances were removed because the caller's ACL token may not read them.
     #[wire("FilteredByACLs")]
     pub filtered_by_acls: bool,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

@@ -17,54 +17,56 @@ use crate::{
 
 mod ops; // decodes a request's operations, up to their limit
 
-/// Maximum number of steps of a transaction. Consul's HTTP API takes no more than 128, and its RPC system any number; a step of
-/// one byte is a few dozen in memory, so that some bound is needed where they are read.
+/// Maximum number of operations in a transaction.
+///
+/// Consul's HTTP API accepts at most 128, but its RPC accepts any number. Decoding needs a limit, because an operation of one byte on the
+/// wire takes a few dozen bytes in memory.
 pub const OPS_MAX: usize = 16_384;
 
 text_set! {
-    /// Operation of a step on a node, service, check or session. Sessions can only be deleted.
+    /// What a transaction's operation does to a node, service, check or session. Sessions can only be deleted.
     pub enum RecordOp {
-        /// Reads it; it must exist.
+        /// Reads the record, which must exist.
         Get = "get",
-        /// Stores it.
+        /// Stores the record.
         Set = "set",
-        /// Stores it if its modify index still equals the given index.
+        /// Stores the record only if its modify index still equals the given index.
         Cas = "cas",
-        /// Removes it.
+        /// Deletes the record.
         Delete = "delete",
-        /// Removes it if its modify index still equals the given index.
+        /// Deletes the record only if its modify index still equals the given index.
         DeleteCas = "delete-cas",
     }
 }
 
-/// One step. Exactly one member is set.
+/// One operation of a transaction. Exactly one field is set.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnOp {
-    /// Keys.
+    /// An operation on the KV store.
     #[wire("KV")]
     pub kv: Option<Box<TxnKvOp>>,
-    /// A node.
+    /// An operation on a node.
     pub node: Option<Box<TxnNodeOp>>,
-    /// A service.
+    /// An operation on a service.
     pub service: Option<Box<TxnServiceOp>>,
-    /// A check.
+    /// An operation on a health check.
     pub check: Option<Box<TxnCheckOp>>,
-    /// A session.
+    /// An operation on a session.
     pub session: Option<Box<TxnSessionOp>>,
-    /// An intention of the older form; only replication uses it.
+    /// An operation on a legacy intention. Only replication between datacenters uses it.
     pub intention: Option<Box<TxnIntentionOp>>,
 }
 
-/// A step on keys.
+/// A transaction's operation on the KV store.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnKvOp {
     /// Operation to carry out.
     pub verb: KvOp,
-    /// The key, with what the verb needs of the rest.
+    /// The KV entry to operate on: its key, and whichever other fields the verb needs.
     pub dir_ent: DirEntry,
 }
 
-/// A step on a node.
+/// A transaction's operation on a node.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnNodeOp {
     /// Operation to carry out.
@@ -73,18 +75,18 @@ pub struct TxnNodeOp {
     pub node: Node,
 }
 
-/// A step on a service.
+/// A transaction's operation on a service.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnServiceOp {
     /// Operation to carry out.
     pub verb: RecordOp,
-    /// The node it is on.
+    /// Name of the node that the service is registered on.
     pub node: GoStr,
     /// The service.
     pub service: NodeService,
 }
 
-/// A step on a check.
+/// A transaction's operation on a health check.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnCheckOp {
     /// Operation to carry out.
@@ -93,7 +95,7 @@ pub struct TxnCheckOp {
     pub check: HealthCheck,
 }
 
-/// A step on a session.
+/// A transaction's operation on a session.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnSessionOp {
     /// Operation to carry out.
@@ -102,7 +104,7 @@ pub struct TxnSessionOp {
     pub session: Session,
 }
 
-/// A step on an intention of the older form: a whole request of its kind.
+/// A transaction's operation on a legacy intention. It has the same fields as an `IntentionRequest`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnIntentionOp {
     /// Datacenter that handles the request. Empty: the local datacenter.
@@ -111,43 +113,45 @@ pub struct TxnIntentionOp {
     pub op: IntentionOp,
     /// The intention.
     pub intention: Option<Intention>,
-    /// The change, in the newer form.
+    /// The change, expressed as an edit of a `service-intentions` config entry.
     pub mutation: Option<IntentionMutation>,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
 
-/// `Txn.Apply`: steps of which some write. Also a raft log entry.
+/// Request of `Txn.Apply`: a transaction that may contain writes. It is also a Raft log entry.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// The steps, in order. Of more than [`OPS_MAX`], one more is read.
+    /// The transaction's operations, in order. Decoding keeps at most [`OPS_MAX`] + 1 of them, which is enough to detect that there are too
+    /// many.
     #[wire(with = "ops")]
     pub ops: List<TxnOp>,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
 
-/// `Txn.Read`: steps that only read.
+/// Request of `Txn.Read`: a transaction that contains only reads.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnReadRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// The steps, in order. Of more than [`OPS_MAX`], one more is read.
+    /// The transaction's operations, in order. Decoding keeps at most [`OPS_MAX`] + 1 of them, which is enough to detect that there are too
+    /// many.
     #[wire(with = "ops")]
     pub ops: List<TxnOp>,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Result of a step. Exactly one member is set.
+/// One result of a transaction's operation. Exactly one field is set.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnResult {
-    /// A key. A write gives it without its value.
+    /// A KV entry. The result of a write omits the value.
     #[wire("KV")]
     pub kv: Option<DirEntry>,
     /// A node.
@@ -158,31 +162,31 @@ pub struct TxnResult {
     pub check: Option<Shared<HealthCheck>>,
 }
 
-/// Failure of a step, which fails the whole transaction.
+/// The error of one operation, which fails the whole transaction.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnError {
-    /// Position of the step, from zero.
+    /// Zero-based position of the failed operation in the transaction.
     pub op_index: i64,
-    /// Description of the failure, for people.
+    /// Human-readable description of the error.
     pub what: GoStr,
 }
 
-/// Answer of `Txn.Apply`: results, or errors.
+/// Reply of `Txn.Apply`: results, or errors.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnResponse {
-    /// Results of the steps; a step may give several, or none.
+    /// Results of the operations. One operation may produce several results, or none.
     pub results: List<TxnResult>,
-    /// Reasons why nothing took place.
+    /// The errors of the failed operations. If there are any, the transaction was not applied.
     pub errors: List<TxnError>,
 }
 
-/// Answer of `Txn.Read`.
+/// Reply of `Txn.Read`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct TxnReadResponse {
     /// Results, or errors.
     #[wire(embed)]
     pub response: TxnResponse,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

@@ -1,7 +1,8 @@
 //! Fields that Consul has added to config entries since 1.21, in one table.
 //!
-//! Such a field stays in the `rest` of its structure. Code that reads or writes entries by their shape uses [`extended`], and code that
-//! acts on a field reads it through the field's constant: `INVERT.get(&header.rest)`.
+//! The Rust structs have no members for these fields, which stay in each struct's `rest` map of unknown fields. Code that reads or writes
+//! entries through their `Shape` (the run-time description of a type) uses [`extended`]. Code that acts on a field reads it through the
+//! field's constant: `INVERT.get(&header.rest)`.
 //!
 //! Source: the structures of Consul's Go client, version 1.35.0.
 
@@ -30,35 +31,35 @@ impl fmt::Display for Series {
     }
 }
 
-/// What proconsul does with a field, and what follows if another program drops it.
+/// How a config entry field from a Consul version after 1.21 affects proxies, and so what is lost if another program drops the field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// The field tunes a proxy. Without it the same requests reach the same services.
     Tuning,
-    /// Without the field, requests take another route, or connections have other or no TLS.
+    /// The field affects routing or security. Without it, requests take another route, or connections use different TLS settings or no TLS.
     Essential,
-    /// The field is stored and served, and no proxy gets it.
+    /// The field is stored and returned by reads, but it does not affect the configuration of any proxy.
     StoredOnly,
 }
 
-/// A row of the table.
+/// Describes one config entry field that Consul added after version 1.21.
 #[derive(Clone, Copy, Debug)]
 pub struct NewerField {
     /// Rust's names of the structures that have the field.
     pub structures: &'static [&'static str],
-    /// Its key on the wire.
+    /// The field's key on the wire.
     pub key: &'static str,
-    /// Its shape.
+    /// Returns the run-time description of the field's type.
     pub shape: fn() -> Shape,
-    /// The first series of Consul that has it.
+    /// The first Consul release series that has the field.
     pub since: Series,
-    /// What proconsul does with it.
+    /// How the field affects proxies in proconsul.
     pub effect: Effect,
     /// Returns true if an encoded value has the field's type.
     pub accepts: fn(&[u8]) -> bool,
 }
 
-/// Typed access to a field in the `rest` of a structure.
+/// Typed access to one field in a struct's `rest`, the map that holds the encoded fields for which the struct has no member.
 #[derive(Debug)]
 pub struct Key<T>(&'static str, PhantomData<fn() -> T>);
 
@@ -82,7 +83,9 @@ fn accepts<T: DeserializeOwned>(value: &[u8]) -> bool {
     decoding_leniently(|| from_slice::<Option<T>>(value)).is_ok()
 }
 
-/// `as` precedes the shape of a field that is no pointer in Go, so that its zero value means that it is not set.
+/// Declares a `Key` constant for each config entry field added after Consul 1.21, and the `FIELDS` table.
+///
+/// Write `as TYPE` for a field that is not a pointer in Go, so that its zero value means that it is not set.
 macro_rules! fields {
     (@shape $value:ty) => { <Option<$value>>::shape };
     (@shape $value:ty, $shape:ty) => { <$shape>::shape };
@@ -92,7 +95,7 @@ macro_rules! fields {
     )+) => {
         $($(#[doc = $doc])* pub const $name: Key<$value> = Key($key, PhantomData);)+
 
-        /// All fields.
+        /// All known config entry fields that Consul added after version 1.21.
         pub const FIELDS: &[NewerField] = &[$(NewerField {
             structures: &$structures,
             key: $key,
@@ -111,13 +114,13 @@ fields! {
     CONSECUTIVE_5XX: u32 = "Consecutive5xx" in ["PassiveHealthCheck"], (2, 0), Tuning;
     /// Consecutive responses with 502, 503 or 504 that eject an instance.
     CONSECUTIVE_GATEWAY_FAILURE: u32 = "ConsecutiveGatewayFailure" in ["PassiveHealthCheck"], (2, 0), Tuning;
-    /// Chance, in percent, that an instance with that many gateway failures is ejected.
+    /// Probability, in percent, that an instance is ejected once it reaches the `ConsecutiveGatewayFailure` threshold.
     ENFORCING_GATEWAY_FAILURE: u32 = "EnforcingConsecutiveGatewayFailure" in ["PassiveHealthCheck"], (2, 0), Tuning;
-    /// Limits for all services of an API gateway.
+    /// Default upstream limits for all services behind an API gateway.
     GATEWAY_DEFAULTS: UpstreamLimits = "Defaults" in ["ApiGateway"], (2, 0), Tuning;
-    /// Limits for one service of a route.
+    /// Upstream limits for one backend service of an HTTP or TCP route.
     SERVICE_LIMITS: UpstreamLimits = "Limits" in ["HttpService", "TcpService"], (2, 0), Tuning;
-    /// The passive health check among the limits.
+    /// The passive health check (outlier detection) settings inside an upstream's limits.
     LIMITS_HEALTH_CHECK: PassiveHealthCheck = "PassiveHealthCheck" in ["UpstreamLimits"], (2, 1), Tuning;
     /// TLS settings that the listeners of an API gateway inherit.
     GATEWAY_TLS: GatewayTlsConfig = "TLS" in ["ApiGateway"], (2, 1), Essential;
@@ -125,13 +128,13 @@ fields! {
     LISTENER_SDS: GatewayTlsSdsConfig = "SDS" in ["ApiGatewayTlsConfiguration"], (2, 0), Essential;
     /// The certificate for the host names of a route.
     SERVICE_TLS: GatewayServiceTlsConfig = "TLS" in ["HttpService", "TcpService"], (2, 0), Essential;
-    /// Makes a condition on a header match the requests that it otherwise would not.
+    /// Inverts an HTTP header match, so that it matches the requests that it otherwise would not.
     INVERT: bool as bool = "Invert" in ["HttpHeaderMatch"], (2, 1), Essential;
-    /// Key exchanges that proxies allow.
+    /// The ECDH curves that proxies allow for the TLS key exchange.
     ECDH_CURVES: Vec<GoStr> = "ECDHCurves" in ["MeshDirectionalTlsConfig"], (2, 1), Essential;
-    /// Turns external authorization on or off for a gateway or a rule.
+    /// Turns external authorization on or off for an API gateway or for one rule of an HTTP route.
     EXT_AUTHZ: ExtAuthz = "ExtAuthz" in ["ApiGateway", "HttpFilters"], (2, 1), StoredOnly;
-    /// Controls external processing for a rule.
+    /// Configures Envoy's external processing filter for one rule of an HTTP route.
     EXT_PROC: Vec<ExtProcFilter> = "ExtProc" in ["HttpFilters"], (2, 1), StoredOnly;
 }
 
@@ -176,12 +179,12 @@ struct ExtProcDirection {
     max_body_bytes: i64,
 }
 
-/// Returns the row of a structure's field.
+/// Looks up a field added after Consul 1.21 by the Rust name of its struct and its key on the wire.
 pub fn find(structure: &str, key: &[u8]) -> Option<&'static NewerField> {
     FIELDS.iter().find(|field| field.key.as_bytes() == key && field.structures.contains(&structure))
 }
 
-/// Adds a structure's newer fields to its shape. They come last, and are left out when they are empty.
+/// Adds the fields that Consul introduced after 1.21 to a struct's type description. They come last, and are omitted when they are empty.
 pub fn extended(shape: StructShape) -> StructShape {
     if !shape.keeps_rest {
         return shape;
@@ -191,7 +194,9 @@ pub fn extended(shape: StructShape) -> StructShape {
     own.fold(shape, |shape, field| shape.field(field.key, "", field.shape).omit_empty()).finish()
 }
 
-/// Returns true if a value sets nothing. A pointer to zero sets something: `Consecutive5xx = 0` differs from the default.
+/// Returns true if a field's value is nil or a zero value, and so counts as not set.
+///
+/// An optional scalar (a pointer in Go) that holds zero does count as set: `Consecutive5xx = 0` differs from the default.
 pub fn is_unset(shape: fn() -> Shape, value: &Value) -> bool {
     match (shape(), value) {
         (_, Value::Nil) => true,
@@ -217,18 +222,18 @@ pub fn speaks_http2(listener: &ApiGatewayListener) -> bool {
     matches!(GoStr::from(&listener.protocol).as_bytes(), b"http2" | b"grpc")
 }
 
-/// A field that an entry sets, and Consul 1.21 does not have.
+/// A field that a config entry sets but that Consul 1.21 does not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UsedField {
-    /// Its place in the entry, such as `Rules[0].Matches[1].Headers[0].Invert`.
+    /// The field's path in the config entry, such as `Rules[0].Matches[1].Headers[0].Invert`.
     pub path: String,
-    /// The first series of Consul that has it; `None`: the field is not in the table.
+    /// The first Consul release series that has the field, or `None` if the field is not listed in [`FIELDS`].
     pub since: Option<Series>,
-    /// What proconsul does with it.
+    /// How the field affects proxies in proconsul.
     pub effect: Effect,
 }
 
-/// Lists the fields that an entry sets, and Consul 1.21 does not have.
+/// Lists the fields that a config entry sets but that Consul 1.21 does not have.
 pub fn used_by(entry: &ConfigEntry) -> Vec<UsedField> {
     let mut used = Vec::new();
     let Shape::OneOf(kinds) = ConfigEntry::shape() else { return used };

@@ -1,4 +1,4 @@
-//! Auth methods, which check proofs of identity.
+//! ACL auth methods, which validate a credential from an external system (such as a JWT) at login, and their requests and replies.
 
 use proconsul_msgpack::{GoStr, Value, Wire};
 
@@ -11,57 +11,57 @@ use crate::{
 };
 
 text_set! {
-    /// Kind of an auth method: the issuer whose proofs of identity it checks.
+    /// Type of an ACL auth method, which determines the kind of credential that it validates.
     pub enum AuthMethodType {
-        /// A Kubernetes cluster, for its service accounts.
+        /// Validates service account tokens of a Kubernetes cluster.
         Kubernetes = "kubernetes",
-        /// An issuer of JSON web tokens, by its keys.
+        /// Validates JWTs with the issuer's public keys.
         Jwt = "jwt",
-        /// An OpenID Connect provider, in a browser.
+        /// Authenticates users with an OpenID Connect provider, through a browser.
         Oidc = "oidc",
-        /// AWS, for its users and roles.
+        /// Authenticates AWS IAM users and roles.
         AwsIam = "aws-iam",
     }
 }
 
 text_set! {
-    /// Scope of the tokens that a login makes.
+    /// Whether the ACL tokens that a login creates are local or global.
     pub enum TokenLocality {
-        /// As `local`.
+        /// Not specified, which is treated as `local`.
         Unset = "",
-        /// In the datacenter that made them.
+        /// The tokens are valid only in the datacenter that created them.
         Local = "local",
-        /// Everywhere; only in the primary datacenter.
+        /// The tokens are valid in all datacenters. Only the primary datacenter can create them.
         Global = "global",
     }
 }
 
-/// A way to check proofs of identity at a login.
+/// An ACL auth method: the configuration for validating an external credential at login, in exchange for an ACL token.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclAuthMethod {
-    /// Its name, unique; it cannot be changed.
+    /// The auth method's name, unique; it cannot be changed.
     pub name: GoStr,
-    /// Its kind. It cannot be changed.
+    /// The auth method's type. It cannot be changed.
     #[wire("Type")]
     pub method_type: AuthMethodType,
-    /// Its name as user interfaces show it.
+    /// The auth method's name as user interfaces show it.
     pub display_name: GoStr,
-    /// Description for people.
+    /// Human-readable description.
     #[wire(carrier)]
     pub description: GoStr,
-    /// Lifetime of its tokens. Zero: unlimited.
+    /// Lifetime of the tokens that this auth method creates. Zero means that they do not expire.
     #[wire("MaxTokenTTL")]
     pub max_token_ttl: GoDuration,
-    /// Scope of its tokens.
+    /// Whether the tokens that this auth method creates are local or global.
     pub token_locality: TokenLocality,
-    /// Settings for its kind. Hidden, since they include credentials.
+    /// Configuration specific to the auth method's type. `Debug` output hides it, because it includes credentials.
     pub config: Secret<Map<Value>>,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// An auth method in a list: without its configuration.
+/// An auth method as `ACL.AuthMethodList` returns it, without its configuration.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclAuthMethodListStub {
     /// See [`AclAuthMethod::name`].
@@ -79,7 +79,7 @@ pub struct AclAuthMethodListStub {
     pub max_token_ttl: GoDuration,
     /// See [`AclAuthMethod::token_locality`].
     pub token_locality: TokenLocality,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
@@ -105,7 +105,7 @@ pub struct AclAuthMethodSetRequest {
     pub auth_method: AclAuthMethod,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -113,11 +113,11 @@ pub struct AclAuthMethodSetRequest {
 /// `ACL.AuthMethodDelete`: removes an auth method, with its binding rules and tokens. The reply is true.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclAuthMethodDeleteRequest {
-    /// Its name.
+    /// The auth method's name.
     pub auth_method_name: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -125,11 +125,11 @@ pub struct AclAuthMethodDeleteRequest {
 /// `ACL.AuthMethodRead`: one auth method.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclAuthMethodGetRequest {
-    /// Its name.
+    /// The auth method's name.
     pub auth_method_name: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
@@ -139,42 +139,42 @@ pub struct AclAuthMethodGetRequest {
 pub struct AclAuthMethodListRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `ACL.AuthMethodList`.
+/// Reply of `ACL.AuthMethodList`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclAuthMethodListResponse {
     /// The auth methods.
     pub auth_methods: List<Shared<AclAuthMethodListStub>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `ACL.AuthMethodRead`.
+/// Reply of `ACL.AuthMethodRead`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclAuthMethodResponse {
     /// The auth method; nil when there is none.
     pub auth_method: Option<Shared<AclAuthMethod>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Raft entry: stores auth methods.
+/// Raft log entry that stores auth methods.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclAuthMethodBatchSetRequest {
     /// The auth methods.
     pub auth_methods: List<Shared<AclAuthMethod>>,
 }
 
-/// Raft entry: removes auth methods.
+/// Raft log entry that removes auth methods.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclAuthMethodBatchDeleteRequest {
-    /// Their names.
+    /// Names of the auth methods to delete.
     pub auth_method_names: List<GoStr>,
 }
 

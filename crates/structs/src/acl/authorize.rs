@@ -1,29 +1,29 @@
-//! Checks of a token's permissions by a server.
+//! The request and reply of `ACL.Authorize`, which asks a server whether the caller's ACL token has certain permissions.
 
 use proconsul_msgpack::{GoStr, Wire};
 
 use crate::{List, query::QueryOptions, rpc::rpc_info, text_set::text_set};
 
 text_set! {
-    /// Kind of resource that a right is about.
+    /// Kind of resource that an ACL permission applies to.
     pub enum AclResource {
-        /// Tokens, policies, roles...
+        /// The ACL system itself: tokens, policies, roles, auth methods and binding rules.
         Acl = "acl",
         /// An agent, by its node's name.
         Agent = "agent",
-        /// Events, by their name.
+        /// User events, identified by the event name.
         Event = "event",
-        /// Intentions, by their destination.
+        /// Intentions, identified by their destination service.
         Intention = "intention",
-        /// Keys.
+        /// Keys in the KV store.
         Key = "key",
         /// The keys that gossip is encrypted with.
         Keyring = "keyring",
         /// Nodes, by their name.
         Node = "node",
-        /// The cluster as a whole.
+        /// Cluster-level operator functions, such as Raft and autopilot configuration.
         Operator = "operator",
-        /// The mesh's own settings.
+        /// Cluster-wide service mesh configuration.
         Mesh = "mesh",
         /// Prepared queries, by their name.
         Query = "query",
@@ -36,35 +36,35 @@ text_set! {
     }
 }
 
-/// A right to check for the caller.
+/// One ACL permission to check against the caller's token.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclAuthorizationRequest {
     /// Kind of the resource.
     pub resource: AclResource,
-    /// Name of the resource. Empty for kinds of which there is only one.
+    /// Name of the resource, such as a service name. Empty for resources without names, such as `operator`.
     pub segment: GoStr,
-    /// `read`, `write`, or `list` for keys.
+    /// The access level to check: `read`, `write`, or (for KV keys only) `list`.
     pub access: GoStr,
 }
 
-/// A right that was checked, with the answer.
+/// The result of checking one ACL permission.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclAuthorizationResponse {
-    /// The right.
+    /// The permission that was checked.
     #[wire(embed)]
     pub request: AclAuthorizationRequest,
-    /// True if the token has it.
+    /// True if the caller's token has the permission.
     pub allow: bool,
 }
 
-/// `ACL.Authorize`: checks permissions of the token that asks. The reply has the answers in the same order.
+/// Request of `ACL.Authorize`, which checks permissions of the caller's token. The reply lists the results in the order of the request.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct RemoteAclAuthorizationRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The permissions to check.
     pub requests: List<AclAuthorizationRequest>,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }

@@ -12,41 +12,42 @@ use crate::{
 };
 
 text_set! {
-    /// Kind of thing that a binding rule links a token to.
+    /// What a binding rule attaches to the token that a login creates.
     pub enum BindType {
-        /// The identity of a service.
+        /// A service identity.
         Service = "service",
-        /// The identity of a node.
+        /// A node identity.
         Node = "node",
         /// A role, if there is a role with that name.
         Role = "role",
         /// A policy, if there is a policy with that name.
         Policy = "policy",
-        /// A template that is built in.
+        /// A templated policy, which is generated from a built-in template.
         TemplatedPolicy = "templated-policy",
     }
 }
 
-/// A rule of an auth method: tokens for identities that match get this link.
+/// An ACL binding rule. If a login through its auth method matches the selector, the new token gets the role, policy or identity that the
+/// rule names.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclBindingRule {
-    /// Its id, a UUID. Empty in a request: a new one.
+    /// The binding rule's ID, a UUID. Leave it empty in a request to create a new rule.
     #[wire("ID")]
     pub id: GoStr,
-    /// Description for people.
+    /// Human-readable description.
     #[wire(carrier)]
     pub description: GoStr,
-    /// The auth method. It cannot be changed.
+    /// Name of the auth method that the rule belongs to. It cannot be changed.
     pub auth_method: GoStr,
-    /// Filter expression that the facts about the identity must match. Empty: all do.
+    /// Filter expression that the attributes of the authenticated identity must match. An empty selector matches every identity.
     pub selector: GoStr,
-    /// Kind of thing that the token is linked to.
+    /// What the rule attaches to the token, such as a role or a service identity.
     pub bind_type: BindType,
-    /// Its name, with `${...}` where a fact about the identity is to be filled in.
+    /// Name of the role, policy or identity to attach. `${...}` placeholders are replaced with attributes of the authenticated identity.
     pub bind_name: GoStr,
-    /// For templates: the values to fill in, written like the name.
+    /// For a templated policy: the template's variables. They may contain the same `${...}` placeholders as `bind_name`.
     pub bind_vars: Option<AclTemplatedPolicyVariables>,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
@@ -54,11 +55,11 @@ pub struct AclBindingRule {
 /// `ACL.BindingRuleSet`: stores a binding rule.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclBindingRuleSetRequest {
-    /// The rule; with an id, it must exist.
+    /// The binding rule to store. If it has an ID, a rule with that ID must already exist.
     pub binding_rule: AclBindingRule,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -71,7 +72,7 @@ pub struct AclBindingRuleDeleteRequest {
     pub binding_rule_id: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -84,7 +85,7 @@ pub struct AclBindingRuleGetRequest {
     pub binding_rule_id: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
@@ -96,42 +97,42 @@ pub struct AclBindingRuleListRequest {
     pub auth_method: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `ACL.BindingRuleList`.
+/// Reply of `ACL.BindingRuleList`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclBindingRuleListResponse {
     /// The rules.
     pub binding_rules: List<Shared<AclBindingRule>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `ACL.BindingRuleRead`.
+/// Reply of `ACL.BindingRuleRead`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclBindingRuleResponse {
     /// The rule; nil when there is none.
     pub binding_rule: Option<Shared<AclBindingRule>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Raft entry: stores binding rules.
+/// Raft log entry that stores binding rules.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclBindingRuleBatchSetRequest {
     /// The rules.
     pub binding_rules: List<Shared<AclBindingRule>>,
 }
 
-/// Raft entry: removes binding rules.
+/// Raft log entry that removes binding rules.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclBindingRuleBatchDeleteRequest {
-    /// Their ids.
+    /// IDs of the binding rules to delete.
     #[wire("BindingRuleIDs")]
     pub binding_rule_ids: List<GoStr>,
 }

@@ -4,54 +4,55 @@ use proconsul_msgpack::{GoStr, Wire};
 
 use crate::List;
 
-/// A link to a policy or a role: by id once it is stored, by either in a request.
+/// A reference from a token or role to a policy or role. A request may give the ID or the name; the stored link uses the ID.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclLink {
-    /// Its id, a UUID.
+    /// ID of the linked policy or role, a UUID.
     #[wire("ID", carrier)]
     pub id: GoStr,
-    /// Its name. In a reply it is the present one; it is not stored.
+    /// Name of the linked policy or role. A reply has the current name, which is looked up by the ID.
     pub name: GoStr,
 }
 
-/// The permissions that a service needs to register itself and its proxy, and to find others.
+/// An ACL service identity, which grants the permissions that a service needs to register itself and its proxy, and to discover other
+/// services.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclServiceIdentity {
     /// The service.
     #[wire(carrier)]
     pub service_name: GoStr,
-    /// Datacenters in which they hold. Nil or empty: all; for a local token: the token's datacenter.
+    /// Datacenters in which the identity is valid. Nil or empty means all datacenters, or, for a local token, the token's datacenter.
     pub datacenters: List<GoStr>,
 }
 
-/// The permissions that a node's agent needs to register the node, and to find services.
+/// An ACL node identity, which grants the permissions that an agent needs to register its node and to discover services.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclNodeIdentity {
     /// The node.
     #[wire(carrier)]
     pub node_name: GoStr,
-    /// The one datacenter in which they hold.
+    /// The only datacenter in which the identity is valid.
     pub datacenter: GoStr,
 }
 
 /// Permissions from a built-in policy template, with its variables filled in.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclTemplatedPolicy {
-    /// The template's id. Empty in a request: by name.
+    /// The template's ID. If it is empty in a request, the template is looked up by name.
     #[wire("TemplateID")]
     pub template_id: GoStr,
     /// The template's name: `builtin/service`, `builtin/node`, `builtin/dns`...
     #[wire(carrier)]
     pub template_name: GoStr,
-    /// Values to fill in. Nil for templates that want nothing.
+    /// Values of the template's variables. Nil for templates that have no variables.
     pub template_variables: Option<AclTemplatedPolicyVariables>,
-    /// Datacenters in which they hold. Nil or empty: all.
+    /// Datacenters in which the templated policy is valid. Nil or empty means all datacenters.
     pub datacenters: List<GoStr>,
 }
 
-/// Values to fill in to a template.
+/// Values of the variables of an ACL policy template.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclTemplatedPolicyVariables {
-    /// A name: of the service, of the node...
+    /// The name that the template grants permissions for, such as a service name or a node name.
     pub name: GoStr,
 }

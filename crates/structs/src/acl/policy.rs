@@ -1,4 +1,4 @@
-//! Policies: named sets of rules.
+//! ACL policies, which are named sets of access rules, and the requests, replies and Raft log entries that carry them.
 
 use bytes::Bytes;
 use proconsul_msgpack::{GoStr, Wire};
@@ -10,29 +10,29 @@ use crate::{
     rpc::{has_query_meta, rpc_info},
 };
 
-/// A named set of rules.
+/// An ACL policy: a named set of access rules that can be linked to tokens and roles.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclPolicy {
-    /// Its id, a UUID. Empty in a request: a new one.
+    /// The policy's ID, a UUID. Leave it empty in a request to create a new policy.
     #[wire("ID")]
     pub id: GoStr,
-    /// Its name, unique: letters, digits, `-`, `_`, and `/` in those that are built in.
+    /// The policy's unique name. It may contain letters, digits, `-` and `_`. Names of built-in policies may also contain `/`.
     pub name: GoStr,
-    /// Description for people.
+    /// Human-readable description.
     #[wire(carrier)]
     pub description: GoStr,
     /// The rules, in HCL or JSON.
     pub rules: GoStr,
-    /// Datacenters in which it holds. Nil or empty: all.
+    /// Datacenters in which the policy is valid. Nil or empty means all datacenters.
     pub datacenters: List<GoStr>,
-    /// A digest of its content, to replicate by. The server makes it.
+    /// Hash of the record's content, computed by the server. Replication between datacenters compares it to detect changes.
     pub hash: Option<Bytes>,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// A policy in a list: without its rules.
+/// A policy as `ACL.PolicyList` returns it, without its rules.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclPolicyListStub {
     /// See [`AclPolicy::id`].
@@ -47,7 +47,7 @@ pub struct AclPolicyListStub {
     pub datacenters: List<GoStr>,
     /// See [`AclPolicy::hash`].
     pub hash: Option<Bytes>,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
@@ -62,11 +62,11 @@ impl From<&AclPolicy> for AclPolicyListStub {
 /// `ACL.PolicySet`: stores a policy.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclPolicySetRequest {
-    /// The policy; with an id, it must exist.
+    /// The policy to store. If it has an ID, a policy with that ID must already exist.
     pub policy: AclPolicy,
     /// Datacenter that handles the request. Servers forward it to the primary one, where policies are changed.
     pub datacenter: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -79,7 +79,7 @@ pub struct AclPolicyDeleteRequest {
     pub policy_id: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -87,14 +87,14 @@ pub struct AclPolicyDeleteRequest {
 /// `ACL.PolicyRead`: one policy, by id or by name.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclPolicyGetRequest {
-    /// The policy's id. Empty: by name.
+    /// The policy's ID. If it is empty, the policy is looked up by name.
     #[wire("PolicyID")]
     pub policy_id: GoStr,
-    /// The policy's name; counts when the id is empty.
+    /// The policy's name. It is used only if the ID is empty.
     pub policy_name: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
@@ -104,17 +104,17 @@ pub struct AclPolicyGetRequest {
 pub struct AclPolicyListRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `ACL.PolicyList`.
+/// Reply of `ACL.PolicyList`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclPolicyListResponse {
     /// The policies.
     pub policies: List<Shared<AclPolicyListStub>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
@@ -127,42 +127,42 @@ pub struct AclPolicyBatchGetRequest {
     pub policy_ids: List<GoStr>,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options. `ACL.PolicyResolve` gives the token those policies that it is linked to.
+    /// Common read options, including the ACL token. `ACL.PolicyResolve` returns only the policies that this token is linked to.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `ACL.PolicyRead`.
+/// Reply of `ACL.PolicyRead`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclPolicyResponse {
     /// The policy; nil when there is none.
     pub policy: Option<Shared<AclPolicy>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `ACL.PolicyBatchRead` and `ACL.PolicyResolve`. Policies that do not exist are left out.
+/// Reply of `ACL.PolicyBatchRead` and `ACL.PolicyResolve`. Policies that do not exist are left out.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclPolicyBatchResponse {
     /// The policies.
     pub policies: List<Shared<AclPolicy>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Raft entry: stores policies.
+/// Raft log entry that stores policies.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclPolicyBatchSetRequest {
     /// The policies.
     pub policies: List<Shared<AclPolicy>>,
 }
 
-/// Raft entry: removes policies.
+/// Raft log entry that removes policies.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclPolicyBatchDeleteRequest {
-    /// Their ids.
+    /// IDs of the policies to delete.
     #[wire("PolicyIDs")]
     pub policy_ids: List<GoStr>,
 }

@@ -5,38 +5,38 @@ use proconsul_msgpack::{GoStr, Time, Wire};
 use crate::text_set::text_set;
 
 text_set! {
-    /// Records that are copied. Each kind includes those before it.
+    /// Which ACL records are replicated from the primary datacenter. Each variant includes the variants before it.
     pub enum AclReplicationType {
-        /// Policies.
+        /// Only policies are replicated.
         Policies = "policies",
-        /// Roles too.
+        /// Policies and roles are replicated.
         Roles = "roles",
-        /// Tokens too.
+        /// Policies, roles and tokens are replicated.
         Tokens = "tokens",
     }
 }
 
-/// Answer of `ACL.ReplicationStatus`: progress of the copies of the primary datacenter's records.
+/// Reply of `ACL.ReplicationStatus`: the progress of ACL replication from the primary datacenter.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclReplicationStatus {
-    /// True if replication is set up here.
+    /// True if ACL replication is enabled in this datacenter.
     pub enabled: bool,
-    /// True if it runs on the server that answers.
+    /// True if ACL replication is running on the responding server.
     pub running: bool,
     /// The primary datacenter.
     pub source_datacenter: GoStr,
-    /// Records that are copied.
+    /// Which ACL records are replicated.
     pub replication_type: AclReplicationType,
-    /// The primary's index up to which policies are copied.
+    /// The primary datacenter's Raft index up to which policies have been replicated.
     pub replicated_index: u64,
-    /// The primary's index up to which roles are copied.
+    /// The primary datacenter's Raft index up to which roles have been replicated.
     pub replicated_role_index: u64,
-    /// The primary's index up to which tokens are copied.
+    /// The primary datacenter's Raft index up to which tokens have been replicated.
     pub replicated_token_index: u64,
-    /// Time of the last round that went well. Go's zero time: never.
+    /// Time of the last successful replication round, or Go's zero time if there has been none.
     pub last_success: Time,
-    /// Time of the last round that failed. Go's zero time: never.
+    /// Time of the last failed replication round, or Go's zero time if there has been none.
     pub last_error: Time,
-    /// Error of the last round that failed.
+    /// Error message of the last failed replication round.
     pub last_error_message: GoStr,
 }

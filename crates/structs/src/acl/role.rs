@@ -1,4 +1,4 @@
-//! Roles: named sets of policies and identities.
+//! ACL roles, which are named sets of policies and identities, and the requests, replies and Raft log entries that carry them.
 
 use bytes::Bytes;
 use proconsul_msgpack::{GoStr, Wire};
@@ -11,28 +11,28 @@ use crate::{
     rpc::{has_query_meta, rpc_info},
 };
 
-/// A named set of policies and identities, to give them to tokens together.
+/// An ACL role: a named set of policies and identities that can be granted to tokens as a unit.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclRole {
-    /// Its id, a UUID. Empty in a request: a new one.
+    /// The role's ID, a UUID. Leave it empty in a request to create a new role.
     #[wire("ID")]
     pub id: GoStr,
-    /// Its name, unique.
+    /// The role's name, unique.
     pub name: GoStr,
-    /// Description for people.
+    /// Human-readable description.
     #[wire(carrier)]
     pub description: GoStr,
-    /// Policies whose permissions it gives.
+    /// Policies that the role grants.
     pub policies: List<AclLink>,
-    /// Services whose permissions it gives.
+    /// Service identities that the role grants.
     pub service_identities: List<AclServiceIdentity>,
-    /// Nodes whose permissions it gives.
+    /// Node identities that the role grants.
     pub node_identities: List<AclNodeIdentity>,
-    /// Permissions it gives that are made from templates.
+    /// Templated policies that the role grants.
     pub templated_policies: List<AclTemplatedPolicy>,
-    /// A digest of its content, to replicate by. The server makes it.
+    /// Hash of the record's content, computed by the server. Replication between datacenters compares it to detect changes.
     pub hash: Option<Bytes>,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
@@ -40,11 +40,11 @@ pub struct AclRole {
 /// `ACL.RoleSet`: stores a role.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclRoleSetRequest {
-    /// The role; with an id, it must exist.
+    /// The role to store. If it has an ID, a role with that ID must already exist.
     pub role: AclRole,
     /// Datacenter that handles the request. Servers forward it to the primary one, where roles are changed.
     pub datacenter: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -57,7 +57,7 @@ pub struct AclRoleDeleteRequest {
     pub role_id: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -65,36 +65,36 @@ pub struct AclRoleDeleteRequest {
 /// `ACL.RoleRead`: one role, by id or by name.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclRoleGetRequest {
-    /// The role's id. Empty: by name.
+    /// The role's ID. If it is empty, the role is looked up by name.
     #[wire("RoleID")]
     pub role_id: GoStr,
-    /// The role's name; counts when the id is empty.
+    /// The role's name. It is used only if the ID is empty.
     pub role_name: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// `ACL.RoleList`: all roles, or those with a policy.
+/// Request of `ACL.RoleList`, which lists all roles, or only the roles that are linked to a given policy.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclRoleListRequest {
     /// Only roles linked to the policy with this id. Empty: all.
     pub policy: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `ACL.RoleList`.
+/// Reply of `ACL.RoleList`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclRoleListResponse {
     /// The roles.
     pub roles: List<Shared<AclRole>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
@@ -107,44 +107,44 @@ pub struct AclRoleBatchGetRequest {
     pub role_ids: List<GoStr>,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options. `ACL.RoleResolve` gives the token those roles that it is linked to.
+    /// Common read options, including the ACL token. `ACL.RoleResolve` returns only the roles that this token is linked to.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `ACL.RoleBatchRead` and `ACL.RoleResolve`. Roles that do not exist are left out.
+/// Reply of `ACL.RoleBatchRead` and `ACL.RoleResolve`. Roles that do not exist are left out.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclRoleBatchResponse {
     /// The roles.
     pub roles: List<Shared<AclRole>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `ACL.RoleRead`.
+/// Reply of `ACL.RoleRead`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclRoleResponse {
     /// The role; nil when there is none.
     pub role: Option<Shared<AclRole>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Raft entry: stores roles.
+/// Raft log entry that stores roles.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclRoleBatchSetRequest {
     /// The roles.
     pub roles: List<Shared<AclRole>>,
-    /// Allows links to policies that do not exist; for replication, which may get roles first.
+    /// Allows links to policies that do not exist. Replication needs this, because a role may arrive before its policies.
     pub allow_missing_links: bool,
 }
 
-/// Raft entry: removes roles.
+/// Raft log entry that removes roles.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclRoleBatchDeleteRequest {
-    /// Their ids.
+    /// IDs of the roles to delete.
     #[wire("RoleIDs")]
     pub role_ids: List<GoStr>,
 }

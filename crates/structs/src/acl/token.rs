@@ -13,62 +13,62 @@ use crate::{
 };
 
 text_set! {
-    /// Kind of a token's id. Anything else counts as the accessor.
+    /// Says whether an ID is a token's secret ID or its accessor ID. An unknown value is treated as the accessor ID.
     pub enum AclTokenIdType {
-        /// Secret id, which the token's owner shows.
+        /// The secret ID, which the token's holder presents in requests.
         Secret = "secret",
         /// Accessor id, by which administrators refer to the token.
         Accessor = "accessor",
     }
 }
 
-/// A token: permissions for whoever shows its secret id.
+/// An ACL token. It grants its permissions to any caller that presents its secret ID.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclToken {
-    /// Accessor id, by which it is referred to: a UUID that gives no permissions.
+    /// The accessor ID: a UUID that identifies the token but grants no permissions.
     #[wire("AccessorID")]
     pub accessor_id: GoStr,
-    /// Secret id, which its owner shows: a UUID.
+    /// The secret ID: the UUID that the token's holder presents in requests.
     #[wire("SecretID")]
     pub secret_id: Token,
-    /// Description for people.
+    /// Human-readable description.
     #[wire(carrier)]
     pub description: GoStr,
-    /// Policies whose permissions it has.
+    /// Policies that are linked to the token.
     pub policies: List<AclLink>,
-    /// Roles whose permissions it has.
+    /// Roles that are linked to the token.
     pub roles: List<AclLink>,
-    /// Services whose permissions it has.
+    /// Service identities that the token has.
     pub service_identities: List<AclServiceIdentity>,
-    /// Nodes whose permissions it has.
+    /// Node identities that the token has.
     pub node_identities: List<AclNodeIdentity>,
-    /// Permissions it has that are made from templates.
+    /// Templated policies that the token has.
     pub templated_policies: List<AclTemplatedPolicy>,
-    /// True if it holds only in the datacenter that made it, and is not replicated.
+    /// True if the token is valid only in the datacenter that created it, and is not replicated.
     pub local: bool,
-    /// The auth method that it was made by; empty when a person made it.
+    /// Name of the auth method that created the token. Empty if the token was not created by a login.
     pub auth_method: GoStr,
-    /// Time at which it expires. Nil: never.
+    /// Time at which the token expires. Nil if it never expires.
     pub expiration_time: Option<Time>,
-    /// In requests that make it: its lifetime, in place of the time at which it expires. Zero: not set.
+    /// In a request that creates a token: the token's lifetime, as an alternative to `expiration_time`. Zero means not set.
     #[wire("ExpirationTTL")]
     pub expiration_ttl: GoDuration,
-    /// Time of its creation.
+    /// Time at which the token was created.
     pub create_time: Time,
-    /// A digest of its content, to replicate by. The server makes it.
+    /// Hash of the record's content, computed by the server. Replication between datacenters compares it to detect changes.
     pub hash: Option<Bytes>,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// A token in a list.
+/// An ACL token as `ACL.TokenList` returns it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclTokenListStub {
     /// See [`AclToken::accessor_id`].
     #[wire("AccessorID")]
     pub accessor_id: GoStr,
-    /// See [`AclToken::secret_id`]. `<hidden>` for those who may not change tokens.
+    /// See [`AclToken::secret_id`]. It is replaced by `<hidden>` if the caller lacks ACL write permission.
     #[wire("SecretID")]
     pub secret_id: Token,
     /// See [`AclToken::description`].
@@ -94,7 +94,7 @@ pub struct AclTokenListStub {
     pub create_time: Time,
     /// See [`AclToken::hash`].
     pub hash: Option<Bytes>,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
@@ -121,14 +121,15 @@ impl From<&AclToken> for AclTokenListStub {
     }
 }
 
-/// `ACL.BootstrapTokens`: makes the first token, once.
+/// Request of `ACL.BootstrapTokens`, which creates the initial management token. It succeeds only once, unless an operator resets the
+/// bootstrap.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclInitialTokenBootstrapRequest {
     /// The secret id that the token is to have. Empty: the server chooses.
     pub bootstrap_secret: Token,
     /// Datacenter that handles the request: the primary one.
     pub datacenter: GoStr,
-    /// Common options, although it is a write.
+    /// Common read options. The request embeds these although it is a write.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
@@ -136,14 +137,14 @@ pub struct AclInitialTokenBootstrapRequest {
 /// `ACL.TokenSet`: stores a token.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclTokenSetRequest {
-    /// The token; with an accessor id, it must exist unless it is to be created.
+    /// The token to store. If it has an accessor ID and `create` is false, the token must already exist.
     #[wire("ACLToken")]
     pub acl_token: AclToken,
-    /// True if it is a new one, whose ids the caller has chosen.
+    /// If true, a new token is created even though the caller has supplied its IDs.
     pub create: bool,
     /// Datacenter that handles the request. Servers forward it to the primary one, where global tokens are changed.
     pub datacenter: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -156,57 +157,57 @@ pub struct AclTokenDeleteRequest {
     pub token_id: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
 
-/// `ACL.TokenRead`: one token, by either of its ids. Also `ACL.TokenClone`'s way to name what it copies.
+/// Request of `ACL.TokenRead`, which reads one token by its accessor ID or its secret ID.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclTokenGetRequest {
-    /// The id. It is hidden, since it may be the secret one.
+    /// The token's accessor ID or secret ID. `Debug` output hides it, because it may be the secret ID.
     #[wire("TokenID")]
     pub token_id: Token,
-    /// Kind of the id.
+    /// Whether `token_id` is the accessor ID or the secret ID.
     #[wire("TokenIDType")]
     pub token_id_type: AclTokenIdType,
-    /// Adds the policies and roles, with their content.
+    /// If true, the reply also contains the token's policies and roles in full.
     pub expanded: bool,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options. By its secret id, anybody may read the token that is shown.
+    /// Common read options, including the caller's ACL token. Reading a token by its secret ID needs no permission.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// `ACL.TokenList`: tokens, by what they are linked to. At most one of the links is given.
+/// Request of `ACL.TokenList`, which lists tokens. At most one of the policy, role, auth method and service name filters may be set.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclTokenListRequest {
-    /// Lists local tokens. Neither kind: both.
+    /// If true, local tokens are listed. If neither this nor `include_global` is set, both kinds are listed.
     pub include_local: bool,
     /// Lists global tokens.
     pub include_global: bool,
-    /// Only those linked to the policy with this id.
+    /// If set, lists only the tokens that are linked to the policy with this ID.
     pub policy: GoStr,
-    /// Only those linked to the role with this id.
+    /// If set, lists only the tokens that are linked to the role with this ID.
     pub role: GoStr,
-    /// Only those made by this auth method.
+    /// If set, lists only the tokens that this auth method created.
     pub auth_method: GoStr,
-    /// Only those with an identity of this service.
+    /// If set, lists only the tokens that have a service identity for this service.
     pub service_name: GoStr,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `ACL.TokenList`.
+/// Reply of `ACL.TokenList`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclTokenListResponse {
     /// The tokens.
     pub tokens: List<Shared<AclTokenListStub>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
@@ -214,17 +215,17 @@ pub struct AclTokenListResponse {
 /// `ACL.TokenBatchRead`: several tokens, for replication.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclTokenBatchGetRequest {
-    /// Their accessor ids.
+    /// Accessor IDs of the tokens to read.
     #[wire("AccessorIDs")]
     pub accessor_ids: List<GoStr>,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `ACL.TokenBatchRead`. Tokens that do not exist are left out.
+/// Reply of `ACL.TokenBatchRead`. Tokens that do not exist are left out.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclTokenBatchResponse {
     /// The tokens.
@@ -233,12 +234,12 @@ pub struct AclTokenBatchResponse {
     pub redacted: bool,
     /// True if some tokens are left out, since the caller may not see them.
     pub removed: bool,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `ACL.TokenRead`.
+/// Reply of `ACL.TokenRead`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclTokenResponse {
     /// The token; nil when there is none.
@@ -250,64 +251,68 @@ pub struct AclTokenResponse {
     /// Policies and roles of the token, when they were asked for.
     #[wire(embed)]
     pub expanded: ExpandedTokenInfo,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Policies and roles of a token, including the policies of its roles, with what an agent adds when it tells the user.
+/// The details that an expanded token read adds: the token's roles, its policies (including its roles' policies), and the agent's ACL
+/// settings.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ExpandedTokenInfo {
-    /// Policies.
+    /// The token's policies in full, including the policies of its roles.
     pub expanded_policies: List<Shared<AclPolicy>>,
-    /// Roles.
+    /// The token's roles in full.
     pub expanded_roles: List<Shared<AclRole>>,
-    /// Policies of its namespace. Nil here always.
+    /// IDs of the default policies of the token's namespace. Namespaces are a Consul Enterprise feature, so this implementation leaves it
+    /// nil.
     #[wire("NamespaceDefaultPolicyIDs")]
     pub namespace_default_policy_ids: List<GoStr>,
-    /// Roles of its namespace. Nil here always.
+    /// IDs of the default roles of the token's namespace. Namespaces are a Consul Enterprise feature, so this implementation leaves it nil.
     #[wire("NamespaceDefaultRoleIDs")]
     pub namespace_default_role_ids: List<GoStr>,
-    /// Default of the agent where no policy says anything: `allow` or `deny`. Servers leave it empty.
+    /// The agent's default ACL policy (`allow` or `deny`), which applies when no rule matches. Servers leave it empty.
     #[wire("AgentACLDefaultPolicy")]
     pub agent_acl_default_policy: GoStr,
-    /// Default of the agent when it cannot ask the servers. Servers leave it empty.
+    /// The agent's ACL down policy, which applies when the agent cannot reach the servers to resolve a token. Servers leave it empty.
     #[wire("AgentACLDownPolicy")]
     pub agent_acl_down_policy: GoStr,
-    /// The agent's node. Servers leave it empty.
+    /// Node name of the agent that resolved the token. Servers leave it empty.
     pub resolved_by_agent: GoStr,
 }
 
-/// Raft entry: stores tokens.
+/// Raft log entry that stores tokens.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclTokenBatchSetRequest {
     /// The tokens.
     pub tokens: List<Shared<AclToken>>,
-    /// Stores each only if its modify index still equals the given index; zero means: if there is no such token.
+    /// Check-and-set: each token is stored only if its modify index equals the stored token's. An index of zero requires that the token
+    /// does not exist.
     #[wire("CAS")]
     pub cas: bool,
-    /// Allows links to what does not exist; for replication, which may get tokens first.
+    /// Allows links to records that do not exist. Replication needs this, because a token may arrive before its policies and roles.
     pub allow_missing_links: bool,
-    /// Refuses a token without any permissions; for logins.
+    /// If true, a token without any policy, role or identity is rejected. Logins set this.
     pub prohibit_unprivileged: bool,
-    /// True if they come from another datacenter, whose tokens do not count as made here.
+    /// True if the tokens were replicated from the primary datacenter. Local tokens are then rejected, and a token's auth method need not
+    /// exist in this datacenter.
     pub from_replication: bool,
 }
 
-/// Raft entry: removes tokens.
+/// Raft log entry that removes tokens.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclTokenBatchDeleteRequest {
-    /// Their accessor ids.
+    /// Accessor IDs of the tokens to delete.
     #[wire("TokenIDs")]
     pub token_ids: List<GoStr>,
 }
 
-/// Raft entry: makes the first token.
+/// Raft log entry that bootstraps the ACL system by creating the initial management token.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AclTokenBootstrapRequest {
     /// The token.
     pub token: AclToken,
-    /// Index of the bootstrap that an operator has allowed to be repeated. Zero: none.
+    /// To bootstrap again: the Raft index of the previous bootstrap, which an operator has supplied. Zero if no reset was requested.
     pub reset_index: u64,
 }
 

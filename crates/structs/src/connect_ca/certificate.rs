@@ -1,4 +1,4 @@
-//! Requests to sign certificates, and signed ones.
+//! The request that asks the service mesh's certificate authority to sign a certificate, and the replies that carry the signed certificate.
 
 use proconsul_msgpack::{GoStr, Time, Wire};
 
@@ -8,68 +8,70 @@ use crate::{List, Secret, query::WriteRequest, raft::RaftIndex, rpc::rpc_info, s
 /// A request to sign a certificate.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CaSignRequest {
-    /// Datacenter that handles the request. `AutoEncrypt.Sign` wants the server's own.
+    /// Datacenter that handles the request. For `AutoEncrypt.Sign`, it must be the receiving server's datacenter.
     pub datacenter: GoStr,
-    /// Certificate signing request, PEM.
+    /// Certificate signing request, in PEM format.
     #[wire("CSR")]
     pub csr: GoStr,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
 
-/// Answer of `ConnectCA.Sign`: a certificate of the mesh. Of the pairs of names and URIs one is set, by what the certificate is for.
+/// Reply of `ConnectCA.Sign`: a service mesh leaf certificate.
+///
+/// Only the identity fields for the certificate's subject (a service, an agent, a server or a gateway) are set.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IssuedCert {
-    /// Its serial number: hexadecimal bytes with colons between.
+    /// The certificate's serial number, as colon-separated hexadecimal bytes.
     pub serial_number: GoStr,
-    /// The certificate, PEM, with intermediate ones behind it.
+    /// The PEM-encoded certificate, followed by any intermediate certificates.
     #[wire("CertPEM")]
     pub cert_pem: GoStr,
-    /// Its key, PEM. Agents fill it in, servers never know it.
+    /// The certificate's PEM-encoded private key. Agents fill it in; servers never see it.
     #[wire("PrivateKeyPEM")]
     pub private_key_pem: Secret,
-    /// The service it is for.
+    /// Name of the service, if the certificate is for a service.
     pub service: GoStr,
-    /// URI of that service in the certificate: `spiffe://...`.
+    /// The SPIFFE URI in the certificate, if the certificate is for a service.
     #[wire("ServiceURI")]
     pub service_uri: GoStr,
-    /// The node whose agent it is for.
+    /// The agent's node name, if the certificate is for an agent.
     pub agent: GoStr,
-    /// URI of that agent in the certificate.
+    /// The SPIFFE URI in the certificate, if the certificate is for an agent.
     #[wire("AgentURI")]
     pub agent_uri: GoStr,
-    /// URI of the servers in the certificate, when it is for one.
+    /// The SPIFFE URI in the certificate, if the certificate is for a server.
     #[wire("ServerURI")]
     pub server_uri: GoStr,
-    /// The kind of gateway it is for.
+    /// The kind of gateway, if the certificate is for a gateway.
     pub kind: ServiceKind,
-    /// URI of that gateway in the certificate.
+    /// The SPIFFE URI in the certificate, if the certificate is for a gateway.
     #[wire("KindURI")]
     pub kind_uri: GoStr,
-    /// Start of its validity.
+    /// Time from which the certificate is valid.
     pub valid_after: Time,
-    /// End of its validity.
+    /// Time at which the certificate expires.
     pub valid_before: Time,
-    /// The index at which it was signed.
+    /// The Raft index at which the certificate was signed.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// Answer of `AutoEncrypt.Sign`: a certificate with all that an agent without a configuration needs beside it.
+/// Reply of `AutoEncrypt.Sign`: an agent's signed certificate, with the CA roots and TLS settings that the agent needs to use it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct SignedResponse {
     /// The certificate.
     pub issued_cert: IssuedCert,
-    /// The roots of the mesh.
+    /// The root certificates of the service mesh's CA.
     #[wire("ConnectCARoots")]
     pub connect_ca_roots: IndexedCaRoots,
-    /// Roots that the servers are set up to trust beside those, PEM.
+    /// Additional PEM-encoded CA certificates that the servers are configured to trust, besides the service mesh's roots.
     #[wire("ManualCARoots")]
     pub manual_ca_roots: List<GoStr>,
-    /// Key that gossip is encrypted with. Empty in newer versions.
+    /// The gossip encryption key. Newer Consul versions leave it empty.
     pub gossip_key: Secret,
-    /// Makes the agent check that a server's certificate names a server.
+    /// If true, the agent must verify that a server's certificate has a Consul server's host name.
     pub verify_server_hostname: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Trusted roots, and the configuration of the authority.
+//! The root certificates and the configuration of the service mesh's certificate authority (CA), and the requests that change them.
 
 use proconsul_msgpack::{GoStr, Time, Value, Wire};
 
@@ -10,106 +10,108 @@ use crate::{
     text_set::text_set,
 };
 
-/// A certificate that the mesh trusts.
+/// A root CA certificate that the service mesh trusts.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CaRoot {
-    /// Its id: a digest of the certificate.
+    /// The root certificate's id: a digest of the certificate.
     #[wire("ID")]
     pub id: GoStr,
-    /// Name for people.
+    /// Human-readable name of the root.
     pub name: GoStr,
-    /// Its serial number.
+    /// The root certificate's serial number.
     pub serial_number: u64,
-    /// Id of the key that signs with it: hexadecimal bytes with colons between.
+    /// ID of the key that signs certificates under this root, as colon-separated hexadecimal bytes.
     #[wire("SigningKeyID")]
     pub signing_key_id: GoStr,
-    /// The trust domain of its certificates. Empty: the cluster's own.
+    /// The trust domain of the certificates under this root. Empty means the cluster's own trust domain.
     pub external_trust_domain: GoStr,
-    /// Start of its validity.
+    /// Time from which the root certificate is valid.
     pub not_before: Time,
-    /// End of its validity.
+    /// Time at which the root certificate expires.
     pub not_after: Time,
-    /// The certificate, PEM.
+    /// The certificate, in PEM format.
     pub root_cert: GoStr,
-    /// Certificates that stand between it and the certificates of services, PEM.
+    /// PEM-encoded intermediate certificates between this root and the leaf certificates.
     pub intermediate_certs: List<GoStr>,
-    /// The certificate that signs, PEM. Of the oldest form; not used.
+    /// The PEM-encoded signing certificate. This is a legacy field that is not used.
     #[wire(carrier)]
     pub signing_cert: GoStr,
-    /// Its key, PEM. Of the oldest form; not used.
+    /// The PEM-encoded private key of the signing certificate. This is a legacy field that is not used.
     pub signing_key: Secret,
-    /// True for the one root that new certificates come from.
+    /// True for the active root, under which new certificates are signed. Only one root is active.
     pub active: bool,
-    /// Time at which another took its place. Go's zero time: it is active.
+    /// Time at which another root replaced this root. It is Go's zero time while this root is active.
     pub rotated_out_at: Time,
-    /// `ec` or `rsa`.
+    /// Type of the root's private key: `ec` or `rsa`.
     pub private_key_type: GoStr,
-    /// Length of its key, in bits.
+    /// Length of the root's private key, in bits.
     pub private_key_bits: i64,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// Answer of `ConnectCA.Roots`.
+/// Reply of `ConnectCA.Roots`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedCaRoots {
-    /// Id of the root that new certificates come from.
+    /// ID of the active root, under which new certificates are signed.
     #[wire("ActiveRootID")]
     pub active_root_id: GoStr,
     /// The cluster's own trust domain: `<cluster id>.consul`.
     pub trust_domain: GoStr,
-    /// All roots that are trusted, including former roots; without keys.
+    /// All trusted roots, including roots that have been rotated out. Private keys are omitted.
     pub roots: List<Shared<CaRoot>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Provider that signs certificates, with its settings. Request of `ConnectCA.ConfigurationSet` within a [`CaRequest`], and
-/// answer of `ConnectCA.ConfigurationGet`.
+/// Configuration of the service mesh's CA: the provider that signs certificates, and its settings.
+///
+/// `ConnectCA.ConfigurationSet` receives it inside a [`CaRequest`], and `ConnectCA.ConfigurationGet` returns it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CaConfiguration {
     /// Id of the cluster, a UUID, from which its trust domain is made. The server chooses it, once.
     #[wire("ClusterID")]
     pub cluster_id: GoStr,
-    /// Provider that signs: `consul`, `vault` or `aws-pca`.
+    /// The CA provider that signs certificates: `consul`, `vault` or `aws-pca`.
     #[wire(carrier)]
     pub provider: GoStr,
-    /// Settings of the provider. Hidden, since they include keys and tokens.
+    /// Settings of the CA provider. `Debug` output hides them, because they include keys and tokens.
     pub config: Secret<Map<Value>>,
     /// State that the provider keeps for itself. Clients leave it nil.
     pub state: Secret<Map<GoStr>>,
-    /// Changes to another root even if the old one cannot sign it: services may distrust each other for a while.
+    /// Allows a root rotation even if the old root cannot cross-sign the new root. Services may then reject each other's certificates for a
+    /// while.
     pub force_without_cross_signing: bool,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// State of the built-in provider. Also a snapshot record.
+/// State of the built-in `consul` CA provider. It is also a snapshot record.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CaConsulProviderState {
-    /// Its id, a digest of the provider's configuration.
+    /// ID of this state: a hash of the provider's configuration.
     #[wire("ID", carrier)]
     pub id: GoStr,
-    /// The key that signs, PEM.
+    /// The PEM-encoded private key with which the provider signs certificates.
     pub private_key: Secret,
-    /// The root certificate, PEM.
+    /// The root certificate, in PEM format.
     pub root_cert: GoStr,
-    /// In datacenters other than the primary one: the certificate that signs, PEM.
+    /// In a secondary datacenter: the PEM-encoded intermediate certificate with which the provider signs.
     pub intermediate_cert: GoStr,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
 text_set! {
-    /// Operation on the authority.
+    /// Operation on the state of the service mesh's certificate authority.
     pub enum CaOp {
-        /// Stores roots.
+        /// Stores the CA's root certificates.
         SetRoots = "set-roots",
-        /// Stores the configuration.
+        /// Stores the CA configuration.
         SetConfig = "set-config",
         /// Stores the state of the built-in provider.
         SetProviderState = "set-provider-state",
@@ -117,27 +119,28 @@ text_set! {
         DeleteProviderState = "delete-provider-state",
         /// Stores roots and configuration together.
         SetRootsAndConfig = "set-roots-config",
-        /// Takes the next serial number; the result of the entry is that number.
+        /// Increments the built-in provider's serial number counter. Applying the Raft log entry returns the new number.
         IncrementProviderSerialNumber = "increment-provider-serial",
     }
 }
 
-/// `ConnectCA.ConfigurationSet`: a new configuration. As a raft entry: any change of the authority.
+/// Request of `ConnectCA.ConfigurationSet`, which carries a new CA configuration. As a Raft log entry, it can carry any change to the CA's
+/// state.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CaRequest {
     /// Operation to carry out. Clients leave it empty.
     pub op: CaOp,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Modify index that the roots must still have. Clients leave it zero.
+    /// Check-and-set index: the roots are replaced only if their current index equals this value. Clients leave it zero.
     pub index: u64,
     /// The roots.
     pub roots: List<Shared<CaRoot>>,
-    /// The configuration; with a modify index, it must still have that one.
+    /// The CA configuration. If its modify index is not zero, it is stored only if the current configuration has the same modify index.
     pub config: Option<CaConfiguration>,
     /// State of the built-in provider.
     pub provider_state: Option<CaConsulProviderState>,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -145,19 +148,19 @@ pub struct CaRequest {
 text_set! {
     /// Operation on leaf certificates.
     pub enum CaLeafOp {
-        /// Takes the next index; the result of the entry is that index.
+        /// Advances the index of leaf certificates. Applying the Raft log entry returns the new index.
         IncrementIndex = "increment-index",
     }
 }
 
-/// Raft entry: counts the certificates that were signed, so that each has an index.
+/// Raft log entry that is written when a leaf certificate is signed, so that each certificate gets its own Raft index.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CaLeafRequest {
     /// Operation to carry out.
     pub op: CaLeafOp,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Token of the caller. Empty, since the leader itself asks.
+    /// The caller's ACL token. It is empty, because the leader creates this entry itself.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }

@@ -1,4 +1,4 @@
-//! Requests about intentions.
+//! The requests that read intentions, find the intentions that match a service, or check whether a call between two services is allowed.
 
 use proconsul_msgpack::{GoStr, Wire};
 
@@ -6,21 +6,21 @@ use super::IntentionSourceType;
 use crate::{List, query::QueryOptions, rpc::rpc_info, text_set::text_set};
 
 text_set! {
-    /// Side of intentions that a request is about.
+    /// Whether a query matches services against the source or the destination of intentions.
     pub enum IntentionMatchType {
-        /// The source: lists the intentions about its calls.
+        /// Matches the intentions in which the service is the source (the caller).
         Source = "source",
-        /// The destination: lists the intentions about its callers.
+        /// Matches the intentions in which the service is the destination (the service that is called).
         Destination = "destination",
     }
 }
 
-/// `Intention.Get`, `Intention.Match`, `Intention.Check`: only the part that the method needs is set.
+/// Request of `Intention.Get`, `Intention.Match` and `Intention.Check`. Only the fields that the method needs are set.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IntentionQueryRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// `Intention.Get`: the intention's id, of the older form.
+    /// For `Intention.Get`: the ID of a legacy intention.
     #[wire("IntentionID")]
     pub intention_id: GoStr,
     /// `Intention.Match`: services whose intentions are asked for.
@@ -30,7 +30,7 @@ pub struct IntentionQueryRequest {
     pub check: Option<IntentionQueryCheck>,
     /// `Intention.Get`: source and destination of the intention, when there is no id.
     pub exact: Option<IntentionQueryExact>,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
@@ -38,27 +38,27 @@ pub struct IntentionQueryRequest {
 /// Services whose intentions are asked for.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct IntentionQueryMatch {
-    /// Side that they are on.
+    /// Whether the services are matched as sources or as destinations of intentions.
     #[wire("Type")]
     pub match_type: IntentionMatchType,
     /// The services.
     pub entries: List<IntentionMatchEntry>,
-    /// Adds intentions with groups of clusters.
+    /// If true, intentions whose source is a sameness group (a named group of clusters) are requested too.
     pub with_sameness_groups: bool,
 }
 
 /// A service whose intentions are asked for.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct IntentionMatchEntry {
-    /// Its partition. `default` or empty here.
+    /// The service's partition. `default` or empty in Consul's community edition.
     pub partition: GoStr,
-    /// Its namespace. `default` or empty here.
+    /// The service's namespace. `default` or empty in Consul's community edition.
     pub namespace: GoStr,
-    /// Its name.
+    /// The service's name.
     pub name: GoStr,
 }
 
-/// Source and destination of a call to decide on.
+/// The source and destination of a call for which `Intention.Check` decides whether intentions allow it.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct IntentionQueryCheck {
     /// See [`super::Intention::source_ns`].
@@ -102,10 +102,10 @@ pub struct IntentionQueryExact {
     pub source_sameness_group: GoStr,
 }
 
-/// Answer of `Intention.Check`.
+/// Reply of `Intention.Check`.
 #[derive(Wire, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IntentionQueryCheckResponse {
-    /// True if the call is allowed; permissions for single requests count as no.
+    /// True if the call is allowed. It is false if the matching intention has layer 7 permissions, which decide for each request.
     pub allowed: bool,
 }
 

@@ -13,37 +13,39 @@ use crate::{
     service::{NodeService, ServiceKind},
 };
 
-/// `Internal.ServiceDump`: all instances; and `Internal.ExportedServicesForPeer`: services that a peered cluster may see.
+/// Request of `Internal.ServiceDump`, which lists service instances, and of `Internal.ExportedServicesForPeer`, which lists the services
+/// exported to a cluster peer.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceDumpRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// Kind of the services to list, if `use_service_kind` is set.
     pub service_kind: ServiceKind,
-    /// Lists only services of that kind.
+    /// If true, only services of the kind `service_kind` are listed.
     pub use_service_kind: bool,
-    /// Leaves out gateways' services, and what was imported.
+    /// If true, the reply omits the gateway-to-service associations. It also omits the instances imported from cluster peers, unless
+    /// `peer_name` is set.
     pub nodes_only: bool,
-    /// Origin of the request, to order answers by distance.
+    /// Where the request comes from. It is used to sort the results by estimated round-trip time from that node.
     pub source: QuerySource,
     /// The peered cluster, for `Internal.ExportedServicesForPeer`.
     pub peer_name: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// `Internal.PeeredUpstreams`.
+/// Request of `Internal.PeeredUpstreams`, which lists the services imported from cluster peers.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct PartitionSpecificRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// A node with all that is on it.
+/// A node with all its services and health checks.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct NodeInfo {
     /// See [`Node::id`].
@@ -68,63 +70,63 @@ pub struct NodeInfo {
     pub checks: List<Shared<HealthCheck>>,
 }
 
-/// Answer of `Internal.NodeInfo` and `Internal.NodeDump`.
+/// Reply of `Internal.NodeInfo` and `Internal.NodeDump`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedNodeDump {
-    /// Nodes of peered clusters.
+    /// Nodes imported from cluster peers.
     pub imported_dump: List<Shared<NodeInfo>>,
-    /// Nodes of our own.
+    /// Nodes of the local cluster.
     pub dump: List<Shared<NodeInfo>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `Internal.ServiceDump`.
+/// Reply of `Internal.ServiceDump`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedNodesWithGateways {
-    /// Instances in peered clusters.
+    /// Service instances imported from cluster peers.
     pub imported_nodes: List<CheckServiceNode>,
-    /// Instances of our own.
+    /// Service instances of the local cluster.
     pub nodes: List<CheckServiceNode>,
     /// Services behind gateways, each with its gateway.
     pub gateways: List<Shared<GatewayService>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// An instance of a service behind a gateway; or the gateway's entry alone, when there is no instance.
+/// An instance of a service behind a gateway. If the service has no instances, only `gateway_service` is set.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceInfo {
-    /// Its node.
+    /// The instance's node.
     pub node: Option<Shared<Node>>,
     /// The service.
     pub service: Option<Shared<NodeService>>,
-    /// Checks of both.
+    /// Health checks of the node and of the service instance.
     pub checks: List<Shared<HealthCheck>>,
-    /// Its link to the gateway.
+    /// The association between the service and the gateway.
     pub gateway_service: Option<Shared<GatewayService>>,
 }
 
-/// Answer of `Internal.GatewayServiceDump`.
+/// Reply of `Internal.GatewayServiceDump`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct IndexedServiceDump {
     /// The instances.
     pub dump: List<Shared<ServiceInfo>>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
 
-/// Answer of `Internal.CatalogOverview`: counts of nodes, services and checks. It is a few seconds old.
+/// Reply of `Internal.CatalogOverview`: counts of nodes, services and checks by health. The counts may be a few seconds old.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct CatalogSummary {
-    /// Nodes, in one row.
+    /// Counts of nodes by health, as a single summary.
     pub nodes: List<HealthSummary>,
-    /// Instances, a row for each service.
+    /// Counts of service instances by health, with one summary for each service name.
     pub services: List<HealthSummary>,
-    /// Checks, a row for each name.
+    /// Counts of checks by status, with one summary for each check name.
     pub checks: List<HealthSummary>,
 }
 
@@ -135,7 +137,7 @@ pub struct HealthSummary {
     pub name: GoStr,
     /// Total number.
     pub total: i64,
-    /// Those whose checks all pass.
+    /// Number whose checks are all passing.
     pub passing: i64,
     /// Number with a warning check and no critical check.
     pub warning: i64,

@@ -1,4 +1,4 @@
-//! Events: short messages to every agent of a datacenter.
+//! The request and reply that fire a user event: a short message that gossip delivers to every agent of a datacenter.
 
 use bytes::Bytes;
 use proconsul_msgpack::{GoStr, Wire};
@@ -8,24 +8,25 @@ use crate::{
     rpc::{has_query_meta, rpc_info},
 };
 
-/// `Internal.EventFire`: sends an event by gossip. Any server does it, so it has the options of a query.
+/// Request of `Internal.EventFire`, which broadcasts a user event through gossip. It embeds read options, because it does not need the
+/// leader.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct EventFireRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The event's name.
     pub name: GoStr,
-    /// Payload for agents: an event of their own, as they encode it.
+    /// The event's payload, which the agents encode and decode. It is opaque to the server.
     pub payload: Option<Bytes>,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Answer of `Internal.EventFire`.
+/// Reply of `Internal.EventFire`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct EventFireResponse {
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

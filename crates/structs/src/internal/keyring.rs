@@ -1,4 +1,4 @@
-//! Keys that gossip is encrypted with.
+//! The request and replies of `Internal.KeyringOperation`, which manages the gossip encryption keys.
 
 use proconsul_msgpack::{GoStr, Wire};
 
@@ -12,54 +12,56 @@ use crate::{
 text_set! {
     /// Operation on gossip keys.
     pub enum KeyringOp {
-        /// Tells which keys are installed.
+        /// Lists the installed gossip keys.
         List = "list",
-        /// Installs a key, so that what is encrypted with it can be read.
+        /// Installs a key, so that messages encrypted with it can be decrypted.
         Install = "install",
-        /// Encrypts with it from now on.
+        /// Makes an installed key the primary key, which encrypts outgoing messages.
         Use = "use",
-        /// Removes a key that is not in use.
+        /// Removes a key other than the primary key.
         Remove = "remove",
     }
 }
 
-/// `Internal.KeyringOperation`: does it in every pool of gossip: in every datacenter and network segment.
+/// Request of `Internal.KeyringOperation`, which lists or changes the encryption keys of the gossip pools in every datacenter and network
+/// segment.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct KeyringRequest {
     /// Operation to carry out.
     pub operation: KeyringOp,
-    /// The key, base64. Empty to list.
+    /// The base64-encoded gossip key. Empty for a list operation.
     pub key: Secret,
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
-    /// True if it has been forwarded to other datacenters already. Clients leave it false.
+    /// True if a server has already forwarded this request to the other datacenters. Clients leave it false.
     pub forwarded: bool,
-    /// Number of others by which each answer within a pool is relayed. At most 5.
+    /// Number of other nodes through which each node also relays its gossip response, for reliability. At most 5.
     pub relay_factor: u8,
-    /// Lists only the keys of the pools of the server that is asked.
+    /// If true, the request is not forwarded to other datacenters. It is allowed only when listing keys.
     pub local_only: bool,
-    /// Common options.
+    /// Common read options, such as the ACL token, the consistency mode and the blocking query parameters.
     #[wire(embed)]
     pub query_options: QueryOptions,
 }
 
-/// Result of an operation in one pool.
+/// Result of a keyring operation in one gossip pool.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct KeyringResponse {
-    /// True for the pool between datacenters.
+    /// True for the WAN gossip pool, which connects the servers of all datacenters.
     #[wire("WAN")]
     pub wan: bool,
     /// The pool's datacenter.
     pub datacenter: GoStr,
     /// The pool's network segment. Empty: the default one.
     pub segment: GoStr,
-    /// The pool's partition. Empty here always.
+    /// The pool's partition. Namespaces and admin partitions are Consul Enterprise features, so this is normally empty.
     pub partition: GoStr,
-    /// Complaints of nodes, by their names.
+    /// Error messages from individual nodes, keyed by node name.
     pub messages: Map<GoStr>,
-    /// Number of nodes that have each key, by the key, base64. Hidden, since it tells the keys.
+    /// For each base64-encoded gossip key, the number of nodes that have it installed. `Debug` output hides it, because it contains the
+    /// keys.
     pub keys: Secret<Map<i64>>,
-    /// Number of nodes that encrypt with each key, likewise.
+    /// For each base64-encoded gossip key, the number of nodes that use it as their primary key. `Debug` output hides it.
     pub primary_keys: Secret<Map<i64>>,
     /// Number of nodes in the pool.
     pub num_nodes: i64,
@@ -67,12 +69,12 @@ pub struct KeyringResponse {
     pub error: GoStr,
 }
 
-/// Answer of `Internal.KeyringOperation`.
+/// Reply of `Internal.KeyringOperation`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct KeyringResponses {
-    /// Results, pool by pool.
+    /// One result for each gossip pool.
     pub responses: List<KeyringResponse>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }

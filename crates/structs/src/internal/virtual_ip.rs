@@ -7,12 +7,12 @@ use proconsul_msgpack::{GoStr, Wire};
 
 use crate::{List, exported::PeeredServiceName, query::DcSpecificRequest, raft::RaftIndex, rpc::rpc_info};
 
-/// An IP address as Go keeps it: 4 or 16 bytes; nil for none.
+/// An IP address in the form of Go's `net.IP`: 4 or 16 bytes, or nil for no address.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct IpBytes(pub Option<Bytes>);
 
 impl IpBytes {
-    /// The address; `None` for any other number of bytes. 16 bytes may stand for an IPv4 address.
+    /// Returns the address, or `None` unless there are exactly 4 or 16 bytes. An IPv4-mapped IPv6 address is returned as IPv4.
     pub fn addr(&self) -> Option<IpAddr> {
         let bytes: &[u8] = self.0.as_ref()?;
         match *bytes {
@@ -31,46 +31,47 @@ impl From<IpAddr> for IpBytes {
     }
 }
 
-/// Snapshot record: the virtual IP of a service. As a raft entry: addresses that it is given by hand.
+/// The virtual IPs of a service. It is a snapshot record, and also the Raft log entry that assigns manual virtual IPs.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct ServiceVirtualIp {
     /// The service.
     pub service: PeeredServiceName,
-    /// Its address, counted from the beginning of the range: not yet the address that clients see.
+    /// The automatically assigned virtual IP, as an offset from the start of the virtual IP range. It is not the address that clients see.
     #[wire("IP")]
     pub ip: IpBytes,
-    /// Addresses that it was given by hand.
+    /// Virtual IPs that were assigned to the service manually.
     #[wire("ManualIPs")]
     pub manual_ips: List<GoStr>,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// Snapshot record: a virtual IP that is free again, or the last that was given out.
+/// Snapshot record of the virtual IP allocator: either a released address that can be reused, or the counter of the last allocated address.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct FreeVirtualIp {
     /// The address.
     #[wire("IP")]
     pub ip: IpBytes,
-    /// True if it is the last that was given out.
+    /// True if this record is the allocation counter (the last allocated address), and false if it is a released address.
     pub is_counter: bool,
 }
 
-/// `Internal.AssignManualServiceVIPs`: gives a service addresses by hand, and takes them away from whichever had them.
+/// Request of `Internal.AssignManualServiceVIPs`, which assigns manual virtual IPs to a service and removes them from any other service
+/// that had them.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AssignServiceManualVipsRequest {
     /// The service.
     pub service: GoStr,
-    /// All addresses that it is to have by hand.
+    /// The complete list of manual virtual IPs that the service is to have.
     #[wire("ManualVIPs")]
     pub manual_vips: List<GoStr>,
-    /// Datacenter that handles the request, with common options.
+    /// The datacenter that handles the request, and the common read options such as the ACL token.
     #[wire(embed)]
     pub dc_specific: DcSpecificRequest,
 }
 
-/// Answer of `Internal.AssignManualServiceVIPs`.
+/// Reply of `Internal.AssignManualServiceVIPs`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AssignServiceManualVipsResponse {
     /// True if the service has a virtual IP; otherwise nothing was done.

@@ -6,25 +6,25 @@ use super::methods;
 use crate::{acl::*, query::DcSpecificRequest};
 
 methods! { "ACL" {
-    /// Makes the first token, once.
+    /// Bootstraps the ACL system by creating the initial management token.
     BootstrapTokens(AclInitialTokenBootstrapRequest) -> AclToken;
-    /// Makes a token for a proof of identity.
+    /// Exchanges an external credential, such as a JWT, for an ACL token.
     Login(AclLoginRequest) -> AclToken;
     /// Deletes the caller's token, which a login created.
     Logout(AclLogoutRequest) -> bool;
     /// Checks the permissions of the caller's token.
     Authorize(RemoteAclAuthorizationRequest) -> Vec<AclAuthorizationResponse>;
-    /// Reads the progress of the copies of the primary datacenter's records.
+    /// Reads the status of ACL replication from the primary datacenter.
     ReplicationStatus(DcSpecificRequest) -> AclReplicationStatus;
-    /// Reads one token, by either of its ids.
+    /// Reads one token, by its accessor ID or its secret ID.
     TokenRead(AclTokenGetRequest) -> AclTokenResponse;
-    /// Lists tokens, by what they are linked to.
+    /// Lists tokens, optionally filtered by policy, role, auth method or service identity.
     TokenList(AclTokenListRequest) -> AclTokenListResponse;
     /// Reads several tokens, for replication.
     TokenBatchRead(AclTokenBatchGetRequest) -> AclTokenBatchResponse;
     /// Stores a token.
     TokenSet(AclTokenSetRequest) -> AclToken;
-    /// Makes another token with the same links. Only accessor id and description of the request's token count.
+    /// Clones a token's permissions into a new token. Only the request's accessor ID and description are used.
     TokenClone(AclTokenSetRequest) -> AclToken;
     /// Removes a token. The reply is its accessor id.
     TokenDelete(AclTokenDeleteRequest) -> GoStr;
@@ -42,7 +42,7 @@ methods! { "ACL" {
     PolicyDelete(AclPolicyDeleteRequest) -> GoStr;
     /// Reads one role, by id or by name.
     RoleRead(AclRoleGetRequest) -> AclRoleResponse;
-    /// Lists roles, all or those with a policy.
+    /// Lists all roles, or the roles that are linked to a given policy.
     RoleList(AclRoleListRequest) -> AclRoleListResponse;
     /// Reads several roles, for replication.
     RoleBatchRead(AclRoleBatchGetRequest) -> AclRoleBatchResponse;

@@ -1,9 +1,10 @@
-//! The method that gives an agent its initial configuration. It is served on type byte 7, which needs no client certificate.
+//! The `AutoConfig` RPC method, which gives an agent its initial configuration. It is served on connections that start with type byte 7,
+//! which use TLS without a client certificate.
 
 use super::methods;
 use crate::auto_config::{AutoConfigRequest, AutoConfigResponse};
 
 methods! { "AutoConfig" {
-    /// Gives an agent its configuration, for a web token that proves its identity.
+    /// Returns an agent's initial configuration, in exchange for a JWT that proves its identity.
     InitialConfiguration(AutoConfigRequest) -> AutoConfigResponse;
 } }

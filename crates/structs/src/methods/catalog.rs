@@ -1,4 +1,4 @@
-//! Nodes and services.
+//! Methods of the `Catalog` RPC service, which registers and lists nodes and services.
 
 use proconsul_msgpack::GoStr;
 
@@ -15,19 +15,19 @@ use crate::{
 };
 
 methods! { "Catalog" {
-    /// Adds or changes a node, and services and checks on it.
+    /// Registers or updates a node, optionally with a service and checks.
     Register(RegisterRequest) -> Empty;
-    /// Removes a service, a check, or a node with all that is on it.
+    /// Deregisters a service, a check, or a node with all its services and checks.
     Deregister(DeregisterRequest) -> Empty;
     /// Lists nodes.
     ListNodes(DcSpecificRequest) -> IndexedNodes;
     /// Lists services' names with their tags.
     ListServices(DcSpecificRequest) -> IndexedServices;
-    /// Lists services' names alone.
+    /// Lists the names of services, without their tags.
     ServiceList(DcSpecificRequest) -> IndexedServiceList;
     /// Lists the instances of one service.
     ServiceNodes(ServiceSpecificRequest) -> IndexedServiceNodes;
-    /// Reads one node with the services on it, by id.
+    /// Reads one node and its services, keyed by service ID.
     NodeServices(NodeSpecificRequest) -> IndexedNodeServices;
     /// Reads one node with the services on it, as a list.
     NodeServiceList(NodeSpecificRequest) -> IndexedNodeServiceList;

@@ -1,4 +1,5 @@
-//! Settings of the mesh, by kind and name.
+//! Methods of the `ConfigEntry` RPC service. Config entries hold central configuration, mostly for the service mesh, and are identified by
+//! kind and name.
 
 use super::methods;
 use crate::{
@@ -10,15 +11,15 @@ use crate::{
 };
 
 methods! { "ConfigEntry" {
-    /// Stores one entry. The reply shows whether a CAS succeeded.
+    /// Stores one config entry. The reply shows whether a check-and-set succeeded.
     Apply(ConfigEntryRequest) -> bool;
-    /// Removes one entry.
+    /// Deletes one config entry.
     Delete(ConfigEntryRequest) -> ConfigEntryDeleteResponse;
-    /// Reads one entry.
+    /// Reads one config entry.
     Get(ConfigEntryQuery) -> ConfigEntryResponse;
-    /// Reads all entries of a kind.
+    /// Lists all config entries of one kind.
     List(ConfigEntryQuery) -> IndexedConfigEntries;
-    /// Reads all entries of some kinds.
+    /// Lists all config entries of the given kinds.
     ListAll(ConfigEntryListAllRequest) -> IndexedGenericConfigEntries;
     /// Merges the config entries that apply to one service's proxies.
     ResolveServiceConfig(ServiceConfigRequest) -> ServiceConfigResponse;

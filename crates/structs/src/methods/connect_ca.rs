@@ -1,4 +1,4 @@
-//! The authority that signs the certificates of the mesh.
+//! Methods of the `ConnectCA` RPC service: the certificate authority (CA) that signs the service mesh's certificates.
 
 use proconsul_msgpack::{GoStr, Value};
 
@@ -9,14 +9,14 @@ use crate::{
 };
 
 methods! { "ConnectCA" {
-    /// Lists the roots that the mesh trusts, without keys.
+    /// Lists the CA root certificates that the service mesh trusts, without private keys.
     Roots(DcSpecificRequest) -> IndexedCaRoots;
     /// Signs a certificate of a service, an agent, a gateway or a server.
     Sign(CaSignRequest) -> IssuedCert;
-    /// Signs the certificate by which another datacenter signs. The reply is PEM.
+    /// Signs the intermediate CA certificate of a secondary datacenter. The reply is PEM.
     SignIntermediate(CaSignRequest) -> GoStr;
-    /// Reads the authority's provider and its settings.
+    /// Reads the CA's provider and its settings.
     ConfigurationGet(DcSpecificRequest) -> CaConfiguration;
-    /// Changes the authority's provider or its settings. The reply is nil.
+    /// Changes the CA's provider or its settings. The reply is nil.
     ConfigurationSet(CaRequest) -> Value;
 } }

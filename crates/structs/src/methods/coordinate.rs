@@ -1,4 +1,4 @@
-//! The network coordinates of nodes.
+//! Methods of the `Coordinate` RPC service, which stores the nodes' network coordinates. These estimate the round-trip times between nodes.
 
 use super::methods;
 use crate::{
@@ -9,12 +9,12 @@ use crate::{
 };
 
 methods! { "Coordinate" {
-    /// Stores the position of a node. It is written later, many nodes at once.
+    /// Updates a node's network coordinate. Updates are written later, in batches.
     Update(CoordinateUpdateRequest) -> Empty;
-    /// Reads the position of one node, a coordinate for each of its network segments.
+    /// Reads a node's network coordinates, one for each of its network segments.
     Node(NodeSpecificRequest) -> IndexedCoordinates;
-    /// Lists the positions of all nodes.
+    /// Lists the network coordinates of all nodes.
     ListNodes(DcSpecificRequest) -> IndexedCoordinates;
-    /// Lists the positions of the servers of all datacenters.
+    /// Lists the WAN network coordinates of the servers of all datacenters.
     ListDatacenters(Empty) -> Vec<DatacenterMap>;
 } }

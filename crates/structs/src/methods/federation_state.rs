@@ -1,4 +1,5 @@
-//! Mesh gateways through which datacenters reach each other.
+//! Methods of the `FederationState` RPC service. A federation state lists the mesh gateways through which other datacenters reach a
+//! datacenter.
 
 use super::methods;
 use crate::{
@@ -10,11 +11,11 @@ use crate::{
 };
 
 methods! { "FederationState" {
-    /// Stores what is known of one datacenter, or removes it.
+    /// Stores or deletes a datacenter's federation state, which lists its mesh gateways.
     Apply(FederationStateRequest) -> bool;
-    /// Reads what is known of one datacenter.
+    /// Reads a datacenter's federation state, which lists its mesh gateways.
     Get(FederationStateQuery) -> FederationStateResponse;
-    /// Lists what is known of all datacenters.
+    /// Lists the federation states of all datacenters.
     List(DcSpecificRequest) -> IndexedFederationStates;
     /// Lists the mesh gateways of all datacenters.
     ListMeshGateways(DcSpecificRequest) -> DatacenterIndexedCheckServiceNodes;

@@ -1,4 +1,4 @@
-//! Checks, and services with their checks.
+//! Methods of the `Health` RPC service, which lists health checks, and service instances together with their checks.
 
 use super::methods;
 use crate::{
@@ -7,9 +7,9 @@ use crate::{
 };
 
 methods! { "Health" {
-    /// Lists checks with a status.
+    /// Lists the health checks that have a given status.
     ChecksInState(ChecksInStateRequest) -> IndexedHealthChecks;
-    /// Lists the checks of one node and of all that is on it.
+    /// Lists the health checks of one node and of its services.
     NodeChecks(NodeSpecificRequest) -> IndexedHealthChecks;
     /// Lists the checks of one service.
     ServiceChecks(ServiceSpecificRequest) -> IndexedHealthChecks;

@@ -9,7 +9,7 @@ use crate::intention::{
 };
 
 methods! { "Intention" {
-    /// Changes an intention. The reply is its id, empty for intentions of the newer form.
+    /// Creates, updates or deletes an intention. The reply is its legacy ID, or empty if it has none.
     Apply(IntentionRequest) -> GoStr;
     /// Reads one intention, by id or by source and destination.
     Get(IntentionQueryRequest) -> IndexedIntentions;

@@ -16,19 +16,19 @@ use crate::{
 };
 
 methods! { "Internal" {
-    /// Reads one node with all that is on it.
+    /// Reads one node with all its services and checks.
     NodeInfo(NodeSpecificRequest) -> IndexedNodeDump;
-    /// Lists all nodes with all that is on them.
+    /// Lists all nodes with all their services and checks.
     NodeDump(DcSpecificRequest) -> IndexedNodeDump;
     /// Lists all instances of all services, or of one kind.
     ServiceDump(ServiceDumpRequest) -> IndexedNodesWithGateways;
     /// Counts nodes, services and checks by health.
     CatalogOverview(DcSpecificRequest) -> CatalogSummary;
-    /// Shows what a service calls, and what calls it.
+    /// Lists a service's upstreams and downstreams.
     ServiceTopology(ServiceSpecificRequest) -> IndexedServiceTopology;
-    /// Lists the services that one may call by intentions.
+    /// Lists the services that intentions allow a given service to call.
     IntentionUpstreams(ServiceSpecificRequest) -> IndexedServiceList;
-    /// Lists the destinations outside the mesh that a service may call by intentions.
+    /// Lists the destinations outside the mesh that intentions allow a given service to call.
     IntentionUpstreamsDestination(ServiceSpecificRequest) -> IndexedServiceList;
     /// Lists the services behind a gateway, with their instances.
     GatewayServiceDump(ServiceSpecificRequest) -> IndexedServiceDump;
@@ -36,11 +36,11 @@ methods! { "Internal" {
     ServiceGateways(ServiceSpecificRequest) -> IndexedCheckServiceNodes;
     /// Lists the intentions of all services behind a gateway.
     GatewayIntentions(IntentionQueryRequest) -> IndexedIntentions;
-    /// Lists what is exported, by peered cluster.
+    /// Lists the exported services for each cluster peer.
     ExportedPeeredServices(DcSpecificRequest) -> IndexedExportedServiceList;
-    /// Lists what one peered cluster may see.
+    /// Lists the services that are exported to one cluster peer.
     ExportedServicesForPeer(ServiceDumpRequest) -> IndexedServiceList;
-    /// Lists what was imported from peered clusters.
+    /// Lists the services that were imported from cluster peers.
     PeeredUpstreams(PartitionSpecificRequest) -> IndexedPeeredServiceList;
     /// Assigns manual virtual IPs to a service.
     AssignManualServiceVIPs(AssignServiceManualVipsRequest) -> AssignServiceManualVipsResponse;

@@ -1,4 +1,4 @@
-//! The key/value store.
+//! Methods of the `KVS` RPC service, which reads and writes Consul's key/value store.
 
 use super::methods;
 use crate::kvs::{IndexedDirEntries, IndexedKeyList, KeyListRequest, KeyRequest, KvsRequest};

@@ -1,4 +1,4 @@
-//! Raft's configuration, autopilot, and the cluster's usage counts.
+//! Methods of the `Operator` RPC service, which manages the Raft peer set and autopilot, and reports how many services and nodes there are.
 
 use super::methods;
 use crate::{
@@ -11,11 +11,11 @@ use crate::{
 };
 
 methods! { "Operator" {
-    /// Lists the servers that take part in consensus.
+    /// Lists the servers in the Raft configuration.
     RaftGetConfiguration(DcSpecificRequest) -> RaftConfigurationResponse;
-    /// Takes a server out of consensus, by its address.
+    /// Removes a server from the Raft configuration, by its address.
     RaftRemovePeerByAddress(RaftRemovePeerRequest) -> Empty;
-    /// Takes a server out of consensus, by its id.
+    /// Removes a server from the Raft configuration, by its ID.
     RaftRemovePeerByID(RaftRemovePeerRequest) -> Empty;
     /// Reads the autopilot's configuration.
     AutopilotGetConfiguration(DcSpecificRequest) -> AutopilotConfig;

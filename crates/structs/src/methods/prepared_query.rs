@@ -12,13 +12,13 @@ use crate::{
 };
 
 methods! { "PreparedQuery" {
-    /// Stores a query, or removes it. The reply is its id.
+    /// Creates, updates or deletes a prepared query. The reply is its ID.
     Apply(PreparedQueryRequest) -> GoStr;
-    /// Reads one query, by its id.
+    /// Reads one prepared query, by its ID.
     Get(PreparedQuerySpecificRequest) -> IndexedPreparedQueries;
-    /// Lists all queries.
+    /// Lists all prepared queries.
     List(DcSpecificRequest) -> IndexedPreparedQueries;
-    /// Executes a prepared query, with failover until there is an instance.
+    /// Executes a prepared query, failing over to other clusters if it finds no healthy instance.
     Execute(PreparedQueryExecuteRequest) -> PreparedQueryExecuteResponse;
     /// Executes a prepared query that another datacenter has forwarded.
     ExecuteRemote(PreparedQueryExecuteRemoteRequest) -> PreparedQueryExecuteResponse;

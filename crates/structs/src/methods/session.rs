@@ -1,4 +1,4 @@
-//! Sessions, which hold locks on keys.
+//! Methods of the `Session` RPC service, which manages the sessions that hold locks on keys in the KV store.
 
 use proconsul_msgpack::GoStr;
 
@@ -17,6 +17,6 @@ methods! { "Session" {
     List(SessionSpecificRequest) -> IndexedSessions;
     /// Lists the sessions of one node.
     NodeSessions(NodeSpecificRequest) -> IndexedSessions;
-    /// Begins a session's time to live anew.
+    /// Renews a session, which restarts its TTL.
     Renew(SessionSpecificRequest) -> IndexedSessions;
 } }

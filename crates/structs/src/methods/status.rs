@@ -1,4 +1,4 @@
-//! Leader, peers and liveness of the servers.
+//! Methods of the `Status` RPC service, which reports the Raft leader, the Raft peers and whether a server is alive.
 
 use proconsul_msgpack::GoStr;
 
@@ -11,10 +11,10 @@ use crate::{
 methods! { "Status" {
     /// Responds at once; proves that the server is alive.
     Ping(EmptyReadRequest) -> Empty;
-    /// Address of the leader's server port, empty when there is none.
+    /// Returns the leader's RPC address, or an empty string if there is no leader.
     Leader(DcSpecificRequest) -> GoStr;
-    /// Addresses of all servers that take part in consensus.
+    /// Returns the addresses of the servers in the Raft configuration.
     Peers(DcSpecificRequest) -> Vec<GoStr>;
-    /// Reads the progress of this server's log.
+    /// Reads this server's last Raft log index and term, and its last contact with the leader.
     RaftStats(EmptyReadRequest) -> Stats;
 } }

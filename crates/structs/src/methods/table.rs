@@ -1,4 +1,4 @@
-//! The table, and nothing else: one row per method, sorted by name.
+//! The table of Consul's net/rpc methods, with one row per method, sorted by name.
 //!
 //! A row gives the method's kind (`query`, `write`, or `plain` for a method without options), its name, its category, and its request and
 //! reply types. The calls that follow override the defaults of that kind. Source: Consul 1.21.4, compared row by row with
@@ -16,7 +16,7 @@ use super::draft::{plain, query, write};
 /// Number of methods of Consul's net/rpc.
 pub const METHOD_COUNT: usize = 118;
 
-/// Every net/rpc method of Consul, sorted by name. A method's position here is its index everywhere.
+/// Every net/rpc method of Consul, sorted by name. A method's position in this array is the index that identifies it elsewhere.
 pub static METHODS: [MethodRow; METHOD_COUNT] = [
     // ACL
     write("ACL.AuthMethodDelete", Acl, "structs.ACLAuthMethodDeleteRequest", "bool")

@@ -4,8 +4,8 @@ use super::methods;
 use crate::txn::{TxnReadRequest, TxnReadResponse, TxnRequest, TxnResponse};
 
 methods! { "Txn" {
-    /// Does several operations, all or none.
+    /// Applies several operations atomically: either all succeed or none is applied.
     Apply(TxnRequest) -> TxnResponse;
-    /// Reads several things at one index.
+    /// Runs several read operations against one consistent view of the state.
     Read(TxnReadRequest) -> TxnReadResponse;
 } }

@@ -7,42 +7,44 @@ use crate::{
     text_set::text_set,
 };
 
-/// Configuration of the autopilot. Also a snapshot record.
+/// Configuration of the autopilot. It is also a snapshot record.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AutopilotConfig {
-    /// Takes dead servers out of consensus once a new one has come.
+    /// If true, autopilot removes dead servers from the Raft configuration once a replacement has joined.
     pub cleanup_dead_servers: bool,
-    /// Maximum time since a healthy server heard of the leader.
+    /// Maximum time that a server may go without contact with the leader and still count as healthy.
     pub last_contact_threshold: GoDuration,
-    /// Maximum number of entries by which a healthy server's log is behind the leader's.
+    /// Maximum number of entries by which a server's Raft log may trail the leader's while the server still counts as healthy.
     pub max_trailing_logs: u64,
-    /// Minimum number of servers that is left. Zero: no such bound.
+    /// Autopilot does not remove dead servers if that would leave fewer servers than this. Zero means no minimum.
     pub min_quorum: u64,
-    /// Time for which a new server must be healthy before it gets a vote.
+    /// Time for which a new server must be healthy before it is promoted to a voter.
     pub server_stabilization_time: GoDuration,
-    /// Metadata key of servers' zones. Enterprise only.
+    /// The node metadata key that names a server's redundancy zone. Consul Enterprise only.
     #[wire(carrier)]
     pub redundancy_zone_tag: GoStr,
-    /// Gives votes to servers of a newer version without waiting for enough such servers. Enterprise only.
+    /// Disables upgrade migration, which waits for enough servers of a newer version before promoting them to voters. Consul Enterprise
+    /// only.
     pub disable_upgrade_migration: bool,
-    /// Metadata key of servers' versions. Empty: Consul's own version. Enterprise only.
+    /// The node metadata key that gives a server's version for upgrade migration. If empty, the Consul version is used. Consul Enterprise
+    /// only.
     pub upgrade_version_tag: GoStr,
-    /// Raft indexes of its creation and its last change.
+    /// Raft indexes at which this record was created and last modified.
     #[wire(embed)]
     pub raft_index: RaftIndex,
 }
 
-/// `Operator.AutopilotSetConfiguration`. Also a raft entry. The reply tells whether it took place.
+/// Request of `Operator.AutopilotSetConfiguration`. It is also a Raft log entry. The reply says whether the configuration was stored.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AutopilotSetConfigRequest {
     /// Datacenter that handles the request. Empty: the local datacenter.
     pub datacenter: GoStr,
     /// The configuration.
     pub config: AutopilotConfig,
-    /// Stores it only if its modify index still equals the given index.
+    /// Check-and-set: if true, the configuration is stored only if its modify index equals the current configuration's.
     #[wire("CAS")]
     pub cas: bool,
-    /// Token of the caller.
+    /// The caller's ACL token.
     #[wire(embed)]
     pub write_request: WriteRequest,
 }
@@ -52,23 +54,23 @@ number_set! {
     pub struct SerfStatus(i64) {
         /// Gossip does not know the server.
         NONE = 0 "none",
-        /// It is alive.
+        /// The server is alive.
         ALIVE = 1 "alive",
-        /// It is about to leave.
+        /// The server is in the process of leaving the cluster.
         LEAVING = 2 "leaving",
-        /// It has left.
+        /// The server has left the cluster gracefully.
         LEFT = 3 "left",
-        /// It does not answer.
+        /// Gossip has declared the server failed, because it does not respond.
         FAILED = 4 "failed",
     }
 }
 
-/// Answer of `Operator.ServerHealth`.
+/// Reply of `Operator.ServerHealth`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AutopilotHealthReply {
     /// True if all servers are healthy.
     pub healthy: bool,
-    /// Number of servers that may fail before there is no majority.
+    /// Number of servers that can fail without the cluster losing its quorum.
     pub failure_tolerance: i64,
     /// The servers.
     pub servers: List<AutopilotServerHealth>,
@@ -77,47 +79,47 @@ pub struct AutopilotHealthReply {
 /// Health of a server.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AutopilotServerHealth {
-    /// Its id in consensus.
+    /// The server's Raft ID.
     #[wire("ID")]
     pub id: GoStr,
-    /// Its node's name.
+    /// The server's node name.
     pub name: GoStr,
-    /// Address of its server port.
+    /// Address of the server's RPC port.
     pub address: GoStr,
-    /// Its status in gossip.
+    /// The server's status in gossip.
     pub serf_status: SerfStatus,
-    /// Its version of Consul.
+    /// The server's version of Consul.
     pub version: GoStr,
-    /// True if it leads.
+    /// True if the server is the Raft leader.
     pub leader: bool,
-    /// Time since it heard of the leader. Zero at the leader itself.
+    /// Time since the server last heard from the leader. Zero at the leader itself.
     pub last_contact: GoDuration,
-    /// Term of the last entry in its log.
+    /// Term of the last entry in the server's Raft log.
     pub last_term: u64,
-    /// Index of the last entry in its log.
+    /// Index of the last entry in the server's Raft log.
     pub last_index: u64,
-    /// True if it is healthy.
+    /// True if autopilot considers the server healthy.
     pub healthy: bool,
-    /// True if it has a vote.
+    /// True if the server is a Raft voter.
     pub voter: bool,
-    /// Time since which it has been as healthy, or as unhealthy, as it is.
+    /// Time at which the server's `healthy` value last changed.
     pub stable_since: Time,
 }
 
-/// Answer of `Operator.AutopilotState`: all that the autopilot knows.
+/// Reply of `Operator.AutopilotState`: all that the autopilot knows.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AutopilotState {
     /// True if all servers are healthy.
     pub healthy: bool,
-    /// Number of servers that may fail before there is no majority.
+    /// Number of servers that can fail without the cluster losing its quorum.
     pub failure_tolerance: i64,
     /// The servers, by their id in consensus.
     pub servers: Map<Shared<AutopilotServerState>>,
     /// Id of the leader.
     pub leader: GoStr,
-    /// Ids of those that have a vote, sorted.
+    /// Raft IDs of the voters, sorted.
     pub voters: List<GoStr>,
-    /// Further state, in Enterprise. Nil here.
+    /// Additional state that only Consul Enterprise reports. This implementation leaves it nil.
     pub ext: Value,
 }
 
@@ -126,26 +128,26 @@ pub struct AutopilotState {
 pub struct AutopilotServerState {
     /// The server as gossip reports it.
     pub server: AutopilotServer,
-    /// Its part in consensus.
+    /// The server's role in the Raft configuration.
     pub state: RaftRole,
-    /// Progress of its log.
+    /// Progress of the server's Raft log.
     pub stats: ServerStats,
-    /// Its health.
+    /// The server's health.
     pub health: ServerHealth,
 }
 
 text_set! {
-    /// A server's part in consensus.
+    /// A server's role in the Raft configuration.
     pub enum RaftRole {
-        /// None.
+        /// The server is not in the Raft configuration.
         None = "none",
-        /// It leads.
+        /// The server is the leader.
         Leader = "leader",
-        /// It has a vote.
+        /// The server is a voter.
         Voter = "voter",
-        /// It has no vote, but follows.
+        /// The server receives the log but does not vote.
         NonVoter = "non-voter",
-        /// It is to have a vote.
+        /// The server is waiting to be promoted to a voter.
         Staging = "staging",
     }
 }
@@ -155,19 +157,19 @@ text_set! {
     pub enum NodeStatus {
         /// Gossip does not know the server.
         NotKnown = "unknown",
-        /// It is alive.
+        /// The server is alive.
         Alive = "alive",
-        /// It does not answer.
+        /// Gossip has declared the server failed, because it does not respond.
         Failed = "failed",
-        /// It has left.
+        /// The server has left the cluster gracefully.
         Left = "left",
     }
 }
 
 text_set! {
-    /// Role that a server is meant to have.
+    /// The Raft role that autopilot intends a server to have.
     pub enum NodeType {
-        /// One that has a vote.
+        /// The server is meant to be a voter.
         Voter = "voter",
     }
 }
@@ -175,46 +177,46 @@ text_set! {
 /// A server, as gossip reports it.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct AutopilotServer {
-    /// Its id in consensus.
+    /// The server's Raft ID.
     #[wire("ID")]
     pub id: GoStr,
-    /// Its node's name.
+    /// The server's node name.
     pub name: GoStr,
-    /// Address of its server port.
+    /// Address of the server's RPC port.
     pub address: GoStr,
-    /// Its status in gossip.
+    /// The server's status in gossip.
     pub node_status: NodeStatus,
-    /// Its version of Consul.
+    /// The server's version of Consul.
     pub version: GoStr,
-    /// Its metadata.
+    /// The server's metadata.
     pub meta: Map<GoStr>,
-    /// Version of the raft protocol it speaks.
+    /// Version of the Raft protocol that the server uses.
     pub raft_version: i64,
-    /// True if it leads.
+    /// True if the server is the Raft leader.
     pub is_leader: bool,
-    /// Role that it is meant to have.
+    /// The Raft role that autopilot intends the server to have.
     pub node_type: NodeType,
-    /// Further state, in Enterprise. Nil here.
+    /// Additional state that only Consul Enterprise reports. This implementation leaves it nil.
     pub ext: Value,
 }
 
 /// Progress of a server's log.
 #[derive(Wire, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ServerStats {
-    /// Time since it heard of the leader.
+    /// Time since the server last heard from the leader.
     pub last_contact: GoDuration,
-    /// Term of the last entry in its log.
+    /// Term of the last entry in the server's Raft log.
     pub last_term: u64,
-    /// Index of the last entry in its log.
+    /// Index of the last entry in the server's Raft log.
     pub last_index: u64,
 }
 
 /// Health of a server.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServerHealth {
-    /// True if it is healthy.
+    /// True if autopilot considers the server healthy.
     pub healthy: bool,
-    /// Time since which that has been so.
+    /// Time at which the server's `healthy` value last changed.
     pub stable_since: Time,
 }
 

@@ -11,19 +11,19 @@ use crate::{
 /// `Operator.Usage`: counts of services and nodes.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct OperatorUsageRequest {
-    /// Datacenter that handles the request, with common options.
+    /// The datacenter that handles the request, and the common read options such as the ACL token.
     #[wire(embed)]
     pub dc_specific: DcSpecificRequest,
-    /// Counts all datacenters, not only that one.
+    /// If true, counts are returned for all datacenters, not only for the datacenter that handles the request.
     pub global: bool,
 }
 
-/// Answer of `Operator.Usage`.
+/// Reply of `Operator.Usage`.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 pub struct Usage {
     /// Counts by datacenter.
     pub usage: Map<ServiceUsage>,
-    /// Facts of the query.
+    /// Query metadata, such as the index to use in the next blocking query and whether a leader is known.
     #[wire(embed)]
     pub query_meta: QueryMeta,
 }
@@ -31,15 +31,15 @@ pub struct Usage {
 /// Counts of the services and nodes of a datacenter.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceUsage {
-    /// Services, each name once.
+    /// Number of distinct service names.
     pub services: i64,
-    /// Instances of services.
+    /// Number of service instances.
     pub service_instances: i64,
-    /// Instances in the mesh, by kind; `connect-native` for services that speak its protocol themselves.
+    /// Number of service mesh instances by service kind. The key `connect-native` counts services that join the mesh without a proxy.
     pub connect_service_instances: Map<i64>,
-    /// Instances that count where instances are paid for: without those in the mesh's service, and without the servers.
+    /// Number of billable service instances, which excludes proxies, gateways and the servers' own `consul` service.
     pub billable_service_instances: i64,
-    /// Nodes.
+    /// Number of nodes.
     pub nodes: i64,
 }
 

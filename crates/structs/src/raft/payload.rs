@@ -1,4 +1,5 @@
-//! The payload that follows each message type byte. One table covers log entries, and another covers snapshot records.
+//! Maps each Raft message type to the type of the payload that follows its type byte. One table covers log entries, and another covers
+//! snapshot records.
 
 use proconsul_msgpack::EncodeError;
 use serde::Serialize;
@@ -12,19 +13,19 @@ use crate::{
     session, system_metadata, txn,
 };
 
-/// Payload behind a type byte.
+/// Describes the payload that follows the message type byte of a Raft log entry or snapshot record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Payload {
     /// One msgpack value, of the type with this name in the [`registry`].
     Msgpack(&'static str),
-    /// The protobuf message with this full name, and nothing else.
+    /// A bare protobuf message with this fully qualified name, without msgpack framing.
     Protobuf(&'static str),
-    /// One msgpack raw, which holds what the store of second-generation resources saved of itself.
+    /// One msgpack raw value, which holds snapshot data of the v2 resource store in that store's own format.
     Opaque,
 }
 
 impl Payload {
-    /// Type of the structure; `None` for protobuf and for what is opaque.
+    /// Returns the type registry's entry for a msgpack payload, or `None` for a protobuf or opaque payload.
     pub fn structure(self) -> Option<&'static TypeRow> {
         match self {
             Self::Msgpack(name) => registry::find(name),
@@ -38,10 +39,10 @@ pub trait LogPayload {
     /// The entry's type.
     const TYPE: MessageType;
 
-    /// The whole entry, as the leader writes it: type byte and payload.
+    /// Encodes the complete Raft log entry as the leader writes it: the type byte, followed by the payload.
     ///
     /// # Errors
-    /// A string or list is longer than msgpack can tell.
+    /// Fails if a string or list is longer than msgpack can express.
     fn to_entry(&self) -> Result<Vec<u8>, EncodeError>;
 }
 
@@ -55,11 +56,11 @@ fn protobuf_entry<T: ProtoMessage>(of: MessageType, payload: &T) -> Vec<u8> {
     [&[u8::from(of)], &payload.message()[..]].concat()
 }
 
-/// Declares payloads of log entries.
+/// Declares the payload type of each Raft message type, and implements `LogPayload` for those types.
 macro_rules! log_payloads {
     (msgpack: $($of:ident: $ty:ty = $name:literal,)* ; protobuf: $($proto_of:ident: $proto:ty,)*) => {
         impl MessageType {
-            /// Payload behind this type's byte in the log; `None` where nothing of this type is applied.
+            /// Returns the payload that follows this type byte in a Raft log entry, or `None` if entries of this type are not applied.
             pub const fn log_payload(self) -> Option<Payload> {
                 match self {
                     $(Self::$of => Some(Payload::Msgpack($name)),)*
@@ -127,14 +128,14 @@ log_payloads! {
     ResourceOperation: peering::StorageLog,
 }
 
-/// The records of a snapshot behind its [`super::SnapshotHeader`], in the order in which they are written, each with its type
-/// byte. There may be none, one or many of a type.
+/// The record types that follow a snapshot's [`super::SnapshotHeader`], in the order in which they are written. A snapshot may have any
+/// number of records of each type.
 pub const SNAPSHOT_RECORDS: &[(MessageType, Payload)] = &[
     (MessageType::ServiceVirtualIp, Payload::Msgpack("state.ServiceVirtualIP")),
     (MessageType::FreeVirtualIp, Payload::Msgpack("state.FreeVirtualIP")),
-    // For each node itself, then with one service each, then with one check each.
+    // Each node has one record for itself, then one record for each of its services, then one for each of its checks.
     (MessageType::Register, Payload::Msgpack("structs.RegisterRequest")),
-    // One coordinate each, behind all nodes.
+    // Each record holds one coordinate. These records come after all the nodes.
     (MessageType::CoordinateBatchUpdate, Payload::Msgpack("structs.Coordinates")),
     (MessageType::Session, Payload::Msgpack("structs.Session")),
     (MessageType::AclTokenSet, Payload::Msgpack("structs.ACLToken")),
@@ -143,7 +144,7 @@ pub const SNAPSHOT_RECORDS: &[(MessageType, Payload)] = &[
     (MessageType::AclBindingRuleSet, Payload::Msgpack("structs.ACLBindingRule")),
     (MessageType::AclAuthMethodSet, Payload::Msgpack("structs.ACLAuthMethod")),
     (MessageType::Kvs, Payload::Msgpack("structs.DirEntry")),
-    // Of a deleted key only name and modify index.
+    // A tombstone is a `DirEntry` in which only the key and the modify index are set.
     (MessageType::Tombstone, Payload::Msgpack("structs.DirEntry")),
     (MessageType::PreparedQuery, Payload::Msgpack("structs.PreparedQuery")),
     (MessageType::Autopilot, Payload::Msgpack("structs.AutopilotConfig")),
@@ -151,12 +152,12 @@ pub const SNAPSHOT_RECORDS: &[(MessageType, Payload)] = &[
     (MessageType::ConnectCa, Payload::Msgpack("structs.CARoot")),
     (MessageType::ConnectCaProviderState, Payload::Msgpack("structs.CAConsulProviderState")),
     (MessageType::ConnectCaConfig, Payload::Msgpack("structs.CAConfiguration")),
-    // The entry alone, without an operation.
+    // Each request holds only the config entry; its operation is empty.
     (MessageType::ConfigEntry, Payload::Msgpack("structs.ConfigEntryRequest")),
     (MessageType::FederationState, Payload::Msgpack("structs.FederationStateRequest")),
     (MessageType::SystemMetadata, Payload::Msgpack("structs.SystemMetadataEntry")),
     (MessageType::Index, Payload::Msgpack("state.IndexEntry")),
-    // Protobuf within one raw.
+    // Each of the three peering records is a protobuf message inside one msgpack raw value.
     (MessageType::PeeringWrite, Payload::Msgpack("pbpeering.Peering")),
     (MessageType::PeeringTrustBundleWrite, Payload::Msgpack("pbpeering.PeeringTrustBundle")),
     (MessageType::PeeringSecretsWrite, Payload::Msgpack("pbpeering.PeeringSecrets")),
@@ -165,7 +166,7 @@ pub const SNAPSHOT_RECORDS: &[(MessageType, Payload)] = &[
 ];
 
 impl MessageType {
-    /// Payload behind this type's byte in a snapshot; `None` where there are no records of this type.
+    /// Returns the payload that follows this type byte in a snapshot, or `None` if snapshots have no records of this type.
     pub fn snapshot_payload(self) -> Option<Payload> {
         SNAPSHOT_RECORDS.iter().find(|(of, _)| *of == self).map(|(_, payload)| *payload)
     }

@@ -1,9 +1,9 @@
-//! Tokens, policies, roles, auth methods and binding rules.
+//! The ACL part of the type registry, which maps Consul's Go type names to this crate's Rust types.
 
 use super::{TypeRow, row};
 use crate::{List, acl};
 
-/// Sorted by name.
+/// This module's part of the type registry, sorted by Consul's Go type name.
 pub(super) const TYPES: &[TypeRow] = &[
     row::<List<acl::AclAuthorizationResponse>>("[]structs.ACLAuthorizationResponse"),
     row::<acl::AclAuthMethod>("structs.ACLAuthMethod"),

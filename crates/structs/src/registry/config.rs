@@ -1,4 +1,5 @@
-//! Config entries, and the requests and replies that carry them or are derived from config entries.
+//! The part of the type registry (Consul's Go type names mapped to Rust types) for config entries, and for the messages that carry them or
+//! are derived from them.
 
 use super::{TypeRow, row};
 use crate::{
@@ -7,7 +8,7 @@ use crate::{
     discovery_chain, exported, gateway, service_config, topology,
 };
 
-/// Sorted by name.
+/// This module's part of the type registry, sorted by Consul's Go type name.
 pub(super) const TYPES: &[TypeRow] = &[
     row::<config_entry::ApiGateway>("structs.APIGatewayConfigEntry"),
     row::<config_entry::BoundApiGateway>("structs.BoundAPIGatewayConfigEntry"),

@@ -1,11 +1,12 @@
-//! The catalog, keys, sessions, transactions, intentions, coordinates: types for everything but the mesh.
+//! The part of the type registry (Consul's Go type names mapped to Rust types) for the catalog, the KV store, sessions, transactions,
+//! intentions and network coordinates.
 
 use proconsul_msgpack::{GoStr, Value};
 
 use super::{TypeRow, row};
 use crate::{List, catalog, connect_ca, coordinate, health, intention, kvs, query, raft, session, status, txn};
 
-/// Sorted by name.
+/// This module's part of the type registry, sorted by Consul's Go type name.
 pub(super) const TYPES: &[TypeRow] = &[
     row::<Vec<GoStr>>("[]string"),
     row::<List<coordinate::DatacenterMap>>("[]structs.DatacenterMap"),

@@ -1,4 +1,5 @@
-//! Headers of requests and replies. `proconsul-netrpc` reads and writes these; here they have a name and a shape.
+//! Describes the net/rpc request and response headers for the type registry, so that tools can find them by name. `proconsul-netrpc` does
+//! the actual reading and writing.
 
 use proconsul_msgpack::{GoStr, Wire};
 
@@ -7,22 +8,22 @@ use super::{TypeRow, row};
 /// Header of a request.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 struct Request {
-    /// The method: `KVS.Get`.
+    /// The method to call, such as `KVS.Get`.
     service_method: GoStr,
-    /// Chosen by the client, repeated in the answer.
+    /// Sequence number, which the client chooses and the server echoes in the response.
     seq: u64,
 }
 
 /// Header of a reply.
 #[derive(Wire, Clone, Debug, Default, PartialEq)]
 struct Response {
-    /// The method that was called, repeated.
+    /// The method name, echoed from the request.
     service_method: GoStr,
-    /// The request's number, repeated.
+    /// The sequence number, echoed from the request.
     seq: u64,
-    /// Error text; an empty map follows. Empty: the reply follows.
+    /// The error text. If it is empty, the reply follows this header. Otherwise an empty map follows.
     error: GoStr,
 }
 
-/// Sorted by name.
+/// This module's part of the type registry, sorted by Consul's Go type name.
 pub(super) const TYPES: &[TypeRow] = &[row::<Request>("rpc.Request"), row::<Response>("rpc.Response")];

@@ -1,4 +1,5 @@
-//! Certificates, federation, prepared queries, operators' tools, events, and records of snapshots.
+//! The part of the type registry (Consul's Go type names mapped to Rust types) for all remaining types, such as certificates, prepared
+//! queries, operator messages and snapshot records.
 
 use super::{TypeRow, row};
 use crate::{
@@ -6,7 +7,7 @@ use crate::{
     system_metadata,
 };
 
-/// Sorted by name.
+/// This module's part of the type registry, sorted by Consul's Go type name.
 pub(super) const TYPES: &[TypeRow] = &[
     row::<operator::AutopilotState>("autopilot.State"),
     row::<auto_config::AutoConfigRequest>("pbautoconf.AutoConfigRequest"),

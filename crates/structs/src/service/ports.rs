@@ -1,4 +1,5 @@
-//! Named ports of a service, which Consul has since 1.22. A stored service keeps them among its unknown fields.
+//! Named ports of a service, which Consul added in 1.22. `NodeService` has no member for them, and keeps them among its preserved unknown
+//! fields.
 
 use std::collections::HashSet;
 
@@ -7,18 +8,18 @@ use proconsul_types::{WireText, internal::GoQuoted};
 
 use super::{NodeService, ServiceKind};
 
-/// Key of a service's named ports.
+/// Name of the wire field that holds a service's named ports.
 const PORTS: &str = "Ports";
 
 /// One of the named ports of a service.
 #[derive(Wire, Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ServicePort {
-    /// Its name, unique within the service.
+    /// The port's name, unique within the service.
     pub name: GoStr,
-    /// Its number.
+    /// The port number.
     pub port: i64,
-    /// True for the port of clients that name none.
+    /// True for the default port, which is used when a client does not ask for a port by name.
     pub default: bool,
 }
 
@@ -36,7 +37,8 @@ impl NodeService {
         kept.and_then(|ports| from_slice(ports.as_bytes()).ok()).unwrap_or_default()
     }
 
-    /// Sets the named ports. They are attached to [`socket_path`](Self::socket_path), so set that first.
+    /// Sets the named ports. Unknown fields such as this are stored inside the [`socket_path`](Self::socket_path) value, so assign the
+    /// socket path first.
     ///
     /// # Errors
     /// A name or the list is longer than MessagePack can express.
@@ -47,12 +49,12 @@ impl NodeService {
         Ok(())
     }
 
-    /// Returns the port of clients that name none: the default among the named ports, or else [`port`](Self::port).
+    /// Returns the port to use when a client does not ask for one by name: the default named port, or else [`port`](Self::port).
     pub fn default_port(&self) -> i64 {
         self.ports().iter().find(|port| port.default).map_or(self.port, |port| port.port)
     }
 
-    /// Checks the named ports as Consul 1.22 does. Its texts are kept.
+    /// Validates the named ports as Consul 1.22 does, and appends any errors to `faults` with Consul's error texts.
     pub(super) fn check_ports(&self, faults: &mut Vec<WireText>) {
         let ports = self.ports();
         if ports.is_empty() {

@@ -1,4 +1,4 @@
-//! Validates a service definition by itself, as Consul does before it checks names and permissions.
+//! Validates a `NodeService` on its own, without looking at the catalog, as Consul does before it checks names and ACL permissions.
 
 use std::collections::HashSet;
 
@@ -10,20 +10,20 @@ use crate::proxy::{ConnectProxyConfig, ExposePath, Upstream};
 
 /// The name that stands for every service.
 const WILDCARD: &str = "*";
-/// The partition that everything is in here, by name.
+/// Name of the default admin partition, which is the only partition in Consul's community edition.
 const DEFAULT_PARTITION: &str = "default";
-/// Highest port.
+/// The highest valid port number.
 const PORT_MAX: i64 = 65535;
-/// Setting of a proxy: the directory for its metrics socket.
+/// Key in a proxy's opaque configuration that names the directory of its metrics socket.
 const METRICS_SOCKET_DIR: &str = "envoy_hcp_metrics_bind_socket_dir";
-/// Maximum length of that directory's path, so that a socket in it has a path that every system takes.
+/// Maximum length of a proxy's metrics socket directory, in bytes, so that the socket's full path fits the limit of every operating system.
 pub(crate) const METRICS_SOCKET_DIR_BYTES_MAX: usize = 70;
 
 impl NodeService {
-    /// Checks that the service makes sense as it stands in a registration, as Consul does before it looks at names and rights.
+    /// Validates the service of a registration on its own, as Consul does before it checks names and ACL permissions.
     ///
     /// # Errors
-    /// Every fault in one text, in Consul's order and layout.
+    /// Returns all validation errors combined into one text, in Consul's order and format.
     pub fn validate(&self) -> Result<(), WireText> {
         let mut faults = Vec::new();
         self.check_listener(&mut faults);
@@ -153,7 +153,7 @@ fn check_paths(paths: &[ExposePath], faults: &mut Vec<WireText>) {
 }
 
 impl Upstream {
-    /// Checks that it makes sense by itself.
+    /// Validates this upstream on its own, without comparing it to the proxy's other upstreams. Returns the first error.
     fn validate(&self) -> Result<(), WireText> {
         let has_port = self.local_bind_port != 0;
         let has_socket = !self.local_bind_socket_path.is_empty();
@@ -179,7 +179,7 @@ impl Upstream {
         fault.map_or(Ok(()), Err)
     }
 
-    /// The fields that make up its destination, and nothing else.
+    /// Returns the fields that identify the upstream's destination, for detecting duplicate upstreams.
     fn destination(&self) -> [&GoStr; 6] {
         [
             &self.destination_type,
@@ -191,7 +191,7 @@ impl Upstream {
         ]
     }
 
-    /// Its destination as Consul's texts have it.
+    /// Formats the upstream's destination as Consul does in error messages.
     fn destination_text(&self) -> String {
         let names = ["type", "name", "partition", "namespace", "peer", "datacenter"];
         let parts = names.iter().zip(self.destination());
@@ -199,7 +199,7 @@ impl Upstream {
         format!("[{}]", parts.join(", "))
     }
 
-    /// Address of its listener: a socket's path, or address and port.
+    /// Returns the address of the upstream's local listener: a Unix socket path, or `host:port`.
     fn listen_address(&self) -> String {
         if self.local_bind_port == 0 && self.local_bind_address.is_empty() && !self.local_bind_socket_path.is_empty() {
             return self.local_bind_socket_path.to_str_lossy().into_owned();

@@ -52,7 +52,7 @@ impl<'de> Visitor<'de> for Steps {
                 None => return Ok(Some(ops)),
             }
         }
-        // Who reads on is told by the one too many. The rest takes no room.
+        // The one operation beyond the limit lets the caller detect that there are too many. Skip the rest without storing them.
         while steps.next_element::<IgnoredAny>()?.is_some() {}
         Ok(Some(ops))
     }
