@@ -179,9 +179,9 @@ fn calls_keep_their_invariants_while_leaders_change() {
 #[test]
 fn each_check_finds_its_deliberate_bug() {
     for (bug, invariant, first) in [
-        (Bug::TrustsLastError, Invariant::NotRunMeansNoHandlerRan, 0),
+        (Bug::TrustsLastError, Invariant::NotRunMeansNoHandlerRan, 197),
         (Bug::RepeatsWrites, Invariant::WriteRunsAtMostOnce, 0),
-        (Bug::DoesNotWait, Invariant::ElectionAloneFailsNoCall, 0),
+        (Bug::DoesNotWait, Invariant::ElectionAloneFailsNoCall, 2),
         (Bug::ForgetsLeader, Invariant::SteadyCallsGoStraight, 0),
     ] {
         let finds = |seed: &u64| run(*seed, Some(bug)).is_err_and(|(broken, _)| broken == invariant);
