@@ -8,7 +8,7 @@ const USAGE: &str = "\
 cargo xtask sim [router|rpc|raft] [--seeds N] [--from N]
 
   router      calls go to 25 servers in 5 datacenters while these stop, freeze, or cannot be reached
-  rpc         clients and servers of both RPC systems meet slow links, freezes, cuts, restarts and changing lists;
+  rpc         clients and servers of both RPC systems meet slow links, freezes, cuts, restarts, changing lists and elections;
               and their balancing of mixed traffic, and of bursts after idle times and scale-outs, is compared with round robin
   raft        3 or 5 servers replicate writes through crashes, bad disks, partitions and changes of servers
   --seeds N   number of runs (default 10000)
