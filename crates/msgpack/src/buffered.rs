@@ -11,12 +11,19 @@ use serde::de::value::{BorrowedBytesDeserializer, MapDeserializer};
 use serde::de::{self, DeserializeSeed, Deserializer, Visitor};
 use serde::ser::Serializer;
 
+use crate::de::leniency::WIRE_STRUCT;
 use crate::error::{DecodeError, EncodeError};
 
 /// Returns true if `from` is serde's buffer, filled by this crate's decoder.
 #[inline]
 pub(crate) fn is_buffered<'de, D: Deserializer<'de>>(from: &D) -> bool {
-    from.is_human_readable() && type_name::<D::Error>() == type_name::<DecodeError>()
+    from.is_human_readable() && has_our_error::<D>()
+}
+
+/// Returns true if `D` is this crate's decoder, or serde's buffer in front of that decoder.
+#[inline]
+fn has_our_error<'de, D: Deserializer<'de>>() -> bool {
+    type_name::<D::Error>() == type_name::<DecodeError>()
 }
 
 /// Returns true if `from` is a human-readable format, such as JSON.
@@ -79,7 +86,8 @@ pub(crate) fn deserialize_struct<'de, D: Deserializer<'de>, V: Visitor<'de, Valu
     if is_buffered(&from) && is_buffer::<D>() {
         return from.deserialize_option(UnlessNil(Struct { name, fields, visitor }));
     }
-    from.deserialize_struct(name, fields, visitor)
+    // Other formats may compare or print the name, so only this crate's decoder gets the reserved one.
+    from.deserialize_struct(if has_our_error::<D>() { WIRE_STRUCT } else { name }, fields, visitor)
 }
 
 struct Struct<V> {

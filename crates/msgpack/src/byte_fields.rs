@@ -10,6 +10,7 @@ use serde::ser::{Serialize, Serializer};
 
 use crate::buffered::{reads_text, writes_text};
 use crate::internal::base64::{self, Base64};
+use crate::marked::{self, Unmarked};
 use crate::shared::share;
 
 /// Writes a byte string; as base64 in human-readable formats, as Go's JSON does.
@@ -56,9 +57,19 @@ impl<T: AsByteString + ?Sized> Serialize for WriteBytes<'_, T> {
     #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0.byte_string() {
-            Some(bytes) if writes_text(&serializer) => serializer.collect_str(&Base64(bytes)),
-            Some(bytes) => serializer.serialize_bytes(bytes),
+            Some(bytes) => marked::serialize::<[u8], S>(bytes, serializer),
             None => serializer.serialize_none(),
+        }
+    }
+}
+
+impl Serialize for Unmarked<'_, [u8]> {
+    #[inline]
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if writes_text(&serializer) {
+            serializer.collect_str(&Base64(self.0))
+        } else {
+            serializer.serialize_bytes(self.0)
         }
     }
 }

@@ -298,13 +298,13 @@ impl<'de> Deserializer<'de> {
     }
 
     #[inline]
-    fn visit_struct<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
+    fn visit_struct<V: Visitor<'de>>(&mut self, is_wire_struct: bool, visitor: V) -> Result<V::Value> {
         let (left, keyed) = match self.r.short_map() {
             Some(len) => (u64::from(len) * 2, true),
             None => self.struct_parts()?,
         };
         self.within(Parts { left, keyed, many: !keyed }, |items| {
-            items.de.is_in_wire_struct = leniency::reads_wire_struct::<V>();
+            items.de.is_in_wire_struct = is_wire_struct;
             if keyed { visitor.visit_map(items.fields()) } else { visitor.visit_seq(items) }
         })
     }
@@ -461,7 +461,7 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     }
 
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        self.visit_struct(NoFields)?;
+        self.visit_struct(false, NoFields)?;
         visitor.visit_unit()
     }
 
@@ -524,11 +524,11 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     #[inline]
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _name: &'static str,
+        name: &'static str,
         _fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value> {
-        self.visit_struct(visitor)
+        self.visit_struct(name == leniency::WIRE_STRUCT, visitor)
     }
 
     /// Reads an enum from a variant's name, or from a map of that name and its content.

@@ -15,7 +15,8 @@ use serde::ser::{Serialize, Serializer};
 
 use self::counted::{Counted, Heap};
 use crate::UnknownFields;
-use crate::buffered::{is_buffered, writes_text};
+use crate::buffered::{is_buffer, is_buffered, writes_text};
+use crate::marked::{self, Unmarked};
 use crate::shared::counted;
 
 /// Longest string that is stored inline, without an allocation.
@@ -305,10 +306,18 @@ impl fmt::Debug for GoStr {
 impl Serialize for GoStr {
     #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if writes_text(&serializer) {
-            serializer.serialize_str(&self.to_str_lossy())
+        marked::serialize(self, serializer)
+    }
+}
+
+impl Serialize for Unmarked<'_, GoStr> {
+    #[inline]
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // Serde's buffer claims to be human-readable in front of any format, so it is no reason to replace invalid UTF-8.
+        if writes_text(&serializer) && (!is_buffer::<S>() || str::from_utf8(self.0).is_ok()) {
+            serializer.serialize_str(&self.0.to_str_lossy())
         } else {
-            serializer.serialize_bytes(self)
+            serializer.serialize_bytes(self.0)
         }
     }
 }

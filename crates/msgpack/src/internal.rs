@@ -8,6 +8,7 @@ pub use crate::{
         leniency::decoding_leniently,
         memory::{decoding_message, decoding_request, decoding_within, expanding_up_to},
     },
+    marked::DIALECT_TYPE,
     path::{PathStep, from_slice_with_path, with_path},
     sparse::{without_defaults, without_defaults_and},
     unknown::{UnknownField, find_unknown},

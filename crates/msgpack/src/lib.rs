@@ -11,6 +11,7 @@ mod de; // decodes bytes to values
 mod error; // errors of decoding and encoding
 mod fields; // support for the derive's code
 mod go_str; // Go's string
+mod marked; // the newtype name that marks this crate's types
 mod marker; // descriptor bytes
 pub mod nested; // a value inside one raw value
 mod path; // the path of a value that cannot be decoded

@@ -8,6 +8,7 @@ use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, Seq
 use serde::ser::{Serialize, SerializeMap, SerializeStruct, Serializer};
 
 use crate::fields::{Fields, FromMap, Order, ReadFields, read_by_position};
+use crate::marked::{self, Unmarked};
 use crate::shape::{Shape, Shaped};
 use crate::{EncodeError, GoStr, UnknownFields, Value};
 
@@ -91,10 +92,17 @@ impl Shaped for Verbatim {
 
 impl Serialize for Verbatim {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        marked::serialize(self, serializer)
+    }
+}
+
+impl Serialize for Unmarked<'_, Verbatim> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self(verbatim) = self;
         if serializer.is_human_readable() {
-            return self.value().map_err(serde::ser::Error::custom)?.serialize(serializer);
+            return verbatim.value().map_err(serde::ser::Error::custom)?.serialize(serializer);
         }
-        serializer.serialize_newtype_struct(VERBATIM, &ByteString(&self.0))
+        serializer.serialize_newtype_struct(VERBATIM, &ByteString(&verbatim.0))
     }
 }
 

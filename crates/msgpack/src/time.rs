@@ -8,6 +8,7 @@ use serde::de::{self, Deserialize, Deserializer, MapAccess, Unexpected, Visitor}
 use serde::ser::{Serialize, Serializer};
 
 use crate::buffered::is_buffered;
+use crate::marked::{self, Unmarked};
 
 /// Seconds from the first instant of year 1, where Go starts to count, to the Unix epoch.
 const YEAR_1_TO_UNIX_SECS: i64 = 62_135_596_800;
@@ -288,10 +289,16 @@ fn zone_offset(text: &[u8]) -> Option<Offset> {
 
 impl Serialize for Time {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        marked::serialize(self, serializer)
+    }
+}
+
+impl Serialize for Unmarked<'_, Time> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
-            return serializer.collect_str(self);
+            return serializer.collect_str(self.0);
         }
-        let (bytes, len) = self.to_binary();
+        let (bytes, len) = self.0.to_binary();
         serializer.serialize_bytes(&bytes[..len])
     }
 }

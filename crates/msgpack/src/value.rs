@@ -154,6 +154,10 @@ impl<'de> Visitor<'de> for ValueVisitor {
         f.write_str("any value")
     }
 
+    fn visit_some<D: Deserializer<'de>>(self, content: D) -> Result<Value, D::Error> {
+        content.deserialize_any(self)
+    }
+
     fn visit_unit<E: de::Error>(self) -> Result<Value, E> {
         Ok(Value::Nil)
     }

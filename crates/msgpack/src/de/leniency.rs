@@ -4,7 +4,6 @@
 //! what Consul accepts, so their fields replace invalid UTF-8 and wrap such a number. For every other type, both are errors.
 //! The innermost structure decides: a serde structure inside a `Wire` structure is exact, and the reverse is lenient.
 
-use std::any::type_name;
 use std::cell::Cell;
 
 use proconsul_budget::Scoped;
@@ -28,11 +27,8 @@ pub fn decoding_leniently<T>(decode: impl FnOnce() -> T) -> T {
     decode()
 }
 
-/// Returns true for the visitor of a structure that derives `Wire`.
-#[inline]
-pub(super) fn reads_wire_struct<V>() -> bool {
-    size_of::<V>() > 0 && type_name::<V>().starts_with("proconsul_msgpack::")
-}
+/// The name under which a structure that derives `Wire` asks this crate's decoder for its fields, and so for Go's lenient rules.
+pub(crate) const WIRE_STRUCT: &str = "proconsul_msgpack::Wire";
 
 impl<'de> Deserializer<'de> {
     /// Returns true if the next value is read by Go's rules.
