@@ -8,7 +8,7 @@ use bytes::Bytes;
 use bytesize::ByteSize;
 use fastrand::Rng;
 use indexmap::IndexMap;
-use proconsul_compact::{Budget, Version, decode, decode_verified, digest, encode_into, encode_verified};
+use proconsul_compact::{Budget, decode, decode_verified, digest, encode_into, encode_verified};
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 use time::{Date, Duration, OffsetDateTime, Time, UtcOffset};
@@ -143,19 +143,14 @@ fn whatever_round_trips_through_bincode_or_serde_json_round_trips_here() {
             [true, true] => judged[2] += 1,
         }
         let (mut verified, mut unchecked) = (Vec::new(), Vec::new());
-        encode_verified::<Node>(&mut verified, Version::LATEST, None, &node).unwrap();
-        encode_into(&mut unchecked, Version::LATEST, &node).unwrap();
-        // The first version refuses a value only if it would lose a `Some`.
-        let mut first = Vec::new();
-        let loses_some = ["Some(None)", "Some(())"].iter().any(|some| text(&node).contains(some));
-        assert_eq!(encode_verified::<Node>(&mut first, Version::V1, None, &node).is_err(), loses_some, "seed {seed}");
+        encode_verified::<Node>(&mut verified, None, &node).unwrap();
+        encode_into(&mut unchecked, &node).unwrap();
         let ways = [
             ("between typed peers", decode_verified(&verified, BUDGET)),
             ("as the argument of a call by name", decode_verified(&unchecked, BUDGET)),
             ("as the reply of a call by name", decode(&verified, BUDGET)),
         ];
-        let older = (!loses_some).then(|| ("in the first version", decode_verified(&first, BUDGET)));
-        for (way, arrived) in ways.into_iter().chain(older) {
+        for (way, arrived) in ways {
             assert_eq!(
                 arrived.as_ref().map(text).ok(),
                 Some(text(&node)),

@@ -15,7 +15,7 @@ use std::{cell::Cell, ops::Range};
 use proconsul_msgpack::EncodeError;
 
 use crate::{
-    DecodeError, ENVELOPE_BYTES, Version,
+    DecodeError, ENVELOPE_BYTES,
     error::Cause,
     marker as m,
     message::{self, be_length, write_envelope},
@@ -67,7 +67,6 @@ pub(crate) enum Status {
 /// A message in its three parts.
 #[derive(Debug)]
 pub(crate) struct Opened<'m> {
-    pub(crate) version: Version,
     pub(crate) value: &'m [u8],
     /// The shapes, without the appendix.
     pub(crate) table: &'m [u8],
@@ -79,14 +78,14 @@ pub(crate) struct Opened<'m> {
 impl<'m> Opened<'m> {
     #[inline]
     pub(crate) fn of(message: &'m [u8]) -> Result<Self, DecodeError> {
-        let (version, value, table) = message::open(message)?;
+        let (value, table) = message::open(message)?;
         match table.last() {
-            Some(&LAST_BYTE) => Self::with_appendix(version, value, table).ok_or_else(|| Cause::Appendix.into()),
-            _ => Ok(Self { version, value, table, alternatives: Vec::new(), status: Status::Needed }),
+            Some(&LAST_BYTE) => Self::with_appendix(value, table).ok_or_else(|| Cause::Appendix.into()),
+            _ => Ok(Self { value, table, alternatives: Vec::new(), status: Status::Needed }),
         }
     }
 
-    fn with_appendix(version: Version, value: &'m [u8], table: &'m [u8]) -> Option<Self> {
+    fn with_appendix(value: &'m [u8], table: &'m [u8]) -> Option<Self> {
         let (_, &[length @ .., status, _]) = table.split_last_chunk::<6>()?;
         let status =
             *[Status::Unchecked, Status::Needed, Status::NeededInBuffer, Status::Settled].get(usize::from(status))?;
@@ -107,7 +106,7 @@ impl<'m> Opened<'m> {
             end = start.checked_add(usize::try_from(length).ok()?).filter(|end| start < *end && *end <= value.len())?;
             alternatives.push(Alternative { place: start..end, binary, is_direct, lacks_readable });
         }
-        Some(Self { version, value, table, alternatives, status })
+        Some(Self { value, table, alternatives, status })
     }
 
     /// Returns the value with these alternatives in their places, and where they are in the result.
@@ -155,7 +154,7 @@ pub(crate) fn write<'a>(
 
 /// Writes the envelope of the message that `out` has from `start` on.
 #[inline]
-pub(crate) fn seal(out: &mut [u8], start: usize, version: Version, value_bytes: usize) -> Result<(), EncodeError> {
+pub(crate) fn seal(out: &mut [u8], start: usize, value_bytes: usize) -> Result<(), EncodeError> {
     let table_bytes = out.len() - start - ENVELOPE_BYTES - value_bytes;
-    write_envelope(&mut out[start..], version, value_bytes, table_bytes)
+    write_envelope(&mut out[start..], value_bytes, table_bytes)
 }

@@ -60,11 +60,11 @@ pub(crate) fn compare(
     baseline: Option<&dyn Reencode>,
     offered: &[usize],
 ) -> Option<Comparison> {
-    if has_same_bytes(sent, &Opened::of(&result.reencode(sent.version, Tuples::Plain)?).ok()?) {
+    if has_same_bytes(sent, &Opened::of(&result.reencode(Tuples::Plain)?).ok()?) {
         let alternatives = vec![Arrival::Exact; sent.alternatives.len()];
         return Some(Comparison { is_equal: true, is_consistent: true, alternatives, confirmed: offered.to_vec() });
     }
-    let result = result.reencode(sent.version, Tuples::Marked)?;
+    let result = result.reencode(Tuples::Marked)?;
     let result = Opened::of(&result).ok()?;
     let mut index = Index::default();
     index.add(Side::Result, &result, &[])?;
@@ -73,7 +73,7 @@ pub(crate) fn compare(
         index.add(Side::Result, &result, &[])?;
     }
     if let Some(baseline) = baseline {
-        index.add(Side::Baseline, &Opened::of(&baseline.reencode(sent.version, Tuples::Marked)?).ok()?, &[])?;
+        index.add(Side::Baseline, &Opened::of(&baseline.reencode(Tuples::Marked)?).ok()?, &[])?;
     }
     index.add(Side::Sent, sent, offered)?;
     Some(index.comparison(baseline.is_some()))

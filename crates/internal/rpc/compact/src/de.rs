@@ -10,7 +10,6 @@ mod marks; // `Some` of nil
 mod name; // a key that is a string
 mod number; // numbers whose type differs between the sender and the receiver
 mod passes; // decodes again where a type wants something else than it was offered
-mod places; // which marks belong to the same field
 
 use std::{any::type_name, cell::Cell};
 
@@ -26,7 +25,7 @@ use self::{
     element::Counting,
     key::Key,
     number::{Integer, float, integer, visit_f32, visit_untyped},
-    passes::{Hints, Input, KeyForm, Seen},
+    passes::{Hints, Input, KeyForm, Seen, is_blob},
 };
 pub use self::{
     budget::{Budget, ELEMENT_BYTES},
@@ -51,8 +50,6 @@ struct Decoder<'de> {
     depth: usize,
     /// The length of `reader.rest` at the last key of a map.
     key_at: usize,
-    /// The same at the first entry of that key's map.
-    map_at: usize,
     /// The rest of the value from the last key on, if its entry is to be read twice.
     repeat_from: Option<&'de [u8]>,
     hints: &'de Hints,
@@ -73,7 +70,6 @@ impl<'de> Decoder<'de> {
             budget: input.budget.for_value(input.value.len()),
             depth: 0,
             key_at: usize::MAX,
-            map_at: 0,
             repeat_from: None,
             hints,
             key_form: hints.key_form,
@@ -346,6 +342,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
             match self.untyped_key()? {
                 Key::Text(text) => return visitor.visit_string(text),
                 Key::U32(number) => return visitor.visit_u32(number),
+                Key::Signed(number) => return visitor.visit_i64(number),
                 Key::Unfit => return visitor.visit_char(UNFIT),
                 Key::Unread => {}
             }
@@ -372,6 +369,8 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
                 self.seen().note_bytes(offset, bytes);
                 if self.hints.unfit.binary_search(&offset).is_ok() {
                     visitor.visit_char(UNFIT)
+                } else if self.hints.empties_blobs && is_blob(bytes) {
+                    self.list::<V, true>(0, visitor)
                 } else if self.hints.spoils_utf8 && str::from_utf8(bytes).is_ok() {
                     visitor.visit_byte_buf(vec![0xff; bytes.len().max(1)])
                 } else {
@@ -413,7 +412,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
     #[inline]
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         if self.is_at_key() {
-            return visitor.visit_string(self.key_as_text()?);
+            return visitor.visit_string(self.key_as_string()?);
         }
         visitor.visit_borrowed_str(self.string()?)
     }

@@ -78,16 +78,26 @@ pub(crate) enum Cause {
     NoReadableForm,
     #[error("a byte string would be read as a text: give the untagged enum a tag, and read the field as bytes")]
     BytesAsText,
-    #[error("the type would misread a binary representation: read the field outside `tag`, `untagged` and `flatten`")]
+    #[error(
+        "the type may misread a value's binary representation under `tag`, `untagged` or `flatten`: give the field the sender's type, or call the method through its generated client"
+    )]
     BinaryInBuffer,
     #[error(
         "it fits the size limit only as MessagePack, which changes one of its values: send it in parts, or raise netrpc_message_bytes_max on both sides"
     )]
     ChangedByMessagePack,
     #[error(
-        "too many values such as `Some(None)` under `tag`, `untagged` or `flatten` have a type that cannot take them, beside others that can: give these fields the sender's type"
+        "the type cannot take a `Some` whose content is null, such as `Some(None)`, and must not read it as `None`: give the field the sender's type, such as `Option<Option<T>>`"
     )]
-    UndecidedMarks,
+    RefusedSome,
+    #[error(
+        "under `tag`, `untagged` or `flatten`, some types read numeric keys as numbers and others as strings: read a map's keys as the type that they were sent as, give the enum a tag, or replace a call by name with the generated client"
+    )]
+    MixedKeys,
+    #[error(
+        "under `tag`, `untagged` or `flatten`, some types read long byte strings as bytes and others as lists: read the field as bytes, or call the method through its generated client"
+    )]
+    MixedBytes,
     #[error("{0}")]
     Text(String),
 }
@@ -102,6 +112,10 @@ impl DecodeError {
     /// its own buffer, so the path ends at the value with that attribute.
     pub fn path(&self) -> &str {
         &self.0.path
+    }
+
+    pub(crate) fn at_path(cause: Cause, path: String) -> Self {
+        Self(Box::new(Located { cause, path }))
     }
 
     /// Puts the step from the failed value's container in front of the path.
@@ -141,15 +155,13 @@ pub(crate) struct Refusals {
     pub(crate) bytes: usize,
     /// The number of byte strings that a string has refused, because they are not UTF-8.
     pub(crate) not_utf8: usize,
-    /// A number or a bool, by a type that wants a string or a list.
-    pub(crate) scalar: bool,
+    /// The [kinds](scalar_kind) of numbers and bools that were refused by a type that wants a string or a list.
+    pub(crate) scalar_kinds: u8,
     /// A number of a signed type that is not negative.
     pub(crate) signed: bool,
     /// A second value for a field, or a second variant.
     pub(crate) repeated_key: bool,
-    /// [`UNFIT`], by a type that wants a string or a list.
-    pub(crate) unfit_for_json: bool,
-    /// The same, by any other type.
+    /// A type that wants neither a string nor a list has refused [`UNFIT`].
     pub(crate) unfit_for_other: bool,
 }
 
@@ -174,6 +186,18 @@ impl Refusals {
     }
 }
 
+/// Returns one bit for each kind of number and for a bool, and 0 for any other value.
+pub(crate) fn scalar_kind(value: Unexpected<'_>) -> u8 {
+    match value {
+        Unexpected::Unsigned(_) => 1,
+        Unexpected::Signed(0..) => 1 << 1,
+        Unexpected::Signed(_) => 1 << 2,
+        Unexpected::Float(_) => 1 << 3,
+        Unexpected::Bool(_) => 1 << 4,
+        _ => 0,
+    }
+}
+
 fn is_json_form(expected: &dyn Expected) -> bool {
     JSON_FORMS.contains(&&*expected.to_string())
 }
@@ -182,7 +206,7 @@ impl From<Cause> for DecodeError {
     #[cold]
     #[inline(never)]
     fn from(cause: Cause) -> Self {
-        Self(Box::new(Located { cause, path: String::new() }))
+        Self::at_path(cause, String::new())
     }
 }
 
@@ -192,12 +216,11 @@ impl serde::de::Error for DecodeError {
         let mut noted = Refusals::so_far();
         match found {
             Unexpected::Bytes(_) => noted.bytes += 1,
-            Unexpected::Signed(0..) => noted.signed = true,
-            Unexpected::Signed(_) | Unexpected::Unsigned(_) | Unexpected::Float(_) | Unexpected::Bool(_) => {
-                noted.scalar |= is_json_form(expected)
+            _ if scalar_kind(found) != 0 => {
+                noted.signed |= matches!(found, Unexpected::Signed(0..));
+                noted.scalar_kinds |= if is_json_form(expected) { scalar_kind(found) } else { 0 };
             }
-            Unexpected::Char(UNFIT) if is_json_form(expected) => noted.unfit_for_json = true,
-            Unexpected::Char(UNFIT) => noted.unfit_for_other = true,
+            Unexpected::Char(UNFIT) => noted.unfit_for_other |= !is_json_form(expected),
             _ => {}
         }
         noted.store();

@@ -8,8 +8,6 @@
 //! applies, which gives `serde_json`'s result. The sender chooses if it can read its own type, and otherwise the receiver
 //! does. A receiver checks the sender's choice, because its type may differ.
 use std::{
-    any::type_name,
-    cell::LazyCell,
     collections::HashSet,
     panic::{AssertUnwindSafe, catch_unwind},
 };
@@ -18,21 +16,16 @@ use proconsul_msgpack::EncodeError;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Budget, DecodeError, ENVELOPE_BYTES, Gaps, Offers, Outcome, Parts, Version,
+    Budget, DecodeError, ENVELOPE_BYTES, Gaps, Offers, Outcome, Parts,
     appendix::{self, Alternative, Opened, Status},
     compare::{Arrival, compare, content_hashes, hash},
     de::{Check, Decoded, read, read_plain, redundant_marks},
     error::Cause,
-    marker as m,
     outline::{Omitted, Outline},
-    patterns::Patterns,
-    reader::{Head, marks},
+    reader::marks,
     ser::{Doubts, HashedParts, Reencode, Tuples},
     survey::{hash_parts, null_some_count},
 };
-
-/// A value that a `serde_json::Value` takes, and hardly any other type: `[[true]]`.
-const UNFIT_PART: &[u8] = &[m::FIXLIST | 1, m::FIXLIST | 1, m::TRUE];
 
 /// How many times longer than MessagePack the compact form is assumed to be at most. Shorter requests need no check.
 const GROWTH_MAX: usize = 16;
@@ -49,18 +42,17 @@ const LOST_SOME: &str = "a `Some` whose content is null, such as `Some(None)` or
 /// If there are `gaps`, which must be empty, they get the byte strings that the value [lends](crate::lending).
 ///
 /// # Errors
-/// As [`encode_into`](crate::encode_into), or a `T` needs a mark and `version` has none.
+/// As [`encode_into`](crate::encode_into).
 #[inline]
 pub fn encode_verified<T: Serialize + DeserializeOwned>(
     out: &mut Vec<u8>,
-    version: Version,
     gaps: Option<&mut Gaps>,
     value: &(impl Serialize + ?Sized),
 ) -> Result<Outcome, EncodeError> {
     let start = out.len();
-    let (outcome, doubts) = crate::ser::encode(out, version, gaps, Patterns::of_message::<T>(), value)?;
+    let (outcome, doubts) = crate::ser::encode(out, gaps, value)?;
     if (doubts.parts.is_some() || doubts.has_null_some) && outcome == Outcome::Written {
-        resolve::<T>(out, start, version, doubts, value).inspect_err(|_| out.truncate(start))?;
+        resolve::<T>(out, start, doubts, value).inspect_err(|_| out.truncate(start))?;
     }
     Ok(outcome)
 }
@@ -69,23 +61,19 @@ pub fn encode_verified<T: Serialize + DeserializeOwned>(
 fn resolve<T: Serialize + DeserializeOwned>(
     out: &mut Vec<u8>,
     start: usize,
-    version: Version,
     doubts: Doubts,
     value: &(impl Serialize + ?Sized),
 ) -> Result<(), EncodeError> {
     let needs_alternatives = doubts.parts.is_some_and(|parts| !survives_as_text::<T>(&out[start..], parts));
     if needs_alternatives {
         out.truncate(start);
-        crate::encode_into(out, version, value)?;
+        crate::encode_into(out, value)?;
     }
-    if doubts.has_null_some && version >= Version::V2 {
+    if doubts.has_null_some {
         keep_needed_marks::<T>(out, start)?;
     }
     if needs_alternatives {
         keep_needed_alternatives::<T>(out, start)?;
-    }
-    if doubts.has_null_some && version == Version::V1 {
-        check_some_is_kept(value, true, || decode_verified::<T>(&out[start..], UNLIMITED).ok())?;
     }
     Ok(())
 }
@@ -98,11 +86,10 @@ fn resolve<T: Serialize + DeserializeOwned>(
 #[inline]
 pub fn check_some_is_kept<T: Serialize>(
     value: &(impl Serialize + ?Sized),
-    is_human_readable: bool,
     read_back: impl FnOnce() -> Option<T>,
 ) -> Result<(), EncodeError> {
-    let sent = null_some_count(value, is_human_readable);
-    if sent > 0 && by_sender(read_back).flatten().is_some_and(|back| null_some_count(&back, is_human_readable) < sent) {
+    let sent = null_some_count(value, false);
+    if sent > 0 && by_sender(read_back).flatten().is_some_and(|back| null_some_count(&back, false) < sent) {
         return Err(EncodeError::Custom(LOST_SOME.into()));
     }
     Ok(())
@@ -130,7 +117,7 @@ fn by_sender<R>(trial: impl FnOnce() -> R) -> Option<R> {
 /// Returns true if a `T` that is read from the message, or from its outline, has each of these parts with the same binary representation.
 fn survives_as_text<T: Serialize + DeserializeOwned>(
     message: &[u8],
-    HashedParts { places, hashes: mut sent, patterns }: HashedParts,
+    HashedParts { places, hashes: mut sent }: HashedParts,
 ) -> bool {
     let Some(message) = Opened::of(message).ok().filter(|_| places.len() == sent.len()) else { return false };
     let mut read = |value: &[u8]| {
@@ -147,11 +134,7 @@ fn survives_as_text<T: Serialize + DeserializeOwned>(
         )
     };
     let by_outline = |omitted| read(&Outline::of(&message, &places, omitted)?.value);
-    let survives = Omitted::ALL.into_iter().find_map(by_outline).or_else(|| read(message.value)).unwrap_or(false);
-    if survives {
-        patterns.have_survived();
-    }
-    survives
+    Omitted::ALL.into_iter().find_map(by_outline).or_else(|| read(message.value)).unwrap_or(false)
 }
 
 fn is_subsequence(part: &[u64], whole: &[u64]) -> bool {
@@ -200,10 +183,10 @@ fn keep_needed_alternatives<T: Serialize + DeserializeOwned>(
     };
     let mut needed = Vec::new();
     appendix::write(&mut needed, chosen.into_iter(), status)?;
-    let (version, value_bytes) = (message.version, message.value.len());
+    let value_bytes = message.value.len();
     out.truncate(start + ENVELOPE_BYTES + value_bytes + message.table.len());
     out.extend(needed);
-    appendix::seal(out, start, version, value_bytes)
+    appendix::seal(out, start, value_bytes)
 }
 
 /// Returns the alternatives that `T` needs, if the outline shows them. It does not for an alternative in serde's buffer, where what is
@@ -248,69 +231,9 @@ fn decode_with_alternatives<T: DeserializeOwned + Serialize>(
     choose(message, budget).decoded.result
 }
 
-/// Decodes a message. Prefer [`decode_verified`] for a type that has `Serialize`.
-///
-/// A type gets a binary representation where it asks which kind of format it reads, and where the sender's type reads
-/// it from serde's buffer. A `serde_json::Value` gets the readable ones.
-///
-/// # Errors
-/// As [`decode_verified`].
-pub fn decode<T: DeserializeOwned>(message: &[u8], budget: Budget) -> Result<T, DecodeError> {
-    let message = Opened::of(message)?;
-    let (all, read) = (&message.alternatives, |chosen: &[_]| read::<T>(&message, chosen, budget, &Check::None));
-    if all.is_empty() || message.status == Status::Settled {
-        return read(all).result;
-    }
-    if type_name::<T>() == "serde_json::value::Value" {
-        return read(&[]).result;
-    }
-    let readable = || if lacks_readable(all) { Err(Cause::NoReadableForm.into()) } else { read(&[]).result };
-    // Nobody has checked these alternatives, so they must not turn a failure into a result.
-    if message.status == Status::Unchecked {
-        readable()?;
-    }
-    let Decoded { mut result, has_asked, asked_at, .. } = read(all);
-    let may_buffer = message.status == Status::NeededInBuffer || message.status == Status::Needed && has_asked;
-    let usable = all.iter().zip(asked_at).filter(|(part, is_asked)| *is_asked || may_buffer && !part.is_direct);
-    let usable = Vec::from_iter(usable.map(|(part, _)| part.clone()));
-    if usable.len() < all.len() {
-        result = if lacks_readable(all) { readable() } else { read(&usable).result };
-    }
-    result.or_else(|_| readable())
-}
-
-/// Decodes a [settled](settle) message as another of its readers does, whose [`offers_to`] is `offers`.
-///
-/// # Errors
-/// As [`decode_verified`], or `T` would misread from serde's buffer what the other reader takes directly.
-pub fn decode_like<T: DeserializeOwned>(
-    message: &[u8],
-    budget: Budget,
-    offers: fn(&[u8], Budget) -> Offers,
-) -> Result<T, DecodeError> {
-    let opened = Opened::of(message)?;
-    let offers = LazyCell::new(|| offers(message, budget));
-    let read = |parts: &[_]| read::<T>(&opened, parts, budget, &Check::Like(&|| Offers::clone(&offers)));
-    let Decoded { result, buffered_at, trace, .. } = read(&opened.alternatives);
-    let is_doubtful = |index: usize| buffered_at[index] && offers.direct.get(index) == Some(&true);
-    if result.is_err() || !(0..buffered_at.len()).any(is_doubtful) {
-        return result;
-    }
-    // The buffer claims to be readable. That is harmless if the type ignores the part, or if it can tell the binary
-    // representation from the text and accepts both. In either case it must behave alike with these replacements.
-    let is_text = |mut value: &[u8]| matches!(Head::read(&mut value), Ok(Head::Str(_)));
-    let mut replaced = opened.alternatives.clone();
-    for (_, part) in replaced.iter_mut().enumerate().filter(|(index, _)| is_doubtful(*index)) {
-        let readable = &opened.value[part.place.clone()];
-        part.binary = if is_text(readable) && !is_text(part.binary) { readable } else { UNFIT_PART };
-    }
-    let probe = read(&replaced);
-    if probe.result.is_ok() && probe.trace == trace { result } else { Err(Cause::BinaryInBuffer.into()) }
-}
-
 /// Checks an argument that was decoded from `bytes` bytes of MessagePack, where the limit is `bytes_max`.
 ///
-/// A call by name falls back to MessagePack if the compact form exceeds the limit, and cannot read its argument back.
+/// A call by name from release 0.2.0 falls back to MessagePack if the compact form exceeds the limit, without checking the result.
 /// A value that has arrived exactly also survives a second trip, so this check refuses no such value.
 ///
 /// # Errors
@@ -321,10 +244,9 @@ pub fn check_fallback<T: Serialize + DeserializeOwned>(
     bytes_max: usize,
 ) -> Result<(), DecodeError> {
     let mut encoded = Vec::new();
-    let is_too_long = |version| value.reencode(version, Tuples::Plain).is_some_and(|compact| compact.len() > bytes_max);
     let is_changed = bytes > bytes_max / GROWTH_MAX
         && crate::has_two_forms(value)
-        && [Version::V1, Version::V2].into_iter().any(is_too_long)
+        && value.reencode(Tuples::Plain).is_some_and(|compact| compact.len() > bytes_max)
         && proconsul_msgpack::encode_into(&mut encoded, value).is_ok()
         && proconsul_msgpack::from_slice::<T>(&encoded).is_ok_and(|again| !have_same_contents(value, &again));
     if is_changed { Err(Cause::ChangedByMessagePack.into()) } else { Ok(()) }
@@ -360,14 +282,14 @@ pub fn settle<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -
     }
     let mut settled = message[..ENVELOPE_BYTES + opened.value.len() + opened.table.len()].to_vec();
     appendix::write(&mut settled, chosen.into_iter(), Status::Settled)?;
-    appendix::seal(&mut settled, 0, opened.version, opened.value.len())?;
+    appendix::seal(&mut settled, 0, opened.value.len())?;
     Ok(Some(settled))
 }
 
 /// Returns true if two values have the same contents in both representations, in any order. Two equal `HashMap`s do.
 pub fn have_same_contents<T: Serialize>(one: &T, other: &T) -> bool {
     // The digest also covers the types of Consul's dialect, which have no compact form.
-    let compared = || compare(&Opened::of(&other.reencode(Version::LATEST, Tuples::Plain)?).ok()?, one, None, &[]);
+    let compared = || compare(&Opened::of(&other.reencode(Tuples::Plain)?).ok()?, one, None, &[]);
     crate::digest(one) == crate::digest(other)
         || null_some_count(one, true) == null_some_count(other, true) && compared().is_some_and(|it| it.round_trips())
 }
@@ -376,7 +298,7 @@ fn by_result<'a, T: Serialize>() -> Check<'a, T> {
     Check::Result(|value| value)
 }
 
-fn lacks_readable(parts: &[Alternative<'_>]) -> bool {
+pub(crate) fn lacks_readable(parts: &[Alternative<'_>]) -> bool {
     parts.iter().any(|part| part.lacks_readable)
 }
 
@@ -467,7 +389,7 @@ fn changed_parts<'m>(sent: &Opened<'m>, result: Option<&dyn Reencode>) -> Vec<Al
     fn fingerprint(part: [&[u8]; 2]) -> u64 {
         part.into_iter().flat_map(content_hashes).fold(0, |earlier, next| hash((earlier, next)))
     }
-    let again = result.and_then(|result| result.reencode(sent.version, Tuples::Plain));
+    let again = result.and_then(|result| result.reencode(Tuples::Plain));
     let again = again.as_ref().and_then(|again| Opened::of(again).ok());
     // The sender may have left alternatives out.
     let mut in_order = again.iter().flat_map(parts);

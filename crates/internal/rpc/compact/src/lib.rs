@@ -5,10 +5,10 @@
 //! bytes. Not here: the agreement on the form, and the forms of other peers.
 //!
 //! ```
-//! use proconsul_compact::{Budget, Version, decode, encode_into};
+//! use proconsul_compact::{Budget, decode, encode_into};
 //!
 //! let mut message = Vec::new();
-//! encode_into(&mut message, Version::LATEST, &(u128::MAX, "text"))?;
+//! encode_into(&mut message, &(u128::MAX, "text"))?;
 //! assert_eq!(decode::<(u128, String)>(&message, Budget::of_request(1024))?, (u128::MAX, "text".into()));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
@@ -21,7 +21,7 @@ mod marker; // the first byte of each kind of value
 mod message; // the envelope, and the parts of a message that is not decoded
 mod outline; // a message without the large values that need no trial
 mod packed; // lists of one kind of number
-mod patterns; // parts that share a trial
+mod places; // the paths of values, for errors, and which values belong to one field
 mod probe; // whether a value is a number or nil
 mod quick_hash; // for the binary representations of a sender's parts
 mod reader; // reads the heads of values
@@ -29,17 +29,18 @@ mod ser; // encodes a message
 mod sharing; // large byte strings that are not copied
 mod survey; // the digest of a value, its byte strings, and each `Some` of nil
 mod table; // reads the table of shapes, and remembers recent ones
+mod unverified; // decodes a type that has no `Serialize`
 
 pub use de::{Budget, ELEMENT_BYTES, Offers};
 pub use error::DecodeError;
 pub use exact::{
-    check_fallback, check_no_null_some, check_some_is_kept, decode, decode_like, decode_verified, encode_verified,
-    have_same_contents, offers_to, settle,
+    check_fallback, check_no_null_some, check_some_is_kept, decode_verified, encode_verified, have_same_contents,
+    offers_to, settle,
 };
 pub use message::{
-    ENVELOPE_BYTES, Parts, Version, as_first_version, counted_bytes, declared_length, fits_first_version, is_compact,
-    number_field, whole_length,
+    ENVELOPE_BYTES, Parts, Version, counted_bytes, declared_length, is_compact, number_field, whole_length,
 };
-pub use ser::{Outcome, encode_into, is_of_dialect};
+pub use ser::{Outcome, encode_into};
 pub use sharing::{Gaps, SHARED_BYTES_MIN, lending, recycled, shared};
 pub use survey::{ByteStrings, byte_strings, digest, has_two_forms};
+pub use unverified::{decode, decode_like};

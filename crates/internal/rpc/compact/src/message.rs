@@ -11,7 +11,6 @@ use crate::{
     Budget, DecodeError,
     appendix::{self, Alternative, Opened},
     error::Cause,
-    marker as m,
     reader::{Head, Reader},
 };
 
@@ -20,53 +19,31 @@ const EXTENSION32: u8 = 0xc9;
 /// The position of the extension's type, which is the version.
 const VERSION_AT: usize = 5;
 
-/// A version of the form. Each is a superset of the one before it, so only an encoder needs to know it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// The type of the envelope that `proconsul rpc call` of release 0.2.0 sends. Its content is valid in [`Version::V2`] too.
+const FIRST_VERSION: u8 = 0x50;
+
+/// The version of the compact form on which two peers have agreed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
-    /// It has neither packed lists nor marks.
-    V1 = 0x50,
-    /// It packs lists of numbers, and marks `Some` of nil.
+    /// The only version that is written. Its discriminant is the type of the envelope.
     V2 = 0x51,
 }
 
 impl Version {
-    /// The version that a client offers.
+    /// The version that a client offers, and that a server accepts.
     pub const LATEST: Self = Self::V2;
 
-    /// Returns the version of the message with which `bytes` begin, if it is in the compact form.
-    #[inline]
-    pub fn of(bytes: &[u8]) -> Option<Self> {
-        let [EXTENSION32, _, _, _, _, version, ..] = *bytes else { return None };
-        Self::from_number(version.wrapping_sub(Self::V1 as u8 - 1))
-    }
-
-    /// Returns the version with this number. The first is 1.
+    /// Returns the version with this [`number`](Self::number), if it is supported.
     #[inline]
     pub fn from_number(number: u8) -> Option<Self> {
-        [Self::V1, Self::V2].into_iter().find(|version| version.number() == number)
+        (number == Self::V2.number()).then_some(Self::V2)
     }
 
-    /// Returns the number on which peers agree.
+    /// Returns the number by which yamux negotiates this version.
     #[inline]
     pub const fn number(self) -> u8 {
-        self as u8 - Self::V1 as u8 + 1
+        2
     }
-}
-
-/// Returns true if a message of [`encode_into`](crate::encode_into) differs from its first version at most in its envelope. That is certain
-/// if no byte could be the marker of a later version.
-pub fn fits_first_version(message: &[u8]) -> bool {
-    let content = message.get(ENVELOPE_BYTES..).filter(|_| is_compact(message)).unwrap_or_default();
-    !content.contains(&m::PACKED) && !content.contains(&m::SOME)
-}
-
-/// Returns the first version of a message that [fits](fits_first_version) it. A message in another form stays as it is.
-pub fn as_first_version(message: &[u8]) -> Vec<u8> {
-    let mut first = message.to_vec();
-    if is_compact(message) {
-        first[VERSION_AT] = Version::V1 as u8;
-    }
-    first
 }
 
 /// Length of what precedes the value.
@@ -78,7 +55,7 @@ const EXTENSION_HEAD_BYTES: usize = 6;
 /// Returns true if `bytes` begin as a message in the compact form.
 #[inline]
 pub fn is_compact(bytes: &[u8]) -> bool {
-    Version::of(bytes).is_some()
+    matches!(*bytes, [EXTENSION32, _, _, _, _, version, ..] if version == Version::V2 as u8 || version == FIRST_VERSION)
 }
 
 /// Returns the length of the message in the compact form with which `bytes` begin, if all of it is there.
@@ -109,14 +86,9 @@ pub fn number_field(message: &[u8], name: &str) -> Option<u64> {
 
 /// Overwrites the first [`ENVELOPE_BYTES`] of `message` with its envelope.
 #[inline]
-pub(crate) fn write_envelope(
-    message: &mut [u8],
-    version: Version,
-    value_bytes: usize,
-    table_bytes: usize,
-) -> Result<(), EncodeError> {
+pub(crate) fn write_envelope(message: &mut [u8], value_bytes: usize, table_bytes: usize) -> Result<(), EncodeError> {
     let envelope = &mut message[..ENVELOPE_BYTES];
-    (envelope[0], envelope[VERSION_AT]) = (EXTENSION32, version as u8);
+    (envelope[0], envelope[VERSION_AT]) = (EXTENSION32, Version::V2 as u8);
     envelope[1..5].copy_from_slice(&be_length(ENVELOPE_BYTES - EXTENSION_HEAD_BYTES + value_bytes + table_bytes)?);
     envelope[6..].copy_from_slice(&be_length(value_bytes)?);
     Ok(())
@@ -127,14 +99,13 @@ pub(crate) fn be_length(length: usize) -> Result<[u8; 4], EncodeError> {
     u32::try_from(length).map(u32::to_be_bytes).map_err(|_| EncodeError::TooLong(length))
 }
 
-/// Returns the version, the value and the table of a message.
+/// Returns the value and the table of a message.
 #[inline]
-pub(crate) fn open(message: &[u8]) -> Result<(Version, &[u8], &[u8]), DecodeError> {
+pub(crate) fn open(message: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
     let opened = message.split_first_chunk::<ENVELOPE_BYTES>().and_then(|(envelope, rest)| {
         let number = |at: usize| envelope[at..].first_chunk().map(|bytes| u32::from_be_bytes(*bytes) as usize);
         let is_whole = number(1)? == message.len() - EXTENSION_HEAD_BYTES;
-        let (value, table) = rest.split_at_checked(number(EXTENSION_HEAD_BYTES)?).filter(|_| is_whole)?;
-        Some((Version::of(envelope)?, value, table))
+        rest.split_at_checked(number(EXTENSION_HEAD_BYTES)?).filter(|_| is_whole && is_compact(envelope))
     });
     opened.ok_or_else(|| Cause::Envelope.into())
 }
@@ -150,7 +121,7 @@ impl<'m> Parts<'m> {
     /// Returns the encoded value of a message, without reading its table.
     #[inline]
     pub fn value_of(message: &[u8]) -> Option<&[u8]> {
-        is_compact(message).then(|| open(message).ok()).flatten().map(|(_, value, _)| value)
+        is_compact(message).then(|| open(message).ok()).flatten().map(|(value, _)| value)
     }
 
     /// Reads the envelope and the table.
@@ -198,7 +169,7 @@ impl<'m> Parts<'m> {
     /// # Errors
     /// [`EncodeError::TooLong`].
     pub fn with_value(&self, pieces: &[&[u8]]) -> Result<Vec<u8>, EncodeError> {
-        let Opened { version, value, table, alternatives, status } = &self.message;
+        let Opened { value, table, alternatives, status } = &self.message;
         let mut out = vec![0; ENVELOPE_BYTES];
         let mut moved = Vec::new();
         for piece in pieces {
@@ -215,7 +186,7 @@ impl<'m> Parts<'m> {
         let value_bytes = out.len() - ENVELOPE_BYTES;
         out.extend_from_slice(table);
         appendix::write(&mut out, moved.into_iter(), *status)?;
-        appendix::seal(&mut out, 0, *version, value_bytes)?;
+        appendix::seal(&mut out, 0, value_bytes)?;
         Ok(out)
     }
 }

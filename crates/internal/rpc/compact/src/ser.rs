@@ -5,9 +5,9 @@ pub(crate) mod put; // scalars and the heads of containers
 mod shapes; // numbers the lists of field names
 mod two_forms; // values with a readable and a binary representation
 
-use std::{any::type_name, cell::Cell, fmt::Display, io::Write, ops::Range};
+use std::{fmt::Display, io::Write, ops::Range};
 
-use proconsul_msgpack::{DEPTH_MAX, EncodeError};
+use proconsul_msgpack::{DEPTH_MAX, EncodeError, internal::DIALECT_TYPE};
 use serde::{Serialize, Serializer, ser::Error};
 
 pub(crate) use self::two_forms::HashedParts;
@@ -18,8 +18,7 @@ use self::{
     two_forms::TwoForms,
 };
 use crate::{
-    ENVELOPE_BYTES, Gaps, Version, error::BoxedError, marker as m, message::write_envelope, patterns::Patterns, shared,
-    survey::null_some_count,
+    ENVELOPE_BYTES, Gaps, error::BoxedError, marker as m, message::write_envelope, shared, survey::null_some_count,
 };
 
 type Result<T = (), E = BoxedError> = std::result::Result<T, E>;
@@ -36,17 +35,13 @@ pub enum Outcome {
 
 /// Appends the message of `value` to `out`. After an error `out` is as long as before.
 ///
-/// A part with two representations is written in both, and each `Some` of nil is marked if `version` can.
+/// A part with two representations is written in both, and each `Some` of nil is marked.
 /// Prefer [`encode_verified`](crate::encode_verified) for a type that has `Deserialize`.
 ///
 /// # Errors
 /// The value is nested deeper than a decoder allows, is longer than 4 GiB, or its `Serialize` fails.
-pub fn encode_into<T: Serialize + ?Sized>(
-    out: &mut Vec<u8>,
-    version: Version,
-    value: &T,
-) -> Result<Outcome, EncodeError> {
-    let mut encoder = Encoder::begin(out, version, None);
+pub fn encode_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<Outcome, EncodeError> {
+    let mut encoder = Encoder::begin(out, None);
     let result = encoder.value(value);
     Ok(encoder.finish(result)?)
 }
@@ -62,13 +57,11 @@ pub(crate) struct Doubts {
 #[inline]
 pub(crate) fn encode<T: Serialize + ?Sized>(
     out: &mut Vec<u8>,
-    version: Version,
     gaps: Option<&mut Gaps>,
-    patterns: Patterns,
     value: &T,
 ) -> Result<(Outcome, Doubts), EncodeError> {
-    let mut encoder = Encoder::begin(out, version, gaps);
-    (encoder.two_forms.hashes, encoder.two_forms.patterns) = (Some(Vec::new()), patterns);
+    let mut encoder = Encoder::begin(out, gaps);
+    encoder.two_forms.hashes = Some(Vec::new());
     let result = encoder.value(value);
     let outcome = encoder.finish(result)?;
     Ok((outcome, Doubts { parts: encoder.two_forms.take_hashed(encoder.start), has_null_some: encoder.has_null_some }))
@@ -85,7 +78,7 @@ pub(crate) enum Tuples {
 /// A decoded value that can be compared with its message.
 pub(crate) trait Reencode {
     /// Returns the value's message, if it has one.
-    fn reencode(&self, version: Version, tuples: Tuples) -> Option<Vec<u8>>;
+    fn reencode(&self, tuples: Tuples) -> Option<Vec<u8>>;
 
     /// Returns true if the value has a `Some` whose content is nil.
     fn has_null_some(&self) -> bool;
@@ -96,18 +89,12 @@ impl<T: Serialize> Reencode for T {
         null_some_count(self, true) > 0
     }
 
-    fn reencode(&self, version: Version, tuples: Tuples) -> Option<Vec<u8>> {
+    fn reencode(&self, tuples: Tuples) -> Option<Vec<u8>> {
         let mut message = Vec::new();
-        let mut encoder = Encoder { tuples, ..Encoder::begin(&mut message, version, None) };
+        let mut encoder = Encoder { tuples, ..Encoder::begin(&mut message, None) };
         let result = encoder.value(self);
         matches!(encoder.finish(result), Ok(Outcome::Written)).then_some(message)
     }
-}
-
-/// Returns true for a type of `proconsul-msgpack`, also behind a pointer. These write their JSON form to a human-readable format, and
-/// that form replaces invalid UTF-8 and drops unknown fields.
-pub fn is_of_dialect(type_name: &str) -> bool {
-    type_name.contains("proconsul_msgpack::")
 }
 
 struct Encoder<'o> {
@@ -120,38 +107,29 @@ struct Encoder<'o> {
     shapes: Shapes,
     /// With 16 bits, the compiler would load more than it has stored, which stalls the processor in each container.
     depth: usize,
-    /// Returns the name of the type whose `Serialize` was called last. It is stored for every value, and a function pointer takes one word
-    /// where a `&str` takes two.
-    current: fn() -> &'static str,
-    /// The type that has asked last for the kind of format. Its name is searched only once.
-    last_asking: Cell<fn() -> &'static str>,
-    needs_dialect: Cell<bool>,
+    /// The value contains a type of `proconsul-msgpack`.
+    needs_dialect: bool,
     two_forms: TwoForms,
     /// A `Some` has had nil as its content.
     has_null_some: bool,
-    version: Version,
     gaps: Option<&'o mut Gaps>,
     tuples: Tuples,
 }
 
 impl<'o> Encoder<'o> {
     #[inline]
-    fn begin(out: &'o mut Vec<u8>, version: Version, gaps: Option<&'o mut Gaps>) -> Self {
+    fn begin(out: &'o mut Vec<u8>, gaps: Option<&'o mut Gaps>) -> Self {
         let start = out.len();
         out.extend_from_slice(&[0; ENVELOPE_BYTES]);
-        let (needs_dialect, two_forms) = Default::default();
         Self {
             out: std::mem::take(out),
             target: out,
             start,
             shapes: Shapes::default(),
             depth: 0,
-            current: type_name::<()>,
-            last_asking: Cell::new(type_name::<()>),
-            needs_dialect,
-            two_forms,
+            needs_dialect: false,
+            two_forms: TwoForms::default(),
             has_null_some: false,
-            version,
             gaps,
             tuples: Tuples::Plain,
         }
@@ -160,26 +138,21 @@ impl<'o> Encoder<'o> {
     #[inline]
     fn finish(&mut self, result: Result) -> Result<Outcome> {
         let has_doubts = self.two_forms.has_alternatives() || self.has_null_some;
-        if self.gaps.is_some() && (has_doubts || self.needs_dialect.get() || result.is_err()) {
+        if self.gaps.is_some() && (has_doubts || self.needs_dialect || result.is_err()) {
             self.fill_gaps();
         }
         std::mem::swap(self.target, &mut self.out);
-        let Self { target, shapes, needs_dialect, two_forms, version, gaps, .. } = self;
+        let Self { target, shapes, needs_dialect, two_forms, gaps, .. } = self;
         let (out, start) = (&mut **target, self.start);
         let value_bytes = out.len() - start - ENVELOPE_BYTES;
         shapes.finish(out);
-        if needs_dialect.get() {
+        if *needs_dialect {
             out.truncate(start);
             return Ok(Outcome::NeedsDialect);
         }
         let result = result.and_then(|()| two_forms.append_to(out, start)).and_then(|()| {
             let table_bytes = out.len() - start - ENVELOPE_BYTES - value_bytes;
-            Ok(write_envelope(
-                &mut out[start..],
-                *version,
-                value_bytes + gaps.as_deref().map_or(0, Gaps::bytes),
-                table_bytes,
-            )?)
+            Ok(write_envelope(&mut out[start..], value_bytes + gaps.as_deref().map_or(0, Gaps::bytes), table_bytes)?)
         });
         result.map(|()| Outcome::Written).inspect_err(|_| out.truncate(start))
     }
@@ -196,7 +169,6 @@ impl<'o> Encoder<'o> {
     /// Writes a value, and writes it again if it has two representations.
     #[inline]
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
-        self.current = type_name::<T>;
         let is_nested = self.two_forms.is_asked.get();
         let result = value.serialize(&mut *self);
         if is_nested || !self.two_forms.is_asked.get() { result } else { self.end_part(value, result) }
@@ -253,7 +225,6 @@ impl<'o> Encoder<'o> {
     /// Begins a variant with content, which is a record with one field.
     #[inline]
     fn enter_variant(&mut self, variant: &'static str) -> Result {
-        self.two_forms.field = variant.as_ptr().addr();
         match self.known_first(variant).and_then(|shape| self.shapes.short_number(shape)) {
             Some(number) => put::marked(&mut self.out, m::RECORD8, [number]),
             None => self.other_variant(variant)?,
@@ -275,9 +246,6 @@ impl<'o> Encoder<'o> {
     #[cold]
     fn mark(&mut self, start: usize) -> Result {
         self.has_null_some = true;
-        if self.version == Version::V1 {
-            return Ok(());
-        }
         if self.depth + self.out.len() - start > usize::from(DEPTH_MAX) {
             return Err(too_deep());
         }
@@ -319,10 +287,7 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
         if *is_binary {
             return false;
         }
-        let is_new = !std::ptr::fn_addr_eq(self.last_asking.replace(self.current), self.current);
-        if self.needs_dialect.get() || is_new && is_of_dialect((self.current)()) {
-            self.needs_dialect.set(true);
-        } else if !is_asked.replace(true) {
+        if !is_asked.replace(true) {
             asked_at.set((self.out.len(), self.depth));
         }
         true
@@ -425,7 +390,13 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     }
 
     #[inline]
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Result {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Result {
+        // These types write their JSON form to a human-readable format, which replaces invalid UTF-8 and drops unknown fields.
+        if name == DIALECT_TYPE && !self.two_forms.is_binary {
+            self.needs_dialect = true;
+            // The error only stops the encoding early. `finish` reports `NeedsDialect` in its place.
+            return Err(Error::custom("only Consul's dialect carries this value"));
+        }
         self.value(value)
     }
 

@@ -1,14 +1,13 @@
 //! Walks a value without encoding it: for its digest, for its byte strings, for its parts with two representations, and for each `Some` of nil.
 use std::{
-    any::type_name,
     cell::Cell,
     hash::{DefaultHasher, Hash, Hasher},
 };
 
-use proconsul_msgpack::EncodeError;
+use proconsul_msgpack::{EncodeError, internal::DIALECT_TYPE};
 use serde::{Serialize, Serializer, ser};
 
-use crate::{probe::is_null, quick_hash::QuickHash, ser::is_of_dialect};
+use crate::{probe::is_null, quick_hash::QuickHash};
 
 type Result<T = ()> = std::result::Result<T, EncodeError>;
 
@@ -40,21 +39,21 @@ pub struct ByteStrings {
 /// Returns true if a part of the value has two forms, one for human-readable formats and one for others, as an address has.
 pub fn has_two_forms<T: Serialize + ?Sized>(value: &T) -> bool {
     let mut survey = Survey::<NoHash>::new(false);
-    let _an_encoder_reports_it = survey.value(value);
+    survey.walk(value);
     survey.has_two_forms.get()
 }
 
 /// Counts the byte strings that a value writes to a format that is human-readable, or is not. It stops where `Serialize` fails.
 pub fn byte_strings<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -> ByteStrings {
     let mut survey = Survey::<NoHash>::new(is_human_readable);
-    let _an_encoder_reports_it = survey.value(value);
+    survey.walk(value);
     survey.byte_strings
 }
 
 /// Counts each `Some` whose content is written as nil, as [`byte_strings`] counts.
 pub(crate) fn null_some_count<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -> usize {
     let mut survey = Survey::<NoHash>::new(is_human_readable);
-    let _an_encoder_reports_it = survey.value(value);
+    survey.walk(value);
     survey.null_some_count
 }
 
@@ -62,14 +61,6 @@ pub(crate) fn null_some_count<T: Serialize + ?Sized>(value: &T, is_human_readabl
 #[inline]
 pub(crate) fn hash_parts<T: Serialize + ?Sized>(value: &T, hashes: &mut Vec<u64>) -> Result {
     Survey::<QuickHash> { only_parts: true, parts: Some(hashes), ..Survey::new(false) }.value(value)
-}
-
-/// Returns what this hasher makes of the binary representation of a part. `None`: that is not one piece.
-#[inline]
-pub(crate) fn hash_with<H: Hasher + Default, T: Serialize + ?Sized>(hasher: H, part: &T) -> Option<u64> {
-    let mut survey = Survey { hasher, only_parts: true, ..Survey::new(false) };
-    part.serialize(&mut survey).ok()?;
-    (survey.has_two_forms.get() && !survey.has_ended_part).then(|| survey.hasher.finish())
 }
 
 /// With this hasher, the compiler removes the walk over all parts without byte strings.
@@ -108,15 +99,14 @@ struct Survey<'p, H> {
     hasher: H,
     /// Each part with two representations is hashed by itself, and nothing else is.
     only_parts: bool,
-    has_ended_part: bool,
     /// Gets those hashes.
     parts: Option<&'p mut Vec<u64>>,
     byte_strings: ByteStrings,
     null_some_count: usize,
     is_human_readable: bool,
     has_two_forms: Cell<bool>,
-    /// The type whose `Serialize` was called last.
-    current: &'static str,
+    /// The value that is being written is a type of `proconsul-msgpack`, or is within such a type.
+    is_in_dialect_type: bool,
 }
 
 impl<'p, H: Hasher + Default> Survey<'p, H> {
@@ -125,19 +115,17 @@ impl<'p, H: Hasher + Default> Survey<'p, H> {
         Self {
             hasher: H::default(),
             only_parts: false,
-            has_ended_part: false,
             parts: None,
             byte_strings,
             null_some_count: 0,
             is_human_readable,
             has_two_forms,
-            current: "",
+            is_in_dialect_type: false,
         }
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
-        self.current = type_name::<T>();
         let may_be_part = self.only_parts && !self.has_two_forms.get();
         value.serialize(&mut *self)?;
         if may_be_part && self.has_two_forms.get() {
@@ -146,12 +134,18 @@ impl<'p, H: Hasher + Default> Survey<'p, H> {
         Ok(())
     }
 
+    /// Visits a value up to the first error of its `Serialize`. The caller also encodes the value, and gets the error there.
+    fn walk<T: Serialize + ?Sized>(&mut self, value: &T) {
+        let _ = self.value(value);
+    }
+
     #[inline(never)]
     fn end_part(&mut self) {
         self.has_two_forms.set(false);
-        self.has_ended_part = true;
         let hash = std::mem::take(&mut self.hasher).finish();
-        self.parts.iter_mut().for_each(|parts| parts.push(hash));
+        if let Some(parts) = &mut self.parts {
+            parts.push(hash);
+        }
     }
 
     #[cfg_attr(not(debug_assertions), inline(always))]
@@ -202,7 +196,7 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
 
     fn is_human_readable(&self) -> bool {
         // A message with a type of the dialect has no compact form, so its parts are never hashed.
-        let has_two_forms = self.only_parts || !is_of_dialect(self.current);
+        let has_two_forms = self.only_parts || !self.is_in_dialect_type;
         self.has_two_forms.set(self.has_two_forms.get() || has_two_forms);
         self.is_human_readable && has_two_forms
     }
@@ -228,7 +222,7 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
 
     fn serialize_bytes(self, bytes: &[u8]) -> Result {
         // A Go string is text to its readers, although it is written as bytes.
-        if !self.only_parts && !is_of_dialect(self.current) {
+        if !self.only_parts && !self.is_in_dialect_type {
             self.byte_strings.all += 1;
             self.byte_strings.has_text = self.byte_strings.has_text || str::from_utf8(bytes).is_ok();
         }
@@ -253,8 +247,12 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
         self.serialize_str(variant)
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &'static str, value: &T) -> Result {
-        self.value(value)
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Result {
+        let outer = self.is_in_dialect_type;
+        self.is_in_dialect_type |= name == DIALECT_TYPE;
+        let result = self.value(value);
+        self.is_in_dialect_type = outer;
+        result
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(

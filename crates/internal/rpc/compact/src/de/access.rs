@@ -110,8 +110,6 @@ impl<'a, 'de> EnumAccess<'de> for KnownVariant<'a, 'de> {
 /// The entries of a map, or the fields of a record by name.
 pub(super) struct Entries<'a, 'de> {
     decoder: &'a mut Decoder<'de>,
-    /// The number of unread bytes at the first entry, which identifies the map.
-    start: usize,
     /// The remaining names of a record.
     names: Option<&'de [u8]>,
     /// The number of values that are not read yet.
@@ -131,8 +129,7 @@ impl<'a, 'de> Entries<'a, 'de> {
             Head::Map(count) => (count, None),
             other => return Err(other.unexpected(if is_open { "a map" } else { "a structure" })),
         };
-        let (start, key) = (decoder.reader.rest.len(), PathStep::Key(&[]));
-        Ok(Self { start, decoder, names, left, is_open, is_repeating: false, key })
+        Ok(Self { decoder, names, left, is_open, is_repeating: false, key: PathStep::Key(&[]) })
     }
 
     pub(super) fn into_variant(self) -> Result<Self> {
@@ -178,7 +175,7 @@ impl<'a, 'de> Entries<'a, 'de> {
             return seed.deserialize(Name { text, binary, has_asked: Some(&self.decoder.has_asked) });
         }
         self.key = PathStep::Key(rest);
-        (self.decoder.key_at, self.decoder.map_at) = (rest.len(), self.start);
+        self.decoder.key_at = rest.len();
         if self.is_open {
             return seed.deserialize(&mut *self.decoder);
         }

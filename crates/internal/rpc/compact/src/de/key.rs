@@ -1,13 +1,17 @@
 //! A key that is no string. JSON writes a number or a bool as a string there, and has no other keys.
-use serde::de::Error;
+use serde::de::{Error, Unexpected};
 
 use super::{Decoder, Result, passes::KeyForm};
-use crate::reader::Head;
+use crate::{
+    error::{Cause, scalar_kind},
+    reader::Head,
+};
 
 /// What a visitor gets that has not said which type of key it wants.
 pub(super) enum Key {
     Text(String),
     U32(u32),
+    Signed(i64),
     Unfit,
     /// The key is read as any other value is.
     Unread,
@@ -25,7 +29,16 @@ impl Decoder<'_> {
         self.is_at_key() && is_scalar(self.reader.rest)
     }
 
-    /// Reads the key for a type that wants a string.
+    /// Reads the key for a type that has asked for a string. It fails for a binary representation that the type does not expect.
+    #[cold]
+    pub(super) fn key_as_string(&mut self) -> Result<String> {
+        if self.binary_part().is_some_and(|part| !part.is_asked.get()) {
+            return Err(Cause::BinaryInBuffer.into());
+        }
+        self.key_as_text()
+    }
+
+    /// Reads the key as the string that JSON has for it.
     #[cold]
     pub(super) fn key_as_text(&mut self) -> Result<String> {
         Ok(match self.reader.head()? {
@@ -55,21 +68,24 @@ impl Decoder<'_> {
         let Some(offset) = self.offered(self.position(), self.hints.offers.keys.as_deref()) else {
             return self.key_as_text().map(Key::Text);
         };
-        let map = self.map_at;
         self.seen().keys.push(offset);
-        self.seen().maps.push(map);
         if self.hints.unfit.binary_search(&offset).is_ok() {
             return self.reader.skip(1).map(|()| Key::Unfit);
         }
-        let small = match Head::read(&mut { self.reader.rest })? {
-            Head::Uint(number) => u16::try_from(number).ok(),
-            _ => None,
-        };
-        match (self.key_form, small) {
-            (KeyForm::U32, Some(small)) => return self.reader.skip(1).map(|()| Key::U32(small.into())),
-            (KeyForm::Twice, Some(_)) => self.repeat_from = Some(self.reader.rest),
-            (KeyForm::AsSent, Some(_)) => self.seen().has_small_key = true,
-            (_, None) => {}
+        let head = Head::read(&mut { self.reader.rest })?;
+        let signed = if let Head::Uint(number) = head { i64::try_from(number).ok() } else { None };
+        self.seen().key_kinds |= scalar_kind(match (signed, head) {
+            (Some(number), _) | (_, Head::Int(number)) => Unexpected::Signed(number),
+            (_, Head::Bool(key)) => Unexpected::Bool(key),
+            (_, Head::F32(_) | Head::F64(_)) => Unexpected::Float(0.0),
+            _ => Unexpected::Unsigned(u64::MAX),
+        });
+        match (self.key_form, signed, signed.and_then(|number| u16::try_from(number).ok())) {
+            (KeyForm::Signed, Some(number), _) => return self.reader.skip(1).map(|()| Key::Signed(number)),
+            (KeyForm::U32, _, Some(small)) => return self.reader.skip(1).map(|()| Key::U32(small.into())),
+            (KeyForm::Twice, _, Some(_)) => self.repeat_from = Some(self.reader.rest),
+            (KeyForm::AsSent, _, Some(_)) => self.seen().has_small_key = true,
+            _ => {}
         }
         Ok(Key::Unread)
     }

@@ -1,135 +1,101 @@
-//! Gives a type the `Some` around a nil, if it can take it.
+//! Gives a type the `Some` around a nil, or fails.
 //!
-//! `Some` is written as its content, so `Some(None)` needs a *mark* before its nil. The first passes ignore all marks, and give what JSON
-//! gives. A mark stays ignored if that result has its `Some` anyway, as with JSON's idiom of a `deserialize_with` that adds one.
+//! `Some` is written as its content, so `Some(None)` needs a *mark* before its nil. The first pass ignores all marks, as JSON would. A
+//! mark stays ignored if that result has its `Some` anyway, as with JSON's idiom of a `deserialize_with` that adds the `Some`.
 //!
-//! The next pass follows the other marks. Where a visitor then fails, as for `Option<u32>`, all visitors of its type get `None`. serde's
-//! buffer hides that failure, and may pick another variant instead. So a mark in the buffer is followed only if no more is refused with
-//! it than without it, or if the message then round-trips.
-//!
-//! Nothing shows which of the buffer's marks a type has refused. So a refused set of them is split, until each half is followed or
-//! has only marks of one [place](super::places).
-use std::any::type_name;
-
+//! The type must take every other mark. In a patch, `Some(None)` erases a field and `None` leaves it unchanged, so a type such as
+//! `Option<u32>` gets an error and not `None`.
 use serde::de::{DeserializeOwned, Visitor};
 
 use super::{
     Decoder, Result,
-    passes::{Check, Hints, NO_HINTS, PROBES_MAX, Pass, Passes, without},
-    places::{places_of, split},
+    passes::{Check, Hints, NO_HINTS, Pass, Passes, without},
 };
 use crate::{compare::compare, error::Cause};
 
-/// Most passes for the marks of the buffer. They are enough to try each of [`PROBES_MAX`] marks alone, or to find three among thousands.
-const MARK_PROBES_MAX: usize = 3 * PROBES_MAX;
-
-/// A short message gets more passes, until they have read this many bytes together.
-const PROBED_BYTES_MAX: usize = 256 << 10;
-
 impl<'de> Decoder<'de> {
-    /// Visits a marked nil. `is_untyped`: the visitor has not asked for an `Option`, and may be serde's buffer.
+    /// Visits a marked nil. `is_untyped` says that the visitor has not asked for an `Option`, and so may be serde's buffer.
     #[cold]
     pub(super) fn marked<V: Visitor<'de>>(&mut self, is_untyped: bool, visitor: V) -> Result<V::Value> {
-        if !self.follows_mark(is_untyped, type_name::<V>())? {
-            return if is_untyped { visitor.visit_unit() } else { visitor.visit_none() };
-        }
-        let result = self.within(|decoder| visitor.visit_some(decoder));
-        if result.is_err() {
-            self.seen().refuses_mark.get_or_insert(type_name::<V>());
-        }
-        result
-    }
-
-    /// Reads one mark and returns true, or reads all marks and their nil.
-    fn follows_mark(&mut self, is_untyped: bool, visitor: &str) -> Result<bool> {
         let (offset, marked) = (self.offset_of(self.position()), self.reader.rest);
+        // This reads all marks and their nil.
         self.reader.head()?;
         self.seen().marks.push(offset);
         self.seen().untyped_marks.extend(is_untyped.then_some(offset));
-        let is_ignored = self.hints.ignored_marks.as_ref().is_none_or(|ignored| ignored.binary_search(&offset).is_ok());
-        if is_ignored || self.hints.without_marks.contains(&visitor) {
-            return Ok(false);
+        if self.hints.ignored_marks.as_ref().is_none_or(|ignored| ignored.binary_search(&offset).is_ok()) {
+            return if is_untyped { visitor.visit_unit() } else { visitor.visit_none() };
         }
         self.reader.rest = &marked[1..];
-        self.budget.charge_mark().map(|()| true)
+        self.budget.charge_mark()?;
+        self.within(|decoder| visitor.visit_some(decoder).map_err(|_| Cause::RefusedSome.into()))
     }
 }
 
 impl<T: DeserializeOwned> Passes<'_, T> {
-    /// Follows the marks that `plain` has ignored.
-    pub(super) fn with_marks(&self, plain: Pass<T>) -> Pass<T> {
+    /// Decodes the message with the marks that the pass `plain` has ignored.
+    pub(super) fn with_marks(&self, mut plain: Pass<T>) -> Pass<T> {
         if plain.seen.marks.is_empty() || plain.is_too_large() {
             return plain;
         }
         if plain.result.is_err() {
-            // A type may check its fields, and refuse a change in which all are `None`.
+            // A type may validate its fields, and refuse a patch in which all of them are `None`.
             let marked = self.with_offers(self.run(Hints { ignored_marks: Some(Vec::new()), ..NO_HINTS.clone() }));
-            return if marked.result.is_ok() { marked } else { plain };
+            let untyped = marked.seen.untyped_marks.clone();
+            return if marked.result.is_ok() { self.unless_lost(marked, None, &untyped) } else { plain };
         }
         let redundant = self.redundant_marks(&plain);
-        let untyped = without(&sorted(plain.seen.untyped_marks.clone()), &redundant);
-        let ignored = sorted([&redundant[..], &untyped].concat());
-        let mut best = plain;
-        if ignored.len() < best.seen.marks.len() {
-            let typed = self.ignoring(&best, ignored.clone());
-            if typed.result.is_ok() || typed.is_too_large() {
-                best = typed;
-            }
+        let untyped = without(&plain.seen.untyped_marks, &redundant);
+        let mut ignored = [&redundant[..], &untyped].concat();
+        ignored.sort_unstable();
+        plain.hints.ignored_marks = Some(ignored);
+        // First follow only the marks outside serde's buffer, whose refusal is an error with an exact path.
+        let typed = if redundant.len() + untyped.len() < plain.seen.marks.len() {
+            drop(plain.result);
+            self.run(plain.hints)
+        } else {
+            plain
+        };
+        if untyped.is_empty() || typed.result.is_err() {
+            return typed;
         }
-        if untyped.is_empty() { best } else { self.with_buffered_marks(best, ignored, &untyped) }
+        let all = self.run(Hints { ignored_marks: Some(redundant), ..typed.hints.clone() });
+        self.unless_lost(all, Some(&typed), &untyped)
     }
 
-    /// Follows those of the `untyped` marks that no type refuses. `best` has ignored all of them.
-    fn with_buffered_marks(&self, mut best: Pass<T>, mut ignored: Vec<usize>, untyped: &[usize]) -> Pass<T> {
-        let places = places_of(self.message, untyped);
-        // The sets that are still to be tried. All fields are told apart before the marks within a field are.
-        let (mut of_fields, mut within_fields, mut followed_fields) = (vec![&places[..]], Vec::new(), Vec::new());
-        for _ in 0..MARK_PROBES_MAX.max(PROBED_BYTES_MAX / self.message.value.len()) {
-            let Some(set) = of_fields.pop().or_else(|| within_fields.pop()).filter(|_| best.result.is_ok()) else {
-                return best;
-            };
-            let marks = sorted(set.iter().map(|place| place.offset).collect());
-            let others = without(&ignored, &marks);
-            let next = self.ignoring(&best, others.clone());
-            let is_harmless = next.seen.refusals.count <= best.seen.refusals.count;
-            if next.is_too_large() || next.result.is_ok() && (is_harmless || self.round_trips(&next, &marks)) {
-                (best, ignored) = (next, others);
-                followed_fields.extend(set.first().map(|place| place.field));
-            } else if let Some(halves) = split(set) {
-                let queue = if set[0].field == set[set.len() - 1].field { &mut within_fields } else { &mut of_fields };
-                queue.extend(halves.into_iter().rev());
+    /// Fails a pass that may have lost one of the `untyped` marks. The `baseline` is a pass that has ignored them.
+    ///
+    /// An untagged enum and a flattened `Option` discard a refusal, and give another variant or `None`. So an additional refusal counts
+    /// as a loss, unless the result shows every mark.
+    fn unless_lost(&self, pass: Pass<T>, baseline: Option<&Pass<T>>, untyped: &[usize]) -> Pass<T> {
+        let harmless_refusals = baseline.map_or(0, |baseline| baseline.seen.refusals.count);
+        let cleared = match (&pass.result, self.check) {
+            (Err(error), _) if error.is_too_large() => return pass,
+            // The decoder has stopped before it reached these marks.
+            (Err(_), _) => without(untyped, &pass.seen.marks),
+            _ if pass.seen.refusals.count <= harmless_refusals => return pass,
+            (Ok(value), Check::Result(view)) => {
+                let baseline = baseline.and_then(|baseline| baseline.result.as_ref().ok()).map(view);
+                // A variant that has every mark but drops another field is no better than one that lacks a mark.
+                let comparison = compare(self.message, view(value), baseline, untyped);
+                comparison
+                    .filter(|it| it.is_consistent || it.confirmed != untyped)
+                    .map(|it| it.confirmed)
+                    .unwrap_or_default()
             }
-        }
-        // A field that has refused marks and has taken none is assumed to refuse the rest.
-        if !of_fields.is_empty() || within_fields.iter().any(|set| followed_fields.contains(&set[0].field)) {
-            best.result = best.result.and(Err(Cause::UndecidedMarks.into()));
-        }
-        best
-    }
-
-    fn ignoring(&self, earlier: &Pass<T>, ignored: Vec<usize>) -> Pass<T> {
-        self.run(Hints { ignored_marks: Some(ignored), ..earlier.hints.clone() })
+            _ => Vec::new(),
+        };
+        let lost = without(untyped, &cleared);
+        if lost.is_empty() { pass } else { self.failed(Cause::RefusedSome, lost, pass) }
     }
 
     /// Returns the ascending offsets of the marks whose `Some` the result has, although the pass has ignored them.
     pub(super) fn redundant_marks(&self, plain: &Pass<T>) -> Vec<usize> {
         match (self.check, &plain.result) {
             (Check::Result(view), Ok(value)) if view(value).has_null_some() => {
-                let marks = sorted(plain.seen.marks.clone());
-                compare(self.message, view(value), None, &marks).map(|it| it.confirmed).unwrap_or_default()
+                compare(self.message, view(value), None, &plain.seen.marks).map(|it| it.confirmed).unwrap_or_default()
             }
+            (Check::Like(offers), _) => offers().ignored_marks,
             _ => Vec::new(),
         }
     }
-
-    fn round_trips(&self, pass: &Pass<T>, marks: &[usize]) -> bool {
-        let (Check::Result(view), Ok(value)) = (self.check, &pass.result) else { return false };
-        compare(self.message, view(value), None, marks).is_some_and(|it| it.is_equal && it.confirmed == marks)
-    }
-}
-
-fn sorted(mut offsets: Vec<usize>) -> Vec<usize> {
-    offsets.sort_unstable();
-    offsets.dedup();
-    offsets
 }

@@ -59,12 +59,13 @@ pub(super) fn integer<T: Integer>(head: Head<'_>) -> Result<T> {
 }
 
 #[inline]
-fn narrowed<T: TryFrom<N>, N: Copy + Default + PartialOrd + Display>(number: N) -> Result<T> {
-    T::try_from(number).map_err(|_| match type_name::<T>() {
-        name if name.starts_with('u') && number < N::default() => {
+fn narrowed<T: TryFrom<N> + TryFrom<i64>, N: Copy + Default + PartialOrd + Display>(number: N) -> Result<T> {
+    <T as TryFrom<N>>::try_from(number).map_err(|_| {
+        if number < N::default() && <T as TryFrom<i64>>::try_from(-1).is_err() {
             Error::custom(format_args!("a negative integer ({number}) for an unsigned one"))
+        } else {
+            Error::custom(format_args!("{number} does not fit {}", type_name::<T>()))
         }
-        name => Error::custom(format_args!("{number} does not fit {name}")),
     })
 }
 

@@ -7,8 +7,6 @@
 //! A type can mistake an offer. A `String` takes bytes that are UTF-8, a struct takes a number for the position of a
 //! field, and a flattened `Option` turns an error into `None`. So an offer stands only if the result has the same value
 //! at the same path. Every other offer is withdrawn, and the next pass gives the type what JSON has there.
-use std::collections::BTreeMap;
-
 use serde::de::DeserializeOwned;
 
 use super::{Budget, Decoder, Result};
@@ -16,6 +14,7 @@ use crate::{
     appendix::{Alternative, Opened, Substitution},
     compare::compare,
     error::{Cause, Refusals},
+    places,
     reader::PRECISE_NUMBER,
     ser::{Reencode, Tuples},
     table::Table,
@@ -23,9 +22,6 @@ use crate::{
 
 /// Length up to which a byte string that is no text may be taken for an ID or a hash.
 const ID_BYTES_MAX: usize = 1024;
-
-/// Most maps, most byte strings and most marks that get a pass of their own to show what their types want.
-pub(super) const PROBES_MAX: usize = 32;
 
 /// How the offers to a `T` are checked.
 pub(crate) enum Check<'a, T> {
@@ -46,6 +42,8 @@ pub struct Offers {
     pub(super) keys: Option<Vec<usize>>,
     /// For each alternative, whether the type reads it without the buffer.
     pub(crate) direct: Vec<bool>,
+    /// The ascending offsets of the marks whose `Some` the type adds by itself.
+    pub(super) ignored_marks: Vec<usize>,
 }
 
 /// Identifies the visitor of a struct, by the address of its fields and by its type.
@@ -60,6 +58,8 @@ pub(super) struct Hints {
     pub(super) unfit: Vec<usize>,
     /// No offered byte string is UTF-8, so that a string refuses it.
     pub(super) spoils_utf8: bool,
+    /// Each offered byte string for which [`is_blob`] holds is an empty list.
+    pub(super) empties_blobs: bool,
     /// A number of arbitrary precision becomes an `f64`.
     pub(super) rounds_numbers: bool,
     /// A number that is not negative goes to `visit_u64`, whichever type was asked for, as in JSON.
@@ -70,22 +70,20 @@ pub(super) struct Hints {
     pub(super) names_fields: bool,
     /// The ascending offsets of the [marks](super::marks) that are read as nil. `None` stands for all.
     pub(super) ignored_marks: Option<Vec<usize>>,
-    /// The types of the visitors that cannot take `Some` of nil.
-    pub(super) without_marks: Vec<&'static str>,
 }
 
 /// The hints of a first pass.
 pub(super) static NO_HINTS: Hints = Hints {
-    offers: Offers { bytes: None, keys: None, direct: Vec::new() },
+    offers: Offers { bytes: None, keys: None, direct: Vec::new(), ignored_marks: Vec::new() },
     key_form: KeyForm::AsSent,
     unfit: Vec::new(),
     spoils_utf8: false,
+    empties_blobs: false,
     rounds_numbers: false,
     prefers_unsigned: false,
     by_position: Vec::new(),
     names_fields: false,
     ignored_marks: None,
-    without_marks: Vec::new(),
 };
 
 /// How a key is offered. A *small* key is one that could be the position of a field or a variant.
@@ -96,6 +94,8 @@ pub(super) enum KeyForm {
     Twice,
     /// A small key is a `u32`, which serde's buffer takes neither for a position nor for a key of a flattened map.
     U32,
+    /// An unsigned key is an `i64`, so that its refusal differs from the refusal of an unsigned value.
+    Signed,
 }
 
 /// What visitors have got in one pass.
@@ -103,12 +103,12 @@ pub(super) enum KeyForm {
 pub(super) struct Seen {
     /// The offsets of the offered byte strings.
     bytes: Vec<usize>,
-    /// Those among them that are neither UTF-8 nor as short as an ID.
+    /// The offsets of the offered byte strings for which [`is_blob`] holds.
     blobs: Vec<usize>,
     /// The offsets of the offered keys.
     pub(super) keys: Vec<usize>,
-    /// For each of these keys, the map that contains it.
-    pub(super) maps: Vec<usize>,
+    /// The [kinds](crate::error::scalar_kind) that these keys have in the form [`KeyForm::Signed`].
+    pub(super) key_kinds: u8,
     pub(super) has_small_key: bool,
     /// A number of arbitrary precision has gone to a visitor that may have taken it for an object.
     pub(super) has_unknown_number: bool,
@@ -118,16 +118,19 @@ pub(super) struct Seen {
     pub(super) marks: Vec<usize>,
     /// Those among them that a visitor has met without asking for an `Option`.
     pub(super) untyped_marks: Vec<usize>,
-    /// The type of the first visitor that has failed on `Some` of nil.
-    pub(super) refuses_mark: Option<&'static str>,
     pub(super) refusals: Refusals,
     has_asked: bool,
+}
+
+/// Returns true for a byte string that no type can mistake, because it is neither UTF-8 nor as short as an ID.
+pub(super) fn is_blob(bytes: &[u8]) -> bool {
+    bytes.len() > ID_BYTES_MAX && str::from_utf8(bytes).is_err()
 }
 
 impl Seen {
     pub(super) fn note_bytes(&mut self, offset: usize, bytes: &[u8]) {
         self.bytes.push(offset);
-        if bytes.len() > ID_BYTES_MAX && str::from_utf8(bytes).is_err() {
+        if is_blob(bytes) {
             self.blobs.push(offset);
         }
     }
@@ -167,8 +170,7 @@ pub(crate) struct Decoded<T> {
     pub(crate) asked_at: Vec<bool>,
     /// For each chosen alternative, whether serde's buffer may have got it.
     pub(crate) buffered_at: Vec<bool>,
-    /// See [`Refusals::trace`].
-    pub(crate) trace: u64,
+    pub(crate) refusals: Refusals,
     pub(crate) offers: Offers,
 }
 
@@ -192,8 +194,12 @@ pub(crate) fn read<T: DeserializeOwned>(
         has_asked: pass.seen.has_asked,
         asked_at: binary.iter().map(|part| part.is_asked.get()).collect(),
         buffered_at: binary.iter().map(|part| part.is_untyped.get() && !part.is_asked.get()).collect(),
-        trace: pass.seen.refusals.trace,
-        offers: Offers { bytes: Some(pass.seen.bytes), ..pass.hints.offers },
+        refusals: pass.seen.refusals,
+        offers: Offers {
+            bytes: Some(pass.seen.bytes),
+            ignored_marks: pass.hints.ignored_marks.unwrap_or_default(),
+            ..pass.hints.offers
+        },
     }
 }
 
@@ -268,7 +274,7 @@ impl<T: DeserializeOwned> Pass<T> {
 }
 
 /// Runs the further passes. Each one adds a hint, and a program has only so many visitors. Each kind of offer is
-/// withdrawn at most twice, or probed [`PROBES_MAX`] times. So the number of passes has a limit.
+/// withdrawn at most twice. So the number of passes has a limit.
 pub(super) struct Passes<'a, T> {
     pub(super) message: &'a Opened<'a>,
     input: Input<'a>,
@@ -297,14 +303,8 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         }
     }
 
-    /// Runs a pass, and repeats it for each type of visitor that refuses a mark.
-    pub(super) fn run(&self, mut hints: Hints) -> Pass<T> {
-        loop {
-            let pass = Pass::run(self.input, hints);
-            let Some(visitor) = pass.seen.refuses_mark.filter(|_| !pass.is_too_large()) else { return pass };
-            hints = pass.hints;
-            hints.without_marks.push(visitor);
-        }
+    pub(super) fn run(&self, hints: Hints) -> Pass<T> {
+        Pass::run(self.input, hints)
     }
 
     /// Adds hints until the type decodes the message, or none is left.
@@ -341,8 +341,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
 
     fn has_precise_number(&self, result: &Result<T>) -> bool {
         let (Check::Result(view), Ok(value)) = (self.check, result) else { return false };
-        let (message, name) =
-            (view(value).reencode(self.message.version, Tuples::Plain).unwrap_or_default(), PRECISE_NUMBER.as_bytes());
+        let (message, name) = (view(value).reencode(Tuples::Plain).unwrap_or_default(), PRECISE_NUMBER.as_bytes());
         Opened::of(&message).is_ok_and(|message| message.table.windows(name.len()).any(|window| window == name))
     }
 
@@ -363,16 +362,27 @@ impl<T: DeserializeOwned> Passes<'_, T> {
                 pass = self.until_decoded(self.run(pass.hints));
                 continue;
             }
-            // A numeric key may have arrived, but in a variant of an untagged enum that lacks some other field.
-            if !is_equal && !seen.keys.is_empty() {
-                let offers = Offers { keys: Some(Vec::new()), ..hints.offers.clone() };
-                let as_text = self.run(Hints { offers, ..hints.clone() });
-                if let Ok(baseline) = &as_text.result
-                    && !compare(self.message, view(value), Some(view(baseline)), &[]).is_some_and(|it| it.is_consistent)
-                {
-                    pass = as_text;
-                    continue;
-                }
+            if seen.keys.is_empty() {
+                break;
+            }
+            // The keys have arrived, but an untagged enum may have another variant that parses them from strings.
+            let offers = Offers { keys: Some(Vec::new()), ..hints.offers.clone() };
+            let as_text = self.run(Hints { offers, ..hints.clone() });
+            let baseline = as_text.result.as_ref().ok().map(view);
+            let parsed = baseline.and_then(|baseline| compare(self.message, baseline, None, &seen.keys));
+            // JSON's reading wins if it has every key too, or if the variant that takes numbers lacks some other field.
+            if parsed.as_ref().is_some_and(|it| it.confirmed == seen.keys && (it.is_equal || !is_equal))
+                || baseline.is_some()
+                    && !is_equal
+                    && !compare(self.message, view(value), baseline, &[]).is_some_and(|it| it.is_consistent)
+            {
+                pass = as_text;
+                continue;
+            }
+            drop(as_text);
+            // Another map needs its numbers, so that pass has not shown what the refusing type would make of strings.
+            if parsed.is_none_or(|it| !it.confirmed.is_empty()) && self.has_refused_key(&pass) {
+                return self.failed(Cause::MixedKeys, pass.seen.keys.clone(), pass);
             }
             break;
         }
@@ -381,7 +391,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
 
     /// Without a result to compare, the errors that types create and discard show which offers they mistake.
     fn unchecked(&self, pass: Pass<T>) -> Pass<T> {
-        let mut pass = self.with_wanted_blobs(self.without_positions(self.with_wanted_keys(pass)));
+        let pass = self.with_wanted_blobs(self.without_positions(self.with_wanted_keys(pass)));
         if pass.result.is_err() || pass.seen.blobs.len() == pass.seen.bytes.len() {
             return pass;
         }
@@ -394,54 +404,70 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         // A string in a variant that is rejected anyway only replaces one error by another.
         let spoiled = self.run(Hints { spoils_utf8: true, ..pass.hints.clone() }).seen.refusals;
         if spoiled.not_utf8 > pass.seen.refusals.not_utf8 && spoiled.count > pass.seen.refusals.count {
-            pass.result = Err(Cause::BytesAsText.into());
+            return self.failed(Cause::BytesAsText, without(&pass.seen.bytes, &pass.seen.blobs), pass);
         }
         pass
     }
 
-    /// Returns the refusals of a pass without these offers, or `None` if some type may want one of them as it was sent.
-    fn probe(&self, hints: &Hints, offers: &[usize]) -> Option<Refusals> {
-        let Pass { result, seen, .. } = self.run(Hints { unfit: offers.to_vec(), ..hints.clone() });
-        (result.is_ok() && !seen.refusals.unfit_for_other).then_some(seen.refusals)
+    /// Returns true if a type that wants a string may have refused an offered key. An untagged enum then takes a later variant, and a
+    /// flattened `Option` becomes `None`.
+    fn has_refused_key(&self, pass: &Pass<T>) -> bool {
+        if pass.seen.keys.is_empty() || pass.seen.refusals.scalar_kinds == 0 {
+            return false;
+        }
+        // The refused number may have been a value and not a key. In this pass, only keys are signed without being negative.
+        let probe = self.run(Hints { key_form: KeyForm::Signed, ..pass.hints.clone() });
+        probe.result.is_err() || probe.seen.refusals.scalar_kinds & probe.seen.key_kinds != 0
     }
 
-    /// Withdraws the keys of each map that only types which want strings have got.
+    /// Returns true if a type that takes a list has refused a long byte string.
+    fn has_refused_blob(&self, pass: &Pass<T>) -> bool {
+        if pass.seen.blobs.is_empty() || pass.seen.refusals.bytes == 0 {
+            return false;
+        }
+        // Empty lists stand in for the real lists, which could exceed the budget.
+        let probe = self.run(Hints { empties_blobs: true, ..pass.hints.clone() });
+        probe.seen.refusals.count < pass.seen.refusals.count
+    }
+
+    /// Returns true if every type that gets one of these offers wants a string or a list in its place.
+    fn wants_only_json(&self, hints: &Hints, offers: &[usize]) -> bool {
+        let Pass { result, seen, .. } = self.run(Hints { unfit: offers.to_vec(), ..hints.clone() });
+        result.is_ok() && !seen.refusals.unfit_for_other
+    }
+
+    /// Withdraws all keys if a type has refused one, or fails if another type may need a key as it was sent.
     fn with_wanted_keys(&self, mut pass: Pass<T>) -> Pass<T> {
-        if pass.seen.keys.is_empty() || !pass.seen.refusals.scalar {
+        if !self.has_refused_key(&pass) {
             return pass;
         }
-        let mut maps = BTreeMap::<_, Vec<_>>::new();
-        for (map, key) in pass.seen.maps.iter().zip(&pass.seen.keys) {
-            maps.entry(*map).or_default().push(*key);
+        if !self.wants_only_json(&pass.hints, &pass.seen.keys) {
+            return self.failed(Cause::MixedKeys, pass.seen.keys.clone(), pass);
         }
-        // In the order of the message, because a type does not look beyond the first map that it refuses.
-        for keys in within_probe_limit(maps.into_values().rev().collect()) {
-            if pass.result.is_ok() && self.probe(&pass.hints, &keys).is_some_and(|it| it.unfit_for_json) {
-                pass.hints.offers.keys = Some(without(&pass.seen.keys, &keys));
-                pass = self.until_decoded(self.run(pass.hints));
-            }
-        }
-        pass
+        pass.hints.offers.keys = Some(Vec::new());
+        self.until_decoded(self.run(pass.hints))
     }
 
-    /// Withdraws each long byte string that a type has refused, and that no other type wants.
+    /// Withdraws all long byte strings if a type has refused one, or fails if another type may need one as it was sent.
     fn with_wanted_blobs(&self, mut pass: Pass<T>) -> Pass<T> {
-        for blobs in within_probe_limit(pass.seen.blobs.iter().map(|blob| vec![*blob]).collect()) {
-            let refused = pass.seen.refusals.bytes;
-            if pass.result.is_ok()
-                && refused > 0
-                && self.probe(&pass.hints, &blobs).is_some_and(|it| it.bytes < refused)
-            {
-                pass.hints.offers.bytes = Some(without(&pass.seen.bytes, &blobs));
-                pass = self.without_positions(self.run(pass.hints));
-            }
+        if pass.result.is_err() || !self.has_refused_blob(&pass) {
+            return pass;
         }
-        pass
+        if !self.wants_only_json(&pass.hints, &pass.seen.blobs) {
+            return self.failed(Cause::MixedBytes, pass.seen.blobs.clone(), pass);
+        }
+        pass.hints.offers.bytes = Some(without(&pass.seen.bytes, &pass.seen.blobs));
+        self.without_positions(self.run(pass.hints))
+    }
+
+    /// Replaces the result of a pass by an error about the values at these offsets.
+    pub(super) fn failed(&self, cause: Cause, offsets: Vec<usize>, pass: Pass<T>) -> Pass<T> {
+        Pass { result: Err(places::error(cause, self.message, offsets)), ..pass }
     }
 
     /// Makes sure, without a look at the result, that no key has selected a field or a variant by its position.
     fn without_positions(&self, pass: Pass<T>) -> Pass<T> {
-        let takes_positions = pass.seen.has_small_key && {
+        let takes_positions = pass.seen.has_small_key && pass.result.is_ok() && {
             let probe = self.run(Hints { key_form: KeyForm::Twice, ..pass.hints.clone() });
             probe.seen.refusals.repeated_key || probe.is_too_large()
         };
@@ -450,16 +476,6 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         }
         self.until_decoded(self.run(Hints { key_form: KeyForm::U32, ..pass.hints }))
     }
-}
-
-/// Merges the groups of offers into one if there are more than [`PROBES_MAX`].
-fn within_probe_limit(groups: Vec<Vec<usize>>) -> Vec<Vec<usize>> {
-    if groups.len() <= PROBES_MAX {
-        return groups;
-    }
-    let mut all = groups.concat();
-    all.sort_unstable();
-    vec![all]
 }
 
 pub(super) fn without(offered: &[usize], withdrawn: &[usize]) -> Vec<usize> {

@@ -8,7 +8,7 @@ use super::{
     shapes::Node,
 };
 use crate::{
-    ENVELOPE_BYTES, Version,
+    ENVELOPE_BYTES,
     error::BoxedError,
     marker as m,
     message::be_length,
@@ -27,7 +27,6 @@ impl<'o> Encoder<'o> {
         // The output of a type with two representations is compared with others, so it has one spelling.
         let may_pack = matches!(kind, Counted::List)
             && pack::is_worthwhile(declared, self.depth, || self.out.get(self.start + ENVELOPE_BYTES).copied())
-            && self.version >= Version::V2
             && !self.two_forms.is_asked.get();
         let packing = if may_pack { Packing::Possible } else { Packing::Off };
         Ok(Items { start, content: self.out.len(), encoder: self, kind, declared, count: 0, levels, packing })
@@ -257,7 +256,6 @@ macro_rules! records {
                 };
                 self.node = known.map_or_else(|| self.encoder.other_field(self.node, name), Ok)?;
                 self.entries += 1;
-                self.encoder.two_forms.field = name.as_ptr().addr();
                 self.encoder.value(value)
             }
 

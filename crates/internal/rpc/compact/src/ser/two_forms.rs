@@ -4,7 +4,7 @@
 //! to the list of alternatives. Values inside such a value get the same answers, and have no alternatives of their own.
 //!
 //! Most parts survive as text. So a sender that can try its message first keeps only a hash of each binary representation.
-use std::{cell::Cell, ops::Range};
+use std::{any::type_name, cell::Cell, ops::Range};
 
 use serde::Serialize;
 
@@ -13,7 +13,6 @@ use crate::{
     ENVELOPE_BYTES,
     appendix::{self, Alternative, Status},
     marker as m,
-    patterns::Patterns,
     probe::is_byte_string,
     reader::Head,
     survey::hash_parts,
@@ -25,7 +24,6 @@ pub(crate) struct HashedParts {
     pub(crate) places: Vec<Range<usize>>,
     /// See [`hash_parts`]. A part that lacks one of its representations has none.
     pub(crate) hashes: Vec<u64>,
-    pub(crate) patterns: Patterns,
 }
 
 #[derive(Default)]
@@ -38,9 +36,6 @@ pub(super) struct TwoForms {
     pub(super) is_binary: bool,
     /// With this list, a part gets a place and a hash, and no alternative.
     pub(super) hashes: Option<Vec<u64>>,
-    pub(super) patterns: Patterns,
-    /// The address of the latest name of a field or a variant.
-    pub(super) field: usize,
     /// The end of the first run's output, or its error.
     readable: Option<Result<usize>>,
     /// For each alternative, its place in the output and in `binary`, and whether it lacks a readable form.
@@ -60,7 +55,6 @@ impl TwoForms {
         Some(HashedParts {
             places: self.places.iter().map(|(it, ..)| it.start - value..it.end - value).collect(),
             hashes,
-            patterns: std::mem::take(&mut self.patterns),
         })
     }
 
@@ -113,12 +107,13 @@ impl Encoder<'_> {
         if let Some(hashes) = &mut forms.hashes {
             forms.is_asked.set(false);
             self.depth = depth;
-            if result.is_ok() && forms.patterns.repeats(value, text, forms.field, depth) {
+            if result.is_ok() && is_std_address::<T>() {
                 return Ok(());
             }
             forms.places.push((start..out.len(), 0..0, false));
             if result.is_ok() {
-                let _then_it_has_no_hash = hash_parts(value, hashes);
+                // A part without a binary representation gets no hash, and the trial then fails for the missing hash.
+                let _ = hash_parts(value, hashes);
             }
             return Ok(());
         }
@@ -163,6 +158,13 @@ impl Encoder<'_> {
         forms.places.push((place, earlier..forms.binary.len(), lacks_readable));
         Some(Ok(()))
     }
+}
+
+/// Returns true for the IP and socket addresses of the standard library. Their text has all that their binary representation has, so they
+/// need no trial. If a compiler gives them another name, they get a trial, which only costs time.
+#[inline]
+fn is_std_address<T: ?Sized>() -> bool {
+    type_name::<T>().trim_start_matches('&').starts_with("core::net::")
 }
 
 /// Returns true if the readable representation is the binary one in hex digits and hyphens, as for a UUID or a hash. Neither can have

@@ -103,7 +103,7 @@ fn leaf(field: &impl Debug) -> Option<String> {
     Some(format!("{field:?}").split_once("value: ")?.1.trim_end_matches([' ', '}', ')']).to_owned())
 }
 
-/// Sends every message from a generated client and by name. `receive` returns `None` for a failure.
+/// Sends every message from a generated client and by name. `receive` returns `None` for a failure, or nothing if the failure is allowed.
 fn judge<F: Debug + PartialEq + DeserializeOwned>(receive: impl Fn([Vec<u8>; 2]) -> Vec<Option<Message<F>>>) {
     let (mut only_exact, mut only_as_json, mut faults) = (0, 0, BTreeMap::new());
     for seed in 0..SEEDS {
@@ -133,7 +133,11 @@ fn by_handler<T: Serialize + DeserializeOwned>(messages: [Vec<u8>; 2]) -> Vec<Op
 }
 
 fn by_name<T: DeserializeOwned>([reply, _]: [Vec<u8>; 2]) -> Vec<Option<T>> {
-    vec![decode(&reply, BUDGET).ok()]
+    match decode(&reply, BUDGET) {
+        // Without `Serialize`, nothing shows which maps want numbers as keys and which want strings.
+        Err(error) if error.to_string().contains("some types read numeric keys as numbers") => Vec::new(),
+        result => vec![result.ok()],
+    }
 }
 
 #[test]

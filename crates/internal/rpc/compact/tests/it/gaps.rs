@@ -2,7 +2,7 @@
 use std::net::SocketAddrV6;
 
 use bytes::Bytes;
-use proconsul_compact::{Gaps, SHARED_BYTES_MIN, Version, encode_verified, lending};
+use proconsul_compact::{Gaps, SHARED_BYTES_MIN, encode_verified, lending};
 use serde::{Deserialize, Serialize, Serializer};
 
 #[derive(Serialize, Deserialize)]
@@ -37,8 +37,8 @@ fn gaps_change_no_byte_of_a_message() {
         let has_two_forms = seed % 3 == 0;
         let value = tree(&mut fastrand::Rng::with_seed(seed), &buffer, 2, has_two_forms);
         let (mut expected, mut message, mut gaps) = (vec![7], vec![7], Gaps::default());
-        encode_verified::<Node>(&mut expected, Version::LATEST, None, &value).unwrap();
-        lending(&buffer, || encode_verified::<Node>(&mut message, Version::LATEST, Some(&mut gaps), &value)).unwrap();
+        encode_verified::<Node>(&mut expected, None, &value).unwrap();
+        lending(&buffer, || encode_verified::<Node>(&mut message, Some(&mut gaps), &value)).unwrap();
         assert_eq!(gaps.places.is_empty(), has_two_forms);
         for (&place, content) in gaps.places.iter().zip(&gaps.contents).rev() {
             message = [&message[..place], content, &message[place..]].concat();

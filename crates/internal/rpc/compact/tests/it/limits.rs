@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use proconsul_compact::{Budget, ELEMENT_BYTES, Parts, Version, decode, decode_verified, encode_into};
+use proconsul_compact::{Budget, ELEMENT_BYTES, Parts, decode, decode_verified, encode_into};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::{Value, json};
 
@@ -17,12 +17,7 @@ fn message(value: &[u8], table: &[u8]) -> Vec<u8> {
 fn the_sender_refuses_the_depth_that_the_receiver_refuses() {
     let nested = |depth| (0..depth).fold(Value::Null, |inner, _| Value::Array(vec![inner]));
     assert_eq!(converted::<Value>(&nested(192)).unwrap(), nested(192));
-    assert!(
-        encode_into(&mut Vec::new(), Version::LATEST, &nested(193))
-            .unwrap_err()
-            .to_string()
-            .contains("nested deeper than 192")
-    );
+    assert!(encode_into(&mut Vec::new(), &nested(193)).unwrap_err().to_string().contains("nested deeper than 192"));
 
     let deep = message(&[&[0x91; 100_000][..], &[0xc0]].concat(), &[]);
     assert!(decode::<Value>(&deep, BUDGET).unwrap_err().to_string().contains("nested deeper than 192"));

@@ -70,6 +70,13 @@ pub(crate) enum Body {
     Binary(Bytes),
 }
 
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Either<A, B> {
+    First(A),
+    Second(B),
+}
+
 /// Parses its keys, as users of JSON must under a tag.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct ParsedKeys(pub(crate) BTreeMap<u16, u8>);

@@ -5,12 +5,13 @@ use std::{
 };
 
 use bytesize::ByteSize;
-use proconsul_compact::{Budget, Parts, Version, decode, decode_verified, encode_verified, have_same_contents};
+use proconsul_compact::{Budget, Parts, decode, decode_like, decode_verified, have_same_contents, offers_to};
 use serde::{Deserialize, Serialize, Serializer, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use crate::{BUDGET, converted, encoded, lossy::*, verified};
 
+const MARK: u8 = 0xc8;
 const ERASED: Option<Option<u32>> = Some(None);
 
 trait Message: Debug + PartialEq + Serialize + DeserializeOwned {}
@@ -41,11 +42,6 @@ fn assert_arrives<T: Message + Clone>(value: T) {
     assert_everywhere(value.clone(), value);
 }
 
-fn for_first_version<T: Message>(value: &T) -> Result<Vec<u8>, String> {
-    let mut message = Vec::new();
-    encode_verified::<T>(&mut message, Version::V1, None, value).map(|_| message).map_err(|error| error.to_string())
-}
-
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Skipping {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,74 +66,43 @@ fn each_some_of_nil_arrives() {
 }
 
 #[test]
-fn jsons_idiom_gets_no_mark_and_reaches_the_first_version() {
+fn jsons_idiom_gets_no_mark() {
     let sent =
         (Present { value: ERASED }, Present { value: Some(None::<Value>) }, Present { value: Some(Value::Null) });
     assert_arrives(sent.clone());
-    assert_eq!(Parts::value_of(&verified(&sent)), Parts::value_of(&for_first_version(&sent).unwrap()));
+    assert!(!Parts::value_of(&verified(&sent)).unwrap().contains(&MARK));
     // The idiom beside a field that needs its mark.
     assert_arrives((sent, ERASED, ByteSize(1025)));
 }
 
 #[test]
 fn a_field_may_change_to_and_from_the_idiom() {
-    assert_everywhere(Skipping { value: ERASED }, Present { value: ERASED });
-    assert_eq!(converted::<Present<Option<Value>>>(&Skipping { value: ERASED }).unwrap().value, Some(None));
+    let (sent, expected) = (Skipping { value: ERASED }, Present { value: ERASED });
+    assert_eq!(converted(&(&sent, tagged(&sent))).ok(), Some((expected.clone(), tagged(expected.clone()))));
+    assert_eq!(converted::<Present<Option<Value>>>(&sent).unwrap().value, Some(None));
+    // Without `Serialize`, nothing shows that the idiom has restored the `Some`.
+    decode::<Present<Option<u32>>>(&verified(&sent), BUDGET).unwrap_err();
+    // A layer follows its handler.
+    let by_layer = decode_like(&encoded(&sent), BUDGET, offers_to::<Present<Option<u32>>>);
+    assert_eq!(by_layer.ok(), Some(expected));
 }
 
 #[test]
-fn a_reader_that_cannot_take_it_gets_none_and_its_other_fields_keep_their_marks() {
-    assert_everywhere(ERASED, None::<u32>);
-    assert_everywhere((ERASED, ERASED, ERASED), (None::<String>, ERASED, ()));
+fn a_json_value_gets_null_and_an_unknown_field_is_ignored() {
     assert_everywhere((Some(()), 1), json!([null, 1]));
-    assert_read_as(&vec![(ERASED, ERASED); 1000], &vec![(None::<Limits>, ERASED); 1000]);
+    assert_everywhere(Skipping { value: ERASED }, Limits::default());
     converted::<u32>(&ERASED).unwrap_err();
 }
 
 #[test]
-fn many_marks_arrive_beside_those_that_a_reader_refuses() {
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    struct Open<A, B> {
-        own: A,
-        #[serde(flatten)]
-        rest: BTreeMap<String, B>,
-    }
-    fn open<A, B: Clone>(own: A, count: usize, other: B) -> Open<A, B> {
-        Open { own, rest: (0..count).map(|key| (key.to_string(), other.clone())).collect() }
-    }
-    for count in [12, 40, 300] {
-        assert_everywhere(open(ERASED, count, ERASED), open(None::<u32>, count, ERASED));
-        assert_everywhere(open(ERASED, count, ERASED), open(None::<u32>, count, None::<u32>));
-        assert_everywhere(vec![open(ERASED, 3, ERASED); count], vec![open(ERASED, 3, None::<u32>); count]);
-        assert_everywhere(vec![(ERASED, ERASED); count], vec![(None::<u32>, ERASED); count]);
-    }
+fn many_marks_arrive() {
+    assert_arrives(vec![(ERASED, BTreeMap::from([("key".to_owned(), ERASED)])); 1000]);
 }
 
 #[test]
-fn variants_with_one_name_for_a_field_take_their_marks_by_themselves() {
-    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-    #[serde(tag = "type")]
-    enum Change<T> {
-        Name { to: T },
-        Phone { to: Option<Option<u32>> },
-    }
-    fn changes<T: Clone>(to: T) -> Vec<Change<T>> {
-        (0..200)
-            .map(|at| if at == 77 { Change::Phone { to: ERASED } } else { Change::Name { to: to.clone() } })
-            .collect()
-    }
-    assert_everywhere(changes(ERASED), changes(None::<u32>));
-}
-
-#[test]
-fn marks_that_are_too_mixed_for_the_limit_on_passes_fail_their_message() {
-    let read = |text: usize| {
-        let sent = tagged(([(ERASED, ERASED); 32], "x".repeat(text)));
-        converted::<Tagged<([(Option<u32>, Option<Option<u32>>); 32], String)>>(&sent)
-    };
-    assert_eq!(read(0).unwrap(), tagged(([(None, ERASED); 32], String::new())));
-    let error = read(10_000).unwrap_err();
-    assert!(error.to_string().contains("give these fields the sender's type"), "{error}");
+fn an_untagged_enum_takes_the_variant_that_keeps_the_some() {
+    let sent = Either::<Plain<Option<u32>>, _>::Second(Plain { value: ERASED });
+    assert_eq!(converted(&sent).ok(), Some(sent));
 }
 
 #[test]
@@ -171,10 +136,7 @@ fn a_nil_with_two_representations_keeps_its_some() {
 }
 
 #[test]
-fn it_fails_for_the_first_version_and_differs_from_none() {
-    for result in [for_first_version(&ERASED), for_first_version(&flat(Skipping { value: ERASED }))] {
-        assert!(result.unwrap_err().contains("would arrive as `None`: use an enum"));
-    }
+fn it_differs_from_none() {
     assert!(!have_same_contents(&ERASED, &None));
 }
 

@@ -3,7 +3,7 @@ use std::{
     cell::Cell,
     collections::{BTreeMap, HashMap, HashSet},
     fmt::{self, Debug},
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6},
     time::Duration,
 };
 
@@ -16,6 +16,7 @@ use serde::{
     ser::Error,
 };
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use crate::{BUDGET, converted, encoded, lossy::*, verified};
 
@@ -32,6 +33,15 @@ fn assert_arrives<T: Message>(sent: &impl Message, expected: &T) {
     assert_eq!(&decode::<T>(&verified(sent), BUDGET).unwrap(), expected, "as the reply of a call by name");
 }
 
+/// Only a type with `Serialize` can show that the value has arrived, so it fails as the reply of a call by name.
+#[track_caller]
+fn assert_arrives_only_if_verified<T: Message>(sent: &impl Message, expected: &T) {
+    assert_eq!(&decode_verified::<T>(&verified(sent), BUDGET).unwrap(), expected, "between typed peers");
+    assert_eq!(&converted::<T>(sent).unwrap(), expected, "as the argument of a call by name");
+    let error = decode::<T>(&verified(sent), BUDGET).unwrap_err();
+    assert!(error.to_string().contains("generated client"), "{error}");
+}
+
 #[track_caller]
 fn assert_as_in_json<T: Message>(sent: &T) {
     assert_arrives::<T>(sent, &by_json(sent).unwrap());
@@ -43,13 +53,6 @@ struct Signed<T> {
     value: T,
     #[serde(default)]
     signature: Bytes,
-}
-
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-#[serde(untagged)]
-enum Either<A, B> {
-    First(A),
-    Second(B),
 }
 
 #[test]
@@ -90,7 +93,7 @@ fn numbers_as_keys_arrive_under_a_tag() {
     assert_as_in_json(&tagged(ParsedKeys(ports())));
     assert_as_in_json(&flat(ParsedKeys(ports())));
     let beside_strings = Either::<BTreeMap<String, u8>, _>::Second(ports());
-    assert_arrives(&beside_strings, &beside_strings);
+    assert_arrives_only_if_verified(&beside_strings, &beside_strings);
     let plain = tagged((BTreeMap::from([(1, ports())]), Open { ports: ports() }));
     assert_arrives(&plain, &plain);
     let beside_a_struct = Either::<Signed<String>, _>::Second(ports());
@@ -215,10 +218,10 @@ fn types_that_rely_on_how_json_presents_numbers_arrive() {
 }
 
 #[test]
-fn numeric_and_parsed_keys_arrive_in_one_reply() {
+fn numeric_and_parsed_keys_arrive_in_one_message() {
     let ports = || BTreeMap::from([(80_u16, 2)]);
     let sent = (tagged(ports()), flat(ParsedKeys(ports())));
-    assert_arrives(&sent, &sent);
+    assert_arrives_only_if_verified(&sent, &sent);
     assert_as_in_json(&vec![flat(ParsedKeys(ports())); 100]);
 }
 
@@ -236,9 +239,11 @@ fn bytes_that_are_too_long_for_a_list_do_not_become_text_in_a_reply_by_name() {
 fn long_bytes_do_not_vanish_where_the_receiver_has_a_list() {
     let blob = Bytes::from(vec![0xff; 2000]);
     let sent = (tagged(blob.clone()), flat(blob.clone()), flat(blob.clone()));
-    assert_arrives::<(Tagged<Bytes>, Flat<Vec<u8>>, Flat<Value>)>(&sent, &by_json(&sent).unwrap());
+    assert_arrives_only_if_verified::<(Tagged<Bytes>, Flat<Vec<u8>>, Flat<Value>)>(&sent, &by_json(&sent).unwrap());
+    let lists = (sent.1, sent.2);
+    assert_arrives::<(Flat<Vec<u8>>, Flat<Value>)>(&lists, &by_json(&lists).unwrap());
     let beside_a_list = Either::<Vec<u8>, _>::Second(blob);
-    assert_arrives(&beside_a_list, &beside_a_list);
+    assert_arrives_only_if_verified(&beside_a_list, &beside_a_list);
 }
 
 #[test]
@@ -293,16 +298,15 @@ impl<'de> Deserialize<'de> for Counter {
 }
 
 #[test]
-fn the_passes_over_a_message_are_those_of_the_manual() {
+fn only_a_doubtful_message_takes_further_passes() {
     fn passes<T: Message>(value: T) -> [[u16; 2]; 2] {
         let (message, of_sender) = (verified(&(Counter, value)), PASSES.take());
         decode_verified::<(Counter, T)>(&message, BUDGET).unwrap();
         [of_sender, PASSES.take()]
     }
-    assert_eq!([passes(1), passes(uuid::Uuid::max())], [[[1, 0], [0, 1]]; 2]);
-    assert_eq!(passes(IpAddr::from([10, 0, 0, 1])), passes(ByteSize(1024)));
+    assert_eq!([passes(1), passes(Uuid::max())], [[[1, 0], [0, 1]]; 2]);
     let counted = [passes(ByteSize(1024)), passes(SIZE), passes(tagged(BTreeMap::from([(1, 1)])))];
-    assert_eq!(counted, [[[2, 1], [0, 1]], [[5, 3], [1, 1]], [[1, 0], [1, 1]]]);
+    assert_eq!(counted, [[[2, 1], [0, 1]], [[5, 3], [1, 1]], [[1, 0], [1, 2]]]);
 }
 
 #[test]
@@ -345,36 +349,8 @@ fn parts_within_and_beside_long_values_stay_exact() {
 }
 
 #[test]
-fn of_the_parts_whose_texts_spell_their_numbers_alike_one_is_tried() {
-    let hosts = Vec::from_iter((0..100).map(|host| (Counter, IpAddr::from([10, 0, host / 7, host]))));
-    verified(&hosts);
-    assert_eq!(PASSES.take()[1], 1);
-    verified(&hosts);
-    assert_eq!(PASSES.take()[1], 0, "the thread remembers the trial");
-}
-
-#[test]
-fn a_remembered_trial_does_not_decide_for_another_field_or_another_message() {
-    /// Reads the text without its port, and the binary representation whole.
-    fn without_port<'de, D: Deserializer<'de>>(from: D) -> Result<SocketAddr, D::Error> {
-        let port_mask = if from.is_human_readable() { 0 } else { u16::MAX };
-        SocketAddr::deserialize(from).map(|address| SocketAddr::new(address.ip(), address.port() & port_mask))
-    }
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    enum Target {
-        Exact(SocketAddr),
-        Host(#[serde(deserialize_with = "without_port")] SocketAddr),
-    }
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct Host(#[serde(deserialize_with = "without_port")] SocketAddr);
-    #[track_caller]
-    fn assert_exact<T: Message>(sent: T) {
-        assert_eq!(decode_verified::<T>(&verified(&sent), BUDGET).unwrap(), sent);
-    }
-    let address = SocketAddr::from(([10, 0, 0, 1], 80));
-    assert_exact(address);
-    assert_exact(Host(address));
-    assert_exact(vec![Target::Exact(address)]);
-    assert_exact(vec![Target::Host(address)]);
-    assert_exact(vec![Target::Exact(address), Target::Host(([10, 0, 0, 2], 80).into())]);
+fn an_address_or_a_uuid_needs_no_trial() {
+    let (address, scoped) = (IpAddr::from([10, 0, 0, 1]), SocketAddrV6::new(Ipv6Addr::LOCALHOST, 80, 0, 7));
+    verified(&(Counter, vec![address; 100], Some(SocketAddr::from(scoped)), BTreeMap::from([(address, Uuid::max())])));
+    assert_eq!(PASSES.take(), [1, 0]);
 }

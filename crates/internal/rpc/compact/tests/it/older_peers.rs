@@ -1,11 +1,9 @@
-//! The first version of the form, against recorded messages of a peer that knows no other.
+//! Recorded messages with the envelope of version 1, which `proconsul rpc call` of release 0.2.0 sends.
 mod cases; // the recorded values
 
 use std::fmt::Debug;
 
-use proconsul_compact::{
-    Version, as_first_version, decode, decode_verified, encode_into, encode_verified, fits_first_version,
-};
+use proconsul_compact::{decode, decode_verified};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{BUDGET, encoded, lossy::by_json, verified};
@@ -25,15 +23,9 @@ fn check<T: Debug + PartialEq + Serialize + DeserializeOwned>(name: &str, sent: 
         assert_eq!(&decode_verified::<T>(message, BUDGET).unwrap(), expected, "{name}");
     }
     assert_eq!(&decode::<T>(&typed, BUDGET).unwrap(), expected, "{name}");
-
-    let mut written = [Vec::new(), Vec::new()];
-    encode_verified::<T>(&mut written[0], Version::V1, None, sent).unwrap();
-    encode_into(&mut written[1], Version::V1, sent).unwrap();
-    assert!(!fits_first_version(&encoded(sent)) || as_first_version(&encoded(sent)) == by_name, "{name}");
-    assert_eq!(written, [typed, by_name], "{name}");
 }
 
 #[test]
-fn its_messages_are_read_and_it_is_sent_its_own_bytes() {
+fn its_messages_are_read() {
     cases::check_all();
 }

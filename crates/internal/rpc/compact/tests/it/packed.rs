@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use bytesize::ByteSize;
 use fastrand::Rng;
-use proconsul_compact::{Budget, ELEMENT_BYTES, Parts, Version, decode, decode_verified, encode_into};
+use proconsul_compact::{Budget, ELEMENT_BYTES, Parts, decode, decode_verified};
 use serde::{
     Deserialize, Serialize, Serializer,
     de::{DeserializeOwned, IgnoredAny},
@@ -21,10 +21,16 @@ use crate::{BUDGET, converted, encoded, lossy::*, verified};
 const PACKED: u8 = 0xc7;
 const LENGTH: usize = 17;
 
+/// Encodes a value without packed lists. The encoder packs nothing within a type that asks whether the format is human-readable.
 fn plain(value: &impl Serialize) -> Vec<u8> {
-    let mut message = Vec::new();
-    encode_into(&mut message, Version::V1, value).unwrap();
-    message
+    struct OnlyReadable<T>(T);
+
+    impl<T: Serialize> Serialize for OnlyReadable<T> {
+        fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+            if to.is_human_readable() { self.0.serialize(to) } else { Err(serde::ser::Error::custom("it is readable")) }
+        }
+    }
+    encoded(&OnlyReadable(value))
 }
 
 fn is_packed(value: &impl Serialize) -> bool {

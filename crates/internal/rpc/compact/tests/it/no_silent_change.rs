@@ -1,0 +1,146 @@
+//! A value that its reader would take for another one arrives exactly, or its message fails with the field and a remedy.
+use std::{collections::BTreeMap, fmt::Debug, net::SocketAddr};
+
+use bytes::Bytes;
+use bytesize::ByteSize;
+use proconsul_compact::{DecodeError, Outcome, decode, decode_verified};
+use proconsul_msgpack::{GoStr, Time};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
+use serde_json::{Value, json};
+
+use crate::{BUDGET, converted, lossy::*, outcome_of, verified};
+
+const SIZE: ByteSize = ByteSize(5_400_000_000);
+const ERASED: Option<Option<u32>> = Some(None);
+
+type Ports = BTreeMap<u16, u8>;
+
+fn ports() -> Ports {
+    [(80, 1)].into()
+}
+
+fn by_name<T: DeserializeOwned>(reply: &(impl Serialize + DeserializeOwned)) -> Result<T, DecodeError> {
+    decode(&verified(reply), BUDGET)
+}
+
+#[track_caller]
+fn assert_fails<T: Debug>(result: Result<T, DecodeError>, field: &str, remedy: &str) {
+    let error = result.unwrap_err();
+    let text = format!("{}: {error}", error.path());
+    assert!(text.contains(field) && text.contains(remedy), "{text}");
+}
+
+#[test]
+fn an_erasure_does_not_become_no_change() {
+    fn check<T: Debug + Serialize + DeserializeOwned>(sent: &(impl Serialize + DeserializeOwned), field: &str) {
+        assert_fails(converted::<T>(sent), field, "give the field the sender's type");
+        assert_fails(by_name::<T>(sent), field, "give the field the sender's type");
+    }
+    check::<Plain<Option<u32>>>(&Plain { value: ERASED }, ".value");
+    check::<Tagged<Option<u32>>>(&tagged(ERASED), ".value");
+    check::<Untagged<Option<u32>>>(&Plain { value: ERASED }, ".value");
+    check::<Flat<Option<u32>>>(&flat(ERASED), ".value");
+    check::<Plain<Option<Option<u32>>>>(&Plain { value: Some(ERASED) }, ".value");
+    let last_is_refused = (vec![tagged(ERASED); 100], tagged(ERASED));
+    check::<(Vec<Tagged<Option<Option<u32>>>>, Tagged<Option<u32>>)>(&last_is_refused, "[1].value");
+}
+
+#[test]
+fn a_size_in_a_reply_by_name_does_not_become_a_count_or_vanish() {
+    assert_fails(by_name::<Tagged<Keep>>(&tagged(SIZE)), ".value", "generated client");
+    assert_fails(by_name::<Flat<String>>(&flat(SIZE)), ".value", "generated client");
+}
+
+#[test]
+fn a_json_value_gets_the_text_of_a_size_beside_a_size_that_stays_exact() {
+    let (sent, text) = ((tagged(SIZE), tagged(SIZE)), || json!(SIZE));
+    assert_eq!(by_name::<(Value, Tagged<ByteSize>)>(&sent).unwrap(), (json!(tagged(SIZE)), tagged(SIZE)));
+    assert_eq!(by_name::<Tagged<(ByteSize, Value)>>(&tagged((SIZE, SIZE))).unwrap(), tagged((SIZE, text())));
+    let rows = by_name::<Vec<Tagged<(ByteSize, Value)>>>(&vec![tagged((SIZE, SIZE)); 2000]).unwrap();
+    assert!(rows == vec![tagged((SIZE, text())); 2000]);
+    let keyed = tagged(BTreeMap::from([(SIZE, SIZE)]));
+    assert_eq!(by_name::<Value>(&keyed).unwrap(), json!(keyed));
+}
+
+#[test]
+fn keys_that_two_variants_read_in_different_ways_select_jsons_variant_or_fail() {
+    const REMEDY: &str = "read a map's keys as the type that they were sent as";
+    type Both = Plain<Either<ParsedKeys, Ports>>;
+    let parsed = || Plain { value: Either::First(ParsedKeys(ports())) };
+    assert_eq!(converted::<Both>(&parsed()).unwrap(), parsed());
+    assert_fails(by_name::<Both>(&parsed()), ".value", REMEDY);
+
+    let beside_numbers: (_, Both) = (tagged(ports()), parsed());
+    assert_fails(converted::<(Tagged<Ports>, Both)>(&beside_numbers), "[1].value", REMEDY);
+    assert_fails(by_name::<(Tagged<Ports>, Both)>(&beside_numbers), "[1].value", REMEDY);
+
+    let after_numbers = Either::<Ports, _>::Second(ParsedKeys(ports()));
+    assert_eq!(converted(&after_numbers).ok(), Some(after_numbers));
+}
+
+#[test]
+fn a_flattened_map_does_not_vanish_among_many_maps_of_a_reply_by_name() {
+    type Reply = (Vec<Tagged<Ports>>, Flat<ParsedKeys>);
+    let sent: Reply = (vec![tagged(ports()); 40], flat(ParsedKeys(ports())));
+    assert_fails(by_name::<Reply>(&sent), "[1].value", "generated client");
+    assert_eq!(converted::<Reply>(&sent).unwrap(), sent);
+}
+
+#[test]
+fn a_flattened_list_does_not_vanish_among_many_byte_strings_of_a_reply_by_name() {
+    let blob = Bytes::from(vec![0xff; 2000]);
+    let sent = (vec![tagged(blob.clone()); 40], flat(blob));
+    assert_fails(by_name::<(Vec<Tagged<Bytes>>, Flat<Vec<u8>>)>(&sent), "[1].value", "generated client");
+}
+
+#[test]
+fn a_refusal_of_another_value_does_not_fail_numeric_keys_or_byte_strings() {
+    let blob = || Either::<u8, _>::Second(Bytes::from(vec![0xff; 2000]));
+    let sent = (Either::<String, u8>::Second(80), tagged(BTreeMap::from([(80, 1), (-1, 2)])), blob(), blob());
+    assert_eq!(by_name(&sent).ok().as_ref(), Some(&sent));
+    assert_eq!(converted(&sent).ok().as_ref(), Some(&sent));
+}
+
+#[test]
+fn a_type_of_the_dialect_is_found_in_a_flattened_variant() {
+    #[derive(Serialize)]
+    enum Change<T> {
+        Set { value: T },
+    }
+    #[derive(Serialize)]
+    struct Request<T> {
+        #[serde(flatten)]
+        change: Change<T>,
+    }
+    let not_utf8 = GoStr::from(&b"\xff"[..]);
+    assert_eq!(outcome_of(&Request { change: Change::Set { value: not_utf8 } }), Outcome::NeedsDialect);
+    assert_eq!(outcome_of(&Request { change: Change::Set { value: Time::ZERO } }), Outcome::NeedsDialect);
+}
+
+#[test]
+fn a_message_does_not_depend_on_what_its_thread_has_sent_before() {
+    /// Its text spells its number, but the parser of the text stops at 100.
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    struct Percent(u8);
+
+    impl Serialize for Percent {
+        fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+            if to.is_human_readable() { to.collect_str(&self.0) } else { self.0.serialize(to) }
+        }
+    }
+
+    impl<'de> Deserialize<'de> for Percent {
+        fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            if !from.is_human_readable() {
+                return u8::deserialize(from).map(Self);
+            }
+            Ok(Self(String::deserialize(from)?.parse::<u8>().unwrap().min(100)))
+        }
+    }
+    let address = SocketAddr::from(([10, 0, 0, 1], 80));
+    for percent in [50, 150, 60, 250] {
+        let sent = (address, Percent(percent));
+        assert_eq!(verified(&sent), std::thread::spawn(move || verified(&sent)).join().unwrap());
+        assert_eq!(decode_verified::<(SocketAddr, Percent)>(&verified(&sent), BUDGET).unwrap(), sent);
+    }
+}
