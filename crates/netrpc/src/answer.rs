@@ -22,18 +22,21 @@ pub trait Encode {
 
     /// Appends the value in the compact form of `proconsul-rpc`, or returns false if it has none.
     #[doc(hidden)]
-    fn encode_compact(&self, _out: &mut Vec<u8>, _version: proconsul_compact::Version) -> Result<bool, EncodeError> {
+    fn encode_compact(&self, _out: &mut Vec<u8>) -> Result<bool, EncodeError> {
         Ok(false)
     }
 
-    /// Fails for a value such as `Some(None)`, which only the latest version of that form carries.
+    /// Fails for a value such as `Some(None)`, which only the compact form carries.
     #[doc(hidden)]
     fn check_no_null_some(&self) -> Result<(), EncodeError> {
         Ok(())
     }
 }
 
-/// Consul's structures keep their dialect. The test is a constant, so a server does not contain a second encoder for each reply.
+/// Returns true for Consul's structures, which are always sent in Consul's dialect.
+///
+/// The result is a constant, so the compiler leaves the compact encoder out of the vtable of each of Consul's replies. If a compiler names
+/// the types differently, the program is only larger: the encoder also recognizes the dialect's types by itself.
 #[inline]
 fn is_of_consul<T: ?Sized>() -> bool {
     std::any::type_name::<T>().starts_with("proconsul_structs::")
@@ -44,11 +47,11 @@ impl<T: serde::Serialize + ?Sized> Encode for T {
         proconsul_msgpack::encode_into(out, self)
     }
 
-    fn encode_compact(&self, out: &mut Vec<u8>, version: proconsul_compact::Version) -> Result<bool, EncodeError> {
+    fn encode_compact(&self, out: &mut Vec<u8>) -> Result<bool, EncodeError> {
         if is_of_consul::<T>() {
             return Ok(false);
         }
-        Ok(proconsul_compact::encode_into(out, version, self)? == proconsul_compact::Outcome::Written)
+        Ok(proconsul_compact::encode_into(out, self)? == proconsul_compact::Outcome::Written)
     }
 
     fn check_no_null_some(&self) -> Result<(), EncodeError> {

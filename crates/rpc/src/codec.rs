@@ -46,11 +46,6 @@ pub enum Codec {
     /// The same for a service that declares standard MessagePack.
     #[cfg(feature = "standard-msgpack")]
     CompactOrStandard,
-    /// As `Compact`, in the first version of that form.
-    CompactV1,
-    /// As `CompactOrStandard`, in the first version of that form.
-    #[cfg(feature = "standard-msgpack")]
-    CompactV1OrStandard,
 }
 
 /// Who has sent a message, with the receiver's `netrpc_message_bytes_max`. The memory that the message may take follows from both.
@@ -105,22 +100,18 @@ impl Codec {
     #[inline]
     #[must_use]
     pub fn agreed(self, compact: Option<Version>) -> Self {
-        let [declared, first, latest] = match self {
-            Self::Consul | Self::CompactV1 | Self::Compact => [Self::Consul, Self::CompactV1, Self::Compact],
+        let [declared, preferred] = match self {
+            Self::Consul | Self::Compact => [Self::Consul, Self::Compact],
             #[cfg(feature = "standard-msgpack")]
-            _ => [Self::Standard, Self::CompactV1OrStandard, Self::CompactOrStandard],
+            Self::Standard | Self::CompactOrStandard => [Self::Standard, Self::CompactOrStandard],
         };
-        match compact {
-            None => declared,
-            Some(Version::V1) => first,
-            Some(Version::V2) => latest,
-        }
+        if compact.is_some() { preferred } else { declared }
     }
 
-    /// Returns the version of the compact form, unless this is the declared one.
+    /// Returns true if values are encoded in the compact form where that is possible.
     #[inline]
-    fn version(self) -> Option<Version> {
-        [Version::V2, Version::V1].into_iter().find(|version| self == self.agreed(Some(*version)))
+    fn prefers_compact(self) -> bool {
+        self != self.declared()
     }
 
     /// Returns the form that the service declares.
@@ -132,7 +123,7 @@ impl Codec {
     /// Returns the form of all that is sent back for this request.
     #[inline]
     pub(crate) fn replying_to(self, request: &[u8]) -> Self {
-        self.agreed(Version::of(request))
+        self.agreed(is_compact(request).then_some(Version::LATEST))
     }
 
     /// Encodes one value.
@@ -143,9 +134,7 @@ impl Codec {
     }
 
     fn encode_into(self, out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), EncodeError> {
-        if let Some(version) = self.version()
-            && proconsul_compact::encode_into(out, version, value)? == Outcome::Written
-        {
+        if self.prefers_compact() && proconsul_compact::encode_into(out, value)? == Outcome::Written {
             return Ok(());
         }
         self.encode_declared(out, value)
@@ -158,9 +147,7 @@ impl Codec {
         out: &mut Vec<u8>,
         value: &impl Serialize,
     ) -> Result<(), EncodeError> {
-        if let Some(version) = self.version()
-            && encode_verified::<T>(out, version, None, value)? == Outcome::Written
-        {
+        if self.prefers_compact() && encode_verified::<T>(out, None, value)? == Outcome::Written {
             return Ok(());
         }
         self.encode_declared_as::<T>(out, value)
@@ -176,7 +163,7 @@ impl Codec {
         let start = out.len();
         self.encode_declared(out, value)?;
         let read_back = || self.decode_declared::<T>(&out[start..], Limit::Reply(MESSAGE_BYTES_CEILING)).ok();
-        check_some_is_kept(value, false, read_back).inspect_err(|_| out.truncate(start))
+        check_some_is_kept(value, read_back).inspect_err(|_| out.truncate(start))
     }
 
     #[inline(never)]
@@ -212,8 +199,7 @@ impl Codec {
     ) -> Result<(), EncodeError> {
         let start = out.len();
         self.check(value)?;
-        let outcome = self.version().map(|version| encode_verified::<T>(out, version, gaps.as_deref_mut(), value));
-        if outcome.transpose()? != Some(Outcome::Written) {
+        if !self.prefers_compact() || encode_verified::<T>(out, gaps.as_deref_mut(), value)? != Outcome::Written {
             return self.encode_declared_as::<T>(out, value);
         }
         if out.len() - start + gaps.as_deref().map_or(0, Gaps::bytes) > bytes_max
@@ -239,7 +225,7 @@ impl Codec {
     /// A value that a Rust peer would refuse to decode is sent, because a peer in another language may read it.
     #[inline]
     pub(crate) fn check<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), EncodeError> {
-        if self != self.declared() {
+        if self.prefers_compact() {
             return Ok(());
         }
         let sent = byte_strings(value, false);
@@ -250,7 +236,7 @@ impl Codec {
         // The type itself may drop a byte string, in any form.
         if sent.has_text
             && arriving(self)
-                .is_some_and(|count| count < sent.all && Some(count) < arriving(self.agreed(Some(Version::V1))))
+                .is_some_and(|count| count < sent.all && Some(count) < arriving(self.agreed(Some(Version::LATEST))))
         {
             let text = "the peer would take a byte string or a UUID for a text, and so read another variant";
             return Err(EncodeError::Custom(format!("{text}: give the enum a tag, or {USE_COMPACT_PEER}").into()));
@@ -263,8 +249,8 @@ impl Codec {
     /// A UUID that is UTF-8 fails there in the same way. It is sent all the same, because a Go server reads it.
     pub(crate) fn check_argument<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), EncodeError> {
         let arrives = |codec: Self| codec.encode(value).is_ok_and(|encoded| codec.decode::<T>(&encoded).is_ok());
-        let is_suspect = self == self.declared() && has_two_forms(value) && !byte_strings(value, false).has_text;
-        if is_suspect && self.encode(value).is_ok() && !arrives(self) && arrives(self.agreed(Some(Version::V1))) {
+        let is_suspect = !self.prefers_compact() && has_two_forms(value) && !byte_strings(value, false).has_text;
+        if is_suspect && self.encode(value).is_ok() && !arrives(self) && arrives(self.agreed(Some(Version::LATEST))) {
             let text = "MessagePack cannot carry a type such as an address under `tag`, `untagged` or `flatten`";
             return Err(EncodeError::Custom(format!("{text}: {USE_COMPACT_PEER}").into()));
         }

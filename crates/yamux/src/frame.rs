@@ -43,9 +43,10 @@ impl Flags {
 
     // The following flags are proconsul's additions to yamux. HashiCorp's implementation ignores them.
 
-    /// The flags that negotiate an extension of the protocol that is spoken on the streams, one flag for each version.
+    /// The flags that negotiate an extension of the protocol that is spoken on the streams, one for each version.
     ///
-    /// A ping offers a version with its flag, and the pong accepts that version with the same flag.
+    /// A ping offers a version with that version's flag and
+    /// all earlier flags, and the pong accepts the offer with the same flags.
     pub(crate) const EXTENSIONS: [Self; 2] = [Self(0x0100), Self(0x0800)];
     /// Means RST to a proconsul peer, if it is a frame's only flag. It is sent while a real RST could still make a
     /// Consul server close the session.

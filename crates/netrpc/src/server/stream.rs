@@ -329,7 +329,7 @@ mod tests {
 
     fn compact_text(length: usize) -> Vec<u8> {
         let mut message = Vec::new();
-        proconsul_compact::encode_into(&mut message, proconsul_compact::Version::LATEST, &"x".repeat(length)).unwrap();
+        proconsul_compact::encode_into(&mut message, &"x".repeat(length)).unwrap();
         message
     }
 

@@ -111,7 +111,7 @@ async fn a_reply_without_a_declared_length_arrives_while_its_future_is_not_polle
 async fn a_reply_that_declares_too_many_bytes_is_refused_at_its_first_bytes() {
     let length = (REPLY_BYTES_MAX as u32 + 1).to_be_bytes();
     let mut compact = Vec::new();
-    proconsul_compact::encode_into(&mut compact, proconsul_compact::Version::LATEST, &"x").unwrap();
+    proconsul_compact::encode_into(&mut compact, &"x").unwrap();
     compact[1..5].copy_from_slice(&length);
     for start in [compact, [&[0xc6], &length[..]].concat()] {
         let (client, mut incoming) = client();
@@ -129,7 +129,7 @@ async fn a_reply_that_declares_too_many_bytes_is_refused_at_its_first_bytes() {
 #[tokio::test(start_paused = true)]
 async fn an_unpolled_reply_gets_more_window_wherever_a_read_ends_in_its_headers() {
     let mut body = Vec::new();
-    proconsul_compact::encode_into(&mut body, proconsul_compact::Version::LATEST, &"x".repeat(MIB)).unwrap();
+    proconsul_compact::encode_into(&mut body, &"x".repeat(MIB)).unwrap();
     let header = Header { kind: Kind::Data, flags: Flags::ACK, stream: 1, length: INITIAL_WINDOW_BYTES };
     let frame = [&header.encode(), &response(&body)[..INITIAL_WINDOW_BYTES as usize]].concat();
     for cut in 1..HEADER_BYTES + response(&body[..16]).len() {

@@ -6,9 +6,7 @@ use std::cell::Cell;
 
 use parking_lot::Mutex;
 use proconsul_budget::LARGE_REQUEST_BYTES;
-use proconsul_compact::{
-    ENVELOPE_BYTES, Gaps, SHARED_BYTES_MIN, Version, as_first_version, counted_bytes, fits_first_version, recycled,
-};
+use proconsul_compact::{ENVELOPE_BYTES, Gaps, SHARED_BYTES_MIN, Version, counted_bytes, recycled};
 use proconsul_msgpack::EncodeError;
 use proconsul_netrpc::{
     Encode,
@@ -31,37 +29,37 @@ type Encoded = Result<Payload<'static>, EncodeError>;
 /// The argument of a generated client's call.
 ///
 /// The first attempt takes the encoding, whose memory is free once the connection has written it. Any further attempt encodes the value
-/// again, and so does an attempt at a server without the latest compact form.
+/// again, and so does an attempt at a server without the compact form.
 pub(super) struct OwnedArgument<A> {
     signature: &'static Signature,
-    /// The lock makes it `Sync`.
+    /// The value, and its compact form until an attempt takes that. The lock makes the argument `Sync`.
     value: Mutex<(A, Option<Payload<'static>>)>,
     max: usize,
 }
 
 impl<A: Message> OwnedArgument<A> {
     pub(super) fn new(signature: &'static Signature, value: A, max: usize) -> Result<Self, CallError> {
-        let latest = checked(encode(signature, Some(Version::LATEST), &value, max), max).map_err(not_run)?;
-        Ok(Self { signature, value: Mutex::new((value, Some(latest))), max })
+        let prepared = checked(encode(signature, Some(Version::LATEST), &value, max), max).map_err(not_run)?;
+        Ok(Self { signature, value: Mutex::new((value, Some(prepared))), max })
     }
 }
 
 impl<A: Message> Payloads for OwnedArgument<A> {
     fn payload(&self, compact: Option<Version>) -> Result<Payload<'_>, String> {
-        let (value, latest) = &mut *self.value.lock();
-        if let Some(latest) = latest.take().filter(|_| compact == Some(Version::LATEST)) {
-            return Ok(latest);
+        let (value, prepared) = &mut *self.value.lock();
+        if let Some(prepared) = prepared.take().filter(|_| compact.is_some()) {
+            return Ok(prepared);
         }
         trace_form(compact);
         checked(encode(self.signature, compact, value, self.max), self.max)
     }
 }
 
-/// An argument that was only borrowed, and so is encoded in every form at once.
+/// An argument that the call only borrows. It is encoded in both forms at once, because the server is not chosen yet.
 pub(super) struct EncodedForms {
-    latest: Payload<'static>,
-    /// `None`: the first version of the compact form differs from `latest` only in its envelope, as it does for most arguments.
-    first: Option<Encoded>,
+    /// For a server that has agreed on the compact form.
+    compact: Payload<'static>,
+    /// For any other server. An error fails only an attempt at such a server.
     declared: Encoded,
     max: usize,
 }
@@ -69,43 +67,37 @@ pub(super) struct EncodedForms {
 impl EncodedForms {
     /// Encodes the query of a watch.
     pub(super) fn of_query(codec: Codec, form: Form, query: &impl Message, max: usize) -> Result<Self, CallError> {
-        let [latest, first, declared] = [Some(Version::LATEST), Some(Version::V1), None].map(|compact| {
+        let [compact, declared] = [Some(Version::LATEST), None].map(|compact| {
             let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
             let gaps = encode_message(&mut encoded, codec.agreed(compact), query, max)?;
             Ok(Payload { form, ..payload_with_gaps(encoded, gaps) })
         });
-        Ok(Self { latest: checked(latest, max).map_err(not_run)?, first: Some(first), declared, max })
+        Ok(Self { compact: checked(compact, max).map_err(not_run)?, declared, max })
     }
 
     /// Encodes the argument of a call by name.
+    ///
+    /// A compact form above the size limit is not replaced by shorter MessagePack, as it is for a generated client. The argument has no
+    /// `Deserialize`, so nothing could show that MessagePack keeps its value.
     pub(super) fn by_name(argument: &dyn Encode, max: usize) -> Result<Self, CallError> {
-        let unmarked = argument.check_no_null_some();
-        let declared =
-            unmarked.clone().and_then(|()| crate::method::encode(argument).map(payload_of).map_err(with_remedy));
-        let encode = |version| {
-            let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
-            argument.encode_compact(&mut encoded, version).and_then(|is_written| match &declared {
-                Ok(declared) if !is_written || encoded.len() > max.max(declared.bytes()) => Ok(declared.clone()),
-                Err(error) if !is_written => Err(error.clone()),
-                _ => Ok(payload_of(encoded)),
-            })
-        };
-        let latest = checked(encode(Version::LATEST), max).map_err(not_run)?;
-        let first = (!fits_first_version(first_part(&latest))).then(|| unmarked.and_then(|()| encode(Version::V1)));
-        Ok(Self { latest, first, declared, max })
+        let declared = argument
+            .check_no_null_some()
+            .and_then(|()| crate::method::encode(argument).map(payload_of).map_err(with_remedy));
+        let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
+        let compact = argument
+            .encode_compact(&mut encoded)
+            .and_then(|is_written| if is_written { Ok(payload_of(encoded)) } else { declared.clone() });
+        Ok(Self { compact: checked(compact, max).map_err(not_run)?, declared, max })
     }
 }
 
 impl Payloads for EncodedForms {
     fn payload(&self, compact: Option<Version>) -> Result<Payload<'_>, String> {
+        if compact.is_some() {
+            return Ok(self.compact.share());
+        }
         trace_form(compact);
-        let older = match (compact, &self.first) {
-            (Some(Version::V2), _) => return Ok(self.latest.share()),
-            (Some(Version::V1), None) => return Ok(payload_of(as_first_version(first_part(&self.latest)))),
-            (Some(Version::V1), Some(first)) => first,
-            (None, _) => &self.declared,
-        };
-        checked(older.as_ref().map(Payload::share).map_err(Clone::clone), self.max)
+        checked(self.declared.as_ref().map(Payload::share).map_err(Clone::clone), self.max)
     }
 }
 

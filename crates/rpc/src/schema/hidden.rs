@@ -65,7 +65,7 @@ impl Notes {
 /// Returns true if the Rust type of the member at `place` names a type of `proconsul-msgpack`.
 pub(super) fn is_of_dialect(place: &Place) -> bool {
     let names = [Step::TypeName, Step::VisitedTypeName].into_iter().filter_map(|step| probed_name(place, step));
-    names.chain([place.root_name()]).any(proconsul_compact::is_of_dialect)
+    names.chain([place.root_name()]).any(|name| name.contains("proconsul_msgpack::"))
 }
 
 fn probed_name(place: &Place, step: Step) -> Option<&'static str> {

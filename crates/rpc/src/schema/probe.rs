@@ -22,7 +22,7 @@ impl Traced {
     /// Returns the handle of `T`.
     pub const fn of<T: Message>() -> Self {
         Self {
-            rewrite: |probe| T::deserialize(probe).map(|value| Codec::CompactV1.encode(&value).ok()),
+            rewrite: |probe| T::deserialize(probe).map(|value| Codec::Compact.encode(&value).ok()),
             name: type_name::<T>,
         }
     }

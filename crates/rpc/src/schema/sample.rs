@@ -136,6 +136,10 @@ impl<'de> Visitor<'de> for SampleVisitor {
         Ok(Sample::Int(number.cast_signed()))
     }
 
+    fn visit_some<D: Deserializer<'de>>(self, content: D) -> Result<Sample, D::Error> {
+        Sample::deserialize(content)
+    }
+
     fn visit_unit<E>(self) -> Result<Sample, E> {
         Ok(Sample::Nil)
     }

@@ -25,7 +25,7 @@ use crate::fixture::*;
 struct Link {
     /// The client's offer of the compact form is removed from its pings, as a proxy that terminates yamux removes it.
     drops_offer: AtomicBool,
-    /// Only the first version of that form is offered.
+    /// Only the first of the two flags of the offer is left, as a client of release 0.1.9 sends it.
     has_first_version: AtomicBool,
     sent_bytes: AtomicUsize,
 }
@@ -195,13 +195,13 @@ async fn clients_of_both_forms_follow_one_watched_value() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_fits_only_as_messagepack_is_still_sent() {
+async fn a_message_that_fits_only_as_messagepack_is_sent_only_by_a_generated_client() {
     let builder = Server::builder().netrpc_message_bytes_max(30_000).service(EdgesServer::new(Watched::default()));
     let server = builder.in_memory().await.unwrap();
     let client = Client::builder().in_memory(&server).netrpc_message_bytes_max(30_000).build().await.unwrap();
     let addresses = |count| vec![IpAddr::from([0x11_u8; 16]); count];
     assert_eq!(EdgesClient::new(&client).addresses(addresses(1000)).await.unwrap(), 1000);
-    assert_eq!(client.call::<usize>("Edges.Addresses", &addresses(1000)).await.unwrap(), 1000);
+    assert_not_run(client.call::<usize>("Edges.Addresses", &addresses(1000)).await, "netrpc_message_bytes_max");
     assert_not_run(EdgesClient::new(&client).addresses(addresses(2000)).await, "netrpc_message_bytes_max");
 }
 
@@ -244,12 +244,14 @@ async fn some_of_none_arrives_or_fails_its_call() {
     assert_eq!(newer.erase(Some(None)).await.unwrap(), "Some(None)");
     assert_eq!(client.call::<String>("Edges.Erase", &Some(None::<u8>)).await.unwrap(), "Some(None)");
     assert_eq!(newer.erased().await.unwrap(), Some(()));
+    let refused = client.call::<Option<u8>>("Edges.Erased", &()).await.unwrap_err();
+    assert!(refused.to_string().contains("give the field the sender's type"), "{refused}");
     assert_not_run(newer.beside_go_string("ann".into(), Some(None)).await, LOST);
     assert_not_run(client.call::<()>("Edges.BesideGoString", &(GoStr::from("ann"), Some(None::<u8>))).await, LOST);
 }
 
 #[tokio::test]
-async fn only_a_server_that_has_agreed_gets_packed_lists() {
+async fn an_offer_of_only_the_first_version_gets_messagepack_without_packed_lists() {
     let (server, bytes) = (edges().await, vec![200; 10_000]);
     for (has_first_version, bytes_per_element) in [(false, 1), (true, 2)] {
         let link = Arc::new(Link { has_first_version: has_first_version.into(), ..Link::default() });

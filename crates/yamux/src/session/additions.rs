@@ -9,20 +9,20 @@ use super::Session;
 use crate::config::Code;
 use crate::frame::{Flags, HEADER_BYTES, Header, Kind};
 
-/// The negotiated version of an extension to the protocol that is spoken on the streams. Each version includes the
-/// earlier ones, and 0 means no extension.
+/// The negotiated version of an extension to the protocol that is spoken on the streams. Both sides must support the same
+/// version, and 0 means no extension.
 ///
 /// The version and the state of the offer share one byte, to keep idle sessions small.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Extension(u8);
 
 impl Extension {
-    /// This bit is set if this side's pings offer the extension, in all versions that this side supports.
+    /// This bit is set if this side's pings offer its version of the extension.
     const OFFERED: u8 = 0x40;
-    /// This bit is set once the peer's pong has accepted the extension. The low bits then hold the agreed version.
+    /// This bit is set once the peer's pong has accepted that offer.
     const ACCEPTED: u8 = 0x80;
 
-    /// Returns the latest version that this side accepts.
+    /// Returns the version that this side supports.
     fn version(self) -> u8 {
         self.0 & !(Self::OFFERED | Self::ACCEPTED)
     }
@@ -32,24 +32,23 @@ impl Extension {
     }
 
     pub(super) fn of_ping(self) -> Flags {
-        if self.is(Self::OFFERED) { self.of_pong(Flags(u16::MAX)) } else { Flags::NONE }
+        if self.is(Self::OFFERED) { self.flags() } else { Flags::NONE }
     }
 
-    /// Returns the flags with which a pong accepts those extension versions that `ping` offers and this side supports.
+    /// Returns the flags for the pong of a ping with these flags. An offer of only an earlier version is declined.
     pub(super) fn of_pong(self, ping: Flags) -> Flags {
-        self.shared(ping).fold(Flags::NONE, |all, flag| all | flag)
+        if ping.contains(self.flags()) { self.flags() } else { Flags::NONE }
     }
 
     pub(super) fn on_pong(&mut self, pong: Flags) {
-        let agreed = self.shared(pong).count() as u8;
-        if self.is(Self::OFFERED) && agreed > 0 {
-            *self = Self(Self::ACCEPTED | agreed);
+        if self.is(Self::OFFERED) && pong.contains(self.flags()) {
+            *self = Self(Self::ACCEPTED | self.version());
         }
     }
 
-    /// Returns the flags in `flags` that stand for versions that this side supports, from the first version up.
-    fn shared(self, flags: Flags) -> impl Iterator<Item = Flags> {
-        Flags::EXTENSIONS.into_iter().take(self.version().into()).take_while(move |flag| flags.contains(*flag))
+    /// Returns the flags of this side's version and of all earlier ones. Peers of release 0.2.0 need the earlier flags too.
+    fn flags(self) -> Flags {
+        Flags::EXTENSIONS.into_iter().take(self.version().into()).fold(Flags::NONE, |all, flag| all | flag)
     }
 }
 
@@ -73,11 +72,11 @@ pub trait AdditionsExt {
     /// Returns true if the peer has responded to any ping.
     fn has_pong(&self) -> bool;
 
-    /// Declares that this side supports versions up to `version` of an extension to the protocol on the streams. Its
-    /// pongs then accept those versions when the peer's pings offer them.
+    /// Declares that this side supports this version of an extension to the protocol on the streams. Its pongs then
+    /// accept that version when the peer's pings offer it.
     fn support_extension(&mut self, version: u8);
 
-    /// Makes this side's following pings offer versions up to `version` of an extension to the protocol on the streams.
+    /// Makes this side's following pings offer this version of an extension to the protocol on the streams.
     fn offer_extension(&mut self, version: u8);
 
     /// Returns the version of the [offered](Self::offer_extension) protocol extension that the peer has accepted, or 0

@@ -74,8 +74,8 @@ pub(in crate::rpc) async fn run(arguments: &CallArguments, json: bool, unknown: 
     // `--raw` promises MessagePack.
     let types = Types::of(schema, arguments.wire_json || arguments.raw);
     let is_one_line = json || arguments.watch || has(Role::Replies);
-    // The command makes no offer, so it takes the version that every such server reads.
-    let codec = codec.agreed(types.is_compact.then_some(Version::V1));
+    // The command does not negotiate the compact form: a server with a schema reads it without an offer.
+    let codec = codec.agreed(types.is_compact.then_some(Version::LATEST));
     let call = Call { arguments, target, types, method, codec, is_one_line };
 
     let mut input = read_input(&arguments.data)?;

@@ -128,6 +128,11 @@ impl<'de> Visitor<'de> for PackedVisitor {
         visit_bytes(&[u8]) => Bytes,
     }
 
+    /// `Some(None)` is shown as null, as in JSON.
+    fn visit_some<D: Deserializer<'de>>(self, content: D) -> Result<Packed, D::Error> {
+        Packed::deserialize(content)
+    }
+
     fn visit_unit<E>(self) -> Result<Packed, E> {
         Ok(Packed::Null)
     }
