@@ -138,3 +138,15 @@ fn a_variant_of_a_flattened_enum_round_trips() {
         assert_eq!(from_slice(&to_vec(&change).unwrap()), Ok(change));
     }
 }
+
+#[test]
+fn a_go_string_in_a_flattened_variant_keeps_its_bytes_in_another_binary_format() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Change {
+        Rename { to: GoStr },
+    }
+    for bytes in [&b"text"[..], b"\xfc"] {
+        let change = Flat { inner: Change::Rename { to: bytes.into() } };
+        assert_eq!(rmp_serde::from_slice(&rmp_serde::to_vec_named(&change).unwrap()).ok(), Some(change));
+    }
+}
