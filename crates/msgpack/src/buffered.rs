@@ -45,13 +45,14 @@ pub(crate) fn is_buffer<T>() -> bool {
     name.starts_with("serde") && name.contains("::content::")
 }
 
-/// Puts an extension into the buffer, which has no such type: as a map from its tag, as a `char`, to its bytes. No other value has a
-/// `char` in it.
+/// Passes a MessagePack extension to serde's buffer, which has no such type. The extension becomes a map with one entry, from its tag as a
+/// `char` to its bytes. The decoder puts no other `char` into the buffer, so a reader can recognize that map.
 pub(crate) fn visit_ext<'de, V: Visitor<'de>>(tag: u8, data: &'de [u8], visitor: V) -> Result<V::Value, DecodeError> {
     visitor.visit_map(MapDeserializer::new([(char::from(tag), BorrowedBytesDeserializer::new(data))].into_iter()))
 }
 
-/// Reads into a place that has its default value, and leaves it so for nil. The buffer does not take nil for a zero value.
+/// Deserializes into a place that already has its default value, and leaves the place unchanged for nil. Go reads nil as the zero value,
+/// but serde's buffer would report an error.
 pub(crate) struct UnlessNil<S>(pub(crate) S);
 
 impl<'de, S: DeserializeSeed<'de, Value = ()>> Visitor<'de> for UnlessNil<S> {
@@ -82,7 +83,7 @@ pub(crate) fn deserialize_struct<'de, D: Deserializer<'de>, V: Visitor<'de, Valu
     fields: &'static [&'static str],
     visitor: V,
 ) -> Result<(), D::Error> {
-    // A flattened structure has no value of its own that could be nil.
+    // Accept nil only from the buffer's own deserializer. A flattened structure is read from its parent's fields, so it cannot be nil.
     if is_buffered(&from) && is_buffer::<D>() {
         return from.deserialize_option(UnlessNil(Struct { name, fields, visitor }));
     }

@@ -1,7 +1,7 @@
-//! Structures that keep unknown fields without having a field for them: the fields are attached to one of their strings.
+//! Structures that keep unknown fields without a struct field for them. The unknown fields are attached to one of the structure's strings.
 //!
-//! The decoder counts the unknown fields that it skips. If the count grows while it reads such a structure, it hands over the
-//! structure's bytes as well, and the unknown fields are collected from these. Otherwise keeping costs one comparison.
+//! The decoder counts the unknown fields that it skips. If the count grows while it reads such a structure, it also passes the structure's
+//! encoded bytes to the visitor, which collects the unknown fields from them. A structure without unknown fields costs only one comparison.
 
 use std::fmt;
 
@@ -18,8 +18,8 @@ pub(crate) const CARRIER: &str = "proconsul_msgpack::Carrier";
 
 /// A structure with a field marked `#[wire(carrier)]`: a [`GoStr`] to which the structure's unknown fields are attached.
 ///
-/// They go wherever that string is moved or cloned to, and the structure that has it as its carrier writes them back. Assigning
-/// another string drops them; [`GoStr::set_text`] does not. They do not count for `==`.
+/// The unknown fields move and are cloned with that string, and the structure that has the string as its carrier encodes them again.
+/// Assigning another string drops them, but [`GoStr::set_text`] keeps them. `==` ignores them.
 ///
 /// ```
 /// use proconsul_msgpack::{Carrier, GoStr, Wire, from_slice, to_vec};
@@ -43,7 +43,7 @@ pub trait Carrier: Serialize + Shaped + Sized {
     /// Returns that string, to change it.
     fn carrier_mut(&mut self) -> &mut GoStr;
 
-    /// Returns false if the structure was decoded without unknown fields, also in its parts, and was given none since.
+    /// Returns false if neither the structure nor any value within it had unknown fields when it was decoded, and none were set since.
     #[inline]
     fn may_have_unknown_fields(&self) -> bool {
         self.carrier().attached().is_some()
@@ -89,7 +89,8 @@ pub fn write_carrier<T: Carrier + Fields, S: Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     let unknown = value.unknown_fields();
-    // The string may come from a structure of another type, to which some of these keys were unknown.
+    // The carrier may have been moved here from a structure of another type. Skip its unknown fields that this type knows, so that no key
+    // is written twice.
     let is_left_out = |key: &[u8]| T::field_number(key).is_some();
     write_fields(value, Further { rest: rest.unwrap_or(&unknown.own), is_left_out, inner: unknown }, serializer)
 }
@@ -155,7 +156,8 @@ impl<'de, T: ReadKnown<'de>> Visitor<'de> for Known<'_, T> {
     }
 }
 
-/// Attaches the fields even if inner structures have kept them all, so that the carrier shows that there are some.
+/// Collects the unknown fields from the structure's encoded `bytes`, and attaches them to its carrier. An empty set is attached if inner
+/// structures have kept all of them, so that `may_have_unknown_fields` still returns true.
 #[cold]
 fn attach<'de, T: ReadKnown<'de>>(structure: &mut T, bytes: &[u8]) {
     let mut fields = UnknownFields::left_to(T::shape(), bytes);

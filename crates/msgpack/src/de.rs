@@ -26,9 +26,9 @@ type Result<T> = std::result::Result<T, DecodeError>;
 /// Largest nesting depth of decoded values. It does not apply to skipped ones.
 pub const DEPTH_MAX: u16 = 192;
 
-/// Bound for the memory that the elements of a value's lists and maps take beyond [`EXPANSION_FREE`] times their encoded size,
-/// all together. An element of one byte may be a structure of a thousand: without a bound, a request's memory could be a thousand
-/// times its size.
+/// The limit on the total memory that the elements of a value's lists and maps take beyond [`EXPANSION_FREE`] times their encoded size.
+///
+/// One byte can decode to a structure of a thousand bytes, so without this limit a request could take a thousand times its size.
 pub const EXPANSION_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Ratio of memory to encoded size up to which an element does not count towards [`EXPANSION_BYTES_MAX`]. A Go peer writes every
@@ -44,7 +44,7 @@ pub(crate) const TIME: &str = "proconsul_msgpack::Time";
 /// Decodes the one value in `bytes`.
 ///
 /// # Errors
-/// [`DecodeError::Trailing`] if bytes follow the value, otherwise the fault of the value.
+/// [`DecodeError::Trailing`] if bytes follow the value, or any other error if the value is malformed or is no `T`.
 pub fn from_slice<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T> {
     let mut decoder = Decoder::new(bytes);
     let value = decoder.decode()?;
@@ -96,7 +96,7 @@ impl<'de> Decoder<'de> {
     /// Decodes the next value.
     ///
     /// # Errors
-    /// The fault of the value. The position is then the start of the value, so that an incomplete one
+    /// The value is malformed or is no `T`. The position is then reset to the start of the value, so that an incomplete value
     /// ([`DecodeError::is_incomplete`]) can be decoded again with more bytes.
     #[inline]
     pub fn decode<T: Deserialize<'de>>(&mut self) -> Result<T> {
@@ -166,7 +166,7 @@ pub(crate) struct Deserializer<'de> {
     depth: u16,
     /// Memory of elements so far beyond [`EXPANSION_FREE`] times their encoded size.
     expansion: usize,
-    /// Number of unknown fields so far that are worth keeping.
+    /// The number of unknown fields so far whose value is neither nil nor the empty string.
     unknown: usize,
     /// Position after the last key of a structure that does not use this crate's derive.
     serde_key_end: usize,

@@ -7,7 +7,7 @@ use serde::de::{Expected, Unexpected};
 
 use crate::{reader::kind, text};
 
-/// Kind of value that a descriptor byte announces, in the codec's own numbering (peers see the number in two of its texts).
+/// The kind of value that a first byte announces. The discriminants are the numbers of Go's codec, which appear in two of its error texts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 #[allow(missing_docs)] // the names say it
@@ -135,7 +135,8 @@ impl DecodeError {
         matches!(self, Self::Eof | Self::UnexpectedEof)
     }
 
-    /// Returns the error for a value that a visitor has refused: the one that names the type to use, or else serde's text.
+    /// Returns the error for a value that a visitor has refused. For invalid UTF-8 and for a number above `i64::MAX`, the error names a
+    /// type that can hold the value. Otherwise it has serde's usual text.
     fn refused(what: &str, found: Unexpected<'_>, expected: &dyn Expected) -> Self {
         let expected = expected.to_string();
         match (found, expected.as_str()) {

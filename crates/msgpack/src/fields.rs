@@ -166,11 +166,11 @@ pub trait Fields {
     fn write_field<S: SerializeStruct>(&self, number: usize, out: &mut S) -> Result<(), S::Error>;
 }
 
-/// Writes all fields in sorted order.
+/// Writes all fields in the order of their keys, as Go's codec does.
 ///
-/// The derive cannot sort the fields of a structure with embedded ones, as only the compiler's constants have their keys. So the
-/// first places of that order are spelled out here: with a constant number, the compiler keeps only one arm of
-/// [`Fields::write_field`], and no jump table is left.
+/// The derive cannot sort the fields of a structure that embeds others, because their keys are known only as constants at compile time. So
+/// this function unrolls the first 24 positions of the sorted order. With a constant field number, the compiler keeps only one arm of
+/// [`Fields::write_field`], and needs no jump table.
 ///
 /// # Errors
 /// An error of a field's value or of `out`.
@@ -207,9 +207,10 @@ pub trait ReadFields<'de>: Fields + Default {
 
 /// A public structure whose crate compiles its msgpack codec.
 ///
-/// Serde's functions are generic, so each crate that encodes or decodes a structure would compile the codec of that structure and of
-/// all its parts again. But the compiler reuses an instance of an `#[inline(never)]` function that a dependency has compiled. The derive
-/// marks the codec so, and this trait's method, which is not generic, makes the defining crate compile it. Nothing calls the method.
+/// Serde's functions are generic, so each crate that encodes or decodes a structure would compile the codec of that structure and of all
+/// its fields again. But the compiler reuses an instance of an `#[inline(never)]` function that a dependency has compiled. The derive puts
+/// that attribute on the codec, and this trait's method, which is not generic, makes the defining crate compile an instance. Nothing calls
+/// the method.
 pub trait Precompiled {
     /// Returns [`codec_addresses`] of the structure.
     fn codec_addresses() -> [*const (); 2];

@@ -1,7 +1,7 @@
 //! The dialect of MessagePack that Consul speaks, as a serde format with its derive.
 //!
-//! It works on bytes and values only, without socket or clock. Start at [`to_vec`] and [`from_slice`]; the error texts that peers
-//! see are [`DecodeError::wire_text`]. Other crates have the frames of net/rpc, Consul's structures and JSON.
+//! The crate only converts between bytes and values, and does no I/O. Start at [`to_vec`] and [`from_slice`]. [`DecodeError::wire_text`]
+//! returns the error texts that Go peers expect. Other crates have the frames of net/rpc, Consul's structures and their JSON.
 #![doc = include_str!("../README.md")]
 
 mod buffered; // values in serde's buffer, as under `flatten`

@@ -5,14 +5,14 @@ use crate::marker as m;
 
 type Result<T> = std::result::Result<T, DecodeError>;
 
-/// A position in untrusted bytes. An error of a read tells whether there were no bytes or too few.
+/// A cursor in untrusted bytes. As in Go, a failed read reports `Eof` if no byte was left, and `UnexpectedEof` if too few were left.
 #[derive(Clone, Debug)]
 pub(crate) struct Reader<'de> {
     bytes: &'de [u8],
     at: usize,
 }
 
-/// Header forms of a length.
+/// The first bytes with which one kind of value, such as a map, announces lengths of different widths.
 #[derive(Clone, Copy)]
 struct Family {
     fix: u8,
@@ -22,7 +22,8 @@ struct Family {
 }
 
 const RAW: Family = Family { fix: m::FIXRAW, len8: m::STR8, len16: m::STR16, len32: m::STR32 };
-// Go's table has no form with a one-byte length for maps and has a zero there, so byte 00 announces a length in the next byte.
+// Maps have no form with a one-byte length. Go's table has a zero in that place, so Go reads the byte 00 as a map whose length follows in
+// one byte.
 const MAP: Family = Family { fix: m::FIXMAP, len8: 0, len16: m::MAP16, len32: m::MAP32 };
 
 impl<'de> Reader<'de> {
@@ -135,7 +136,7 @@ impl<'de> Reader<'de> {
     pub(crate) fn uint(&mut self, byte: u8, bits: u32) -> Result<u64> {
         let value = match byte {
             0..=0x7f => byte.into(),
-            // Go's text has the byte, not the number that it stands for.
+            // Go's error text shows the byte itself, and not the negative number that it encodes.
             0xe0..=0xff => return Err(DecodeError::Negative(byte.into())),
             m::U8 => self.u8()?.into(),
             m::U16 => self.u16()?.into(),
@@ -169,8 +170,9 @@ impl<'de> Reader<'de> {
         }
     }
 
-    /// Reads the length behind a header as Go does: exact forms first, then **any** byte with the family's bits set. So a
-    /// negative fixint in place of a string is a string of 64 to 95 bytes, and peers see the resulting error texts.
+    /// Reads the length that a header announces, as Go does. It tries the family's exact markers first, and then accepts **any** byte that
+    /// has the bits of the family's short form. So a negative fixint in place of a string is read as a string of 64 to 95 bytes, and peers
+    /// see the same error texts as from Go.
     #[inline]
     fn length(&mut self, byte: u8, family: Family) -> Result<usize> {
         Ok(match byte {

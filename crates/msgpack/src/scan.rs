@@ -22,9 +22,9 @@ pub enum Scan {
 /// because a list or a map of numbers may be read from it. Lengths are counted down, never allocated. Nesting is unlimited, but
 /// at most [`crate::SKIP_DEPTH_MAX`] containers may have parts left.
 ///
-/// If type and bytes do not agree, Go may consume *other* bytes than these (for example, for a negative integer in place of a
-/// string). So if decoding a scanned value gives an error for which [`DecodeError::is_incomplete`] holds, wait for more bytes and
-/// decode again.
+/// If the bytes do not match the wanted type, Go's decoder may consume another number of bytes than the scanner does, for example for a
+/// negative integer in place of a string. So if decoding a scanned value gives an error for which [`DecodeError::is_incomplete`] holds,
+/// wait for more bytes and decode again.
 ///
 /// ```
 /// use proconsul_msgpack::{Scan, Scanner};
@@ -76,7 +76,7 @@ impl Scanner {
         !self.begun
     }
 
-    /// Returns the bytes that the string or the extension which is being scanned still lacks. The peer only claims that number.
+    /// Returns how many more bytes the current string or extension has announced. The number comes from the peer, so do not trust it.
     pub fn announced_bytes(&self) -> u64 {
         self.pass
     }
@@ -84,8 +84,8 @@ impl Scanner {
     /// Scans the next bytes.
     ///
     /// # Errors
-    /// [`DecodeError::NoValue`] at a byte that begins no value, [`DecodeError::TooDeep`]. For the first, the text that a Go peer
-    /// would see depends on the wanted type: decode the bytes so far to get it. The scanner cannot be used afterwards.
+    /// [`DecodeError::NoValue`] at a byte that begins no value, or [`DecodeError::TooDeep`]. The scanner cannot be used after an error. For
+    /// `NoValue`, Go's error text depends on the wanted type, so decode the bytes received so far to get that text.
     #[inline]
     pub fn feed(&mut self, chunk: &[u8]) -> Result<Scan, DecodeError> {
         if !self.begun
@@ -127,11 +127,11 @@ impl Scanner {
         }
     }
 
-    /// Skips the parts that are complete in `chunk` and whose size follows from their first byte, and strings such as ids and
-    /// tokens: nearly all parts.
+    /// The fast path for nearly all keys and elements. It skips the values that are complete in `chunk`, if their size follows from their
+    /// first byte or they are strings with a 16-bit length, such as IDs and tokens. Returns the new position.
     #[inline]
     fn pass_small(&mut self, chunk: &[u8], mut at: usize) -> usize {
-        // The parts of the innermost container are counted in a register, and taken off once.
+        // Count the innermost container's remaining values in a local variable, and update `open` once at the end.
         let due = self.open.parts_left();
         let mut left = due;
         while left > 0
@@ -199,8 +199,8 @@ impl Scanner {
 
 /// Returns the length of the first value, if it is complete in a small `chunk` and has only the usual forms.
 ///
-/// These forms mean the same as keys and as values, and so few bytes cannot nest too deeply. So one count of the parts that are due
-/// takes the place of the open containers.
+/// The accepted forms are read alike as keys and as values, and so few bytes cannot nest too deeply. So one count of the outstanding values
+/// replaces the stack of open containers.
 fn usual_length(chunk: &[u8]) -> Option<usize> {
     if chunk.len() > SKIP_DEPTH_MAX {
         return None;

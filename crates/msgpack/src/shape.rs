@@ -54,23 +54,24 @@ pub enum Shape {
     Map(fn() -> Shape),
     /// Values by keys that are no text: the shapes of key and value.
     Pairs(fn() -> Shape, fn() -> Shape),
-    /// One of several words; unknown ones are accepted.
+    /// A string from a set of known values, like an enum. Unknown strings are accepted too.
     Words(&'static WordSet),
     /// A whole number with a meaning, such as a flag or code; unknown ones are accepted.
     Numbers(&'static NumberSet),
     /// Fields by name.
     Struct(fn() -> StructShape),
-    /// One raw that contains the encoded value.
+    /// A MessagePack string whose bytes are the encoded value.
     Nested(fn() -> Shape),
-    /// One raw that contains a protobuf message of this full name.
+    /// A MessagePack string whose bytes are a protobuf message with this full name.
     Proto(&'static str),
-    /// One of several structures, chosen by a word beside or in it.
+    /// One of several structures. A string, such as a config entry's kind, selects the structure, and is encoded before it or as one of its
+    /// fields.
     OneOf(&'static OneOf),
-    /// One raw that contains several values in sequence, which together are these fields.
+    /// A MessagePack string whose bytes are several encoded values in sequence, which together make up these fields.
     Sequence(Layout, fn() -> StructShape),
 }
 
-/// A set of known words. Unknown ones are accepted.
+/// The known values of a string that is used like an enum. Unknown strings are accepted too.
 #[derive(Clone, Copy, Debug)]
 pub struct WordSet {
     /// Its name.
@@ -92,14 +93,14 @@ pub struct NumberSet {
     pub numbers: &'static [(i64, &'static str, &'static str)],
 }
 
-/// A set of structures, chosen by a word.
+/// A set of structures, of which a string such as a config entry's kind selects one.
 #[derive(Clone, Copy, Debug)]
 pub struct OneOf {
     /// Its name.
     pub name: &'static str,
     /// Description of the structures.
     pub doc: &'static str,
-    /// Key of the word in JSON. Not every structure has it as a field.
+    /// The JSON key of the string that selects the structure. Not every structure has it as a field.
     pub tag: &'static str,
     /// The structures.
     pub arms: &'static [Arm],
@@ -108,7 +109,7 @@ pub struct OneOf {
 /// One of the structures of a [`OneOf`].
 #[derive(Clone, Copy, Debug)]
 pub struct Arm {
-    /// The word for this structure.
+    /// The string that selects this structure.
     pub word: &'static str,
     /// Description.
     pub doc: &'static str,
@@ -123,7 +124,7 @@ impl OneOf {
     }
 }
 
-/// Layout of the values in a [`Shape::Sequence`]: the forms of Consul's config entries.
+/// The order of the values in a [`Shape::Sequence`], as Consul encodes its config entries. The *word* is the string with an entry's kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
     /// The word for `Entry`, then a map of all fields.

@@ -4,8 +4,9 @@ use crate::error::DecodeError;
 use crate::marker as m;
 use crate::reader::Reader;
 
-/// Largest number of open containers with parts left while values are skipped. A container that is the last part of its parent
-/// does not count, so plain nesting has no limit.
+/// The most unfinished containers that may surround a value while it is skipped.
+///
+/// A container that is the last element of its parent does not count, so a chain of single elements may have any depth.
 pub const SKIP_DEPTH_MAX: usize = 10_000;
 
 /// Number of levels stored inline; deeper ones are on the heap.
@@ -96,7 +97,7 @@ impl Level {
     }
 }
 
-/// Open containers around the next value.
+/// The stack of unfinished containers around the next value. A *part* is an element of a list, or a key or a value of a map.
 #[derive(Clone, Debug)]
 pub(crate) struct Open {
     top: Level,
@@ -132,7 +133,7 @@ impl Open {
         self.depth == 0 && self.top.left() == 0
     }
 
-    /// Counts a part that has begun. Levels that it completes are closed at once.
+    /// Counts a part whose first byte was read. Each container whose last part this is leaves the stack at once.
     #[inline]
     pub(crate) fn begin_part(&mut self) {
         self.begin_parts(1);

@@ -7,9 +7,11 @@ use crate::reader::{Reader, kind};
 /// Largest number of pairs in a map that is changed. Keys are compared with each other, so larger ones are left as they are.
 const PAIRS_MAX: u64 = 64;
 
-/// Removes the fields that are nil, false, zero or an empty string from an encoded structure. A decoder whose fields have these
-/// defaults reads the same from it. Returns `None` if nothing can be removed: the bytes are not one map with string keys, a key
-/// occurs twice, or no field has such a value. It saves memory for stored requests, because Go clients write every field.
+/// Removes the fields that are nil, false, zero or an empty string from an encoded structure.
+///
+/// A decoder whose fields have these defaults reads the same value from the result. That saves memory for stored requests, because Go
+/// clients write every field. Returns `None` if nothing can be removed: the bytes are not one map with string keys, a key occurs twice, or
+/// no field has such a value.
 ///
 /// Do not use it for structures that distinguish, at their top level, a pointer to zero from nil, or an empty byte string from
 /// none.

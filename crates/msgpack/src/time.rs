@@ -12,7 +12,7 @@ use crate::marked::{self, Unmarked};
 
 /// Seconds from the first instant of year 1, where Go starts to count, to the Unix epoch.
 const YEAR_1_TO_UNIX_SECS: i64 = 62_135_596_800;
-/// Offset that Go writes for UTC itself, as opposed to a zone that happens to be at zero.
+/// The offset that Go writes for the location `time.UTC`, as opposed to another zone whose offset is zero.
 const UTC_MINUTES: i16 = -1;
 /// Go keeps the nanosecond in 30 bits.
 const NANOS_MASK: u32 = (1 << 30) - 1;
@@ -39,7 +39,7 @@ pub struct Time {
 /// The zone a time was written in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Offset {
-    /// UTC by name.
+    /// Go's location `time.UTC`, which Go encodes differently from an offset of zero.
     Utc,
     /// Seconds east of UTC, zero included.
     East(i32),
@@ -138,8 +138,9 @@ impl Time {
         (nanos <= NANOS_MAX).then(|| Self::from_unix(secs, nanos))
     }
 
-    /// Returns Go's binary form and its length, 15 or 16. An offset that Go could not write (a minute west, or weeks) becomes
-    /// UTC.
+    /// Returns Go's binary form and its length, which is 15 or 16.
+    ///
+    /// An offset that Go cannot encode is written as UTC: one minute west, which is Go's code for UTC, or more minutes than an `i16` holds.
     pub fn to_binary(&self) -> ([u8; 16], usize) {
         let (minutes, seconds) = match self.offset {
             Offset::Utc => (UTC_MINUTES, 0),

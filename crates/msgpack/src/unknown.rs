@@ -46,7 +46,7 @@ impl UnknownFields {
         all
     }
 
-    /// Collects the unknown fields of an encoded structure that no structure in it keeps by itself.
+    /// Collects the unknown fields of an encoded structure, except for the fields that an inner structure keeps itself.
     pub(crate) fn left_to(shape: Shape, bytes: &[u8]) -> Self {
         let mut left = Self::default();
         let mut walk = Walk { path: Vec::new(), enters_keepers: false, found: &mut |field| left.add(field) };
@@ -80,7 +80,7 @@ impl UnknownFields {
         self.own.insert(key, value);
     }
 
-    /// Returns a copy with a prefix before each key of the structure itself, for a structure that spells the same fields so.
+    /// Returns a copy in which each top-level key has this prefix, for a structure whose names for the same fields have that prefix.
     #[must_use]
     pub fn with_prefix(&self, prefix: &str) -> Self {
         let longer = |key: &GoStr| GoStr::from([prefix.as_bytes(), key].concat());
@@ -117,8 +117,8 @@ impl UnknownFields {
         out
     }
 
-    /// Adds the fields to an encoded value. A field that the value has is not replaced, and the fields of a part that is gone are left
-    /// out.
+    /// Adds the unknown fields to an encoded value. A field that the value already has is not replaced. Unknown fields within an element or
+    /// a field that the value does not contain are dropped.
     pub(crate) fn add_to(&self, encoded: &[u8]) -> Result<Verbatim, EncodeError> {
         let malformed = |cause: DecodeError| <EncodeError as serde::ser::Error>::custom(cause);
         let part = |at: Step, r: &mut Reader<'_>| {
@@ -232,10 +232,10 @@ fn key<'de>(r: &mut Reader<'de>) -> Result<&'de [u8], DecodeError> {
     r.raw(byte)
 }
 
-/// Reads a value beside its shape.
+/// Walks an encoded value together with its shape, and reports each field that the shape lacks.
 struct Walk<'a> {
     path: Vec<Step>,
-    /// False: inner structures that keep unknown fields are skipped.
+    /// If false, the walk skips inner structures that keep their own unknown fields.
     enters_keepers: bool,
     found: &'a mut dyn FnMut(&UnknownField<'_>),
 }
@@ -276,7 +276,7 @@ impl Walk<'_> {
         }
         let (byte, is_kept) = (r.byte()?, is_kept || of.keeps_rest);
         if kind(byte) == Some(Kind::List) {
-            // Fields by position. Those beyond the known ones have no key to be kept under.
+            // The structure is encoded as a list. Elements beyond the known fields have no key, so they cannot be kept.
             return (0..r.list_len(byte)?).try_for_each(|at| {
                 match of.fields.iter().find(|field| field.position as u64 == at) {
                     Some(field) => self.part(r, Step::Key(GoStr::from_static(field.key)), field.shape, is_kept),

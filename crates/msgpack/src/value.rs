@@ -16,8 +16,10 @@ use crate::go_str::GoStr;
 use crate::rest::Verbatim;
 use crate::shared::share;
 
-/// Any value, as Go reads it without a target type: the small integer forms and the signed ones are [`Value::Int`], the unsigned
-/// ones [`Value::Uint`], all floats [`Value::F64`], and raws strings.
+/// Any value, as Go decodes it into an `interface{}`.
+///
+/// Fixints and the signed forms become [`Value::Int`], and the unsigned forms become [`Value::Uint`]. Every float becomes [`Value::F64`],
+/// and every MessagePack string ("raw") becomes [`Value::Str`].
 ///
 /// It is written as Go would write it: a byte string as a raw, an extension as a raw of its bytes (nil if it has none).
 /// [`Value::F32`] is only written, never read.
@@ -174,7 +176,7 @@ impl<'de> Visitor<'de> for ValueVisitor {
         self.visit_u32(v.into())
     }
 
-    /// The buffer has only the signed forms in a type narrower than 64 bits.
+    /// Serde's buffer has a `u8` or a `u32` only for a number that was encoded in a signed form. The unsigned forms arrive as `u64`.
     fn visit_u32<E: de::Error>(self, v: u32) -> Result<Value, E> {
         Ok(if self.is_buffered { Value::Int(v.into()) } else { Value::Uint(v.into()) })
     }

@@ -1,7 +1,7 @@
 //! The forms in which a service's messages can travel.
 //!
-//! A service declares one of two forms of MessagePack, which every peer may use. Peers that are built with this crate use the compact form
-//! instead. A compact message says so in its first bytes, so a decoder needs to know only the declared form.
+//! A service *declares* one of two dialects of MessagePack, which every peer may use. Two peers that are built with this crate use the
+//! compact form instead. A compact message is recognized by its first bytes, so a decoder only needs to know the declared form.
 #[cfg(feature = "standard-msgpack")]
 mod standard; // rmp-serde, within limits
 
@@ -21,7 +21,7 @@ use crate::{BoxError, Result};
 /// The default limit on the encoded size of a net/rpc request or of a stream's item, in bytes: 16 MiB.
 pub const MESSAGE_BYTES_MAX: usize = proconsul_netrpc::BODY_BYTES_MAX;
 
-/// Highest setting of that limit: half of what a connection buffers of incomplete requests.
+/// The highest allowed setting of that limit. It is half of the bytes that a connection may buffer for incomplete requests.
 pub(crate) const MESSAGE_BYTES_CEILING: usize = proconsul_netrpc::server::HELD_BYTES_MAX / 2;
 
 /// Capacity with which a message is encoded. Most need no more.
@@ -43,12 +43,14 @@ pub enum Codec {
     Standard,
     /// The form of `proconsul-compact`. A message with a type of `proconsul-msgpack` keeps Consul's dialect.
     Compact,
-    /// The same for a service that declares standard MessagePack.
+    /// The compact form, for a service that declares standard MessagePack. A message with a type of `proconsul-msgpack` keeps that declared
+    /// form.
     #[cfg(feature = "standard-msgpack")]
     CompactOrStandard,
 }
 
-/// Who has sent a message, with the receiver's `netrpc_message_bytes_max`. The memory that the message may take follows from both.
+/// Whether a message is a request or a reply, with the receiver's `netrpc_message_bytes_max`. Together they determine how much memory the
+/// decoded message may take.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Limit {
     Request(usize),
@@ -56,7 +58,8 @@ pub(crate) enum Limit {
 }
 
 impl Limit {
-    /// Returns the memory that a message may take beyond 16 times its size: four times the size that it may have.
+    /// Returns the memory that a decoded message may take beyond 16 times its encoded size. That is four times the size limit of such a
+    /// message.
     #[inline]
     fn memory_bytes(self) -> usize {
         let (setting, scale) = match self {
@@ -90,7 +93,7 @@ impl Limit {
 }
 
 impl Codec {
-    /// Returns the form for a peer that has agreed on this version of the compact one, or on none.
+    /// Returns the form to use with a peer. `compact` is the version of the compact form that the peer has agreed on, if any.
     ///
     /// ```
     /// use proconsul_rpc::internal::Codec;
@@ -120,7 +123,8 @@ impl Codec {
         self.agreed(None)
     }
 
-    /// Returns the form of all that is sent back for this request.
+    /// Returns the form of the reply, the items and the typed error for this request. It is the compact form only if the request is in that
+    /// form.
     #[inline]
     pub(crate) fn replying_to(self, request: &[u8]) -> Self {
         self.agreed(is_compact(request).then_some(Version::LATEST))
@@ -140,7 +144,7 @@ impl Codec {
         self.encode_declared(out, value)
     }
 
-    /// Appends a value that is read as a `T`. The compact form then carries only the binary representations that `T` needs.
+    /// Appends a value that the receiver decodes as a `T`. The compact form then carries only the binary representations that `T` needs.
     #[inline]
     pub(crate) fn encode_as<T: Serialize + DeserializeOwned>(
         self,
@@ -153,7 +157,7 @@ impl Codec {
         self.encode_declared_as::<T>(out, value)
     }
 
-    /// Appends a value in the declared form, unless a `T` would lose a `Some` there.
+    /// Appends a value in the declared form. Fails if a `T` would read a value such as `Some(None)` from it as `None`.
     #[inline(never)]
     fn encode_declared_as<T: Serialize + DeserializeOwned>(
         self,
@@ -175,9 +179,10 @@ impl Codec {
         }
     }
 
-    /// Appends a message, unless its receiver would take it for another value.
+    /// Appends an argument, a reply or an item. Fails if its receiver would decode it as another value.
     ///
-    /// A UUID or an address is longer in the compact form. So a message above `bytes_max` goes in the declared form, if that carries it.
+    /// A UUID or an address is longer in the compact form than in MessagePack. So a message above `bytes_max` is sent in the declared form
+    /// instead, if a trial decode shows that its value is unchanged there.
     #[inline]
     pub(crate) fn encode_message<T: Serialize + DeserializeOwned>(
         self,
@@ -233,7 +238,7 @@ impl Codec {
             let decoded: T = codec.decode_message(&codec.encode(value).ok()?, Limit::Reply(0)).ok()?;
             Some(byte_strings(&decoded, false).all)
         };
-        // The type itself may drop a byte string, in any form.
+        // Compare with the compact form too, because the type itself may drop a byte string in every form.
         if sent.has_text
             && arriving(self)
                 .is_some_and(|count| count < sent.all && Some(count) < arriving(self.agreed(Some(Version::LATEST))))
@@ -246,7 +251,8 @@ impl Codec {
 
     /// Fails for an argument with an address under `tag`, `untagged` or `flatten`, which a server reads only in the compact form.
     ///
-    /// A UUID that is UTF-8 fails there in the same way. It is sent all the same, because a Go server reads it.
+    /// A Rust server also refuses a UUID there whose bytes are valid UTF-8. Such an argument is still sent, because a Go server can read
+    /// it.
     pub(crate) fn check_argument<T: Serialize + DeserializeOwned>(self, value: &T) -> Result<(), EncodeError> {
         let arrives = |codec: Self| codec.encode(value).is_ok_and(|encoded| codec.decode::<T>(&encoded).is_ok());
         let is_suspect = !self.prefers_compact() && has_two_forms(value) && !byte_strings(value, false).has_text;
@@ -318,7 +324,8 @@ impl Codec {
     }
 }
 
-/// Chooses between the readable and the binary representations of a request that is a `T`, for all its readers.
+/// Fixes the choice between the readable and the binary representations in a request of type `T`, so that the layers and the handler decode
+/// the same value. Returns the changed request, or `None` if it leaves no choice.
 pub(crate) fn settle<T: Serialize + DeserializeOwned>(
     body: &[u8],
     bytes_max: usize,

@@ -7,8 +7,8 @@ use super::{Decoder, Deserializer, EXPANSION_FREE, Result, memory};
 use crate::error::DecodeError;
 use crate::value::stored::is_decoding_stored;
 
-/// Size in bytes up to which an element of stored data does not count towards [`crate::EXPANSION_BYTES_MAX`]: the size of strings and untyped
-/// values, which Go may write in one byte. It writes a structure with all its fields.
+/// In stored data, an element of at most this size in memory does not count towards [`crate::EXPANSION_BYTES_MAX`]. That exempts strings
+/// and untyped values, which Go may encode in one byte. Go always writes a structure with all its fields, so structures need no exemption.
 const STORED_FREE_BYTES: usize = 64;
 
 /// Remaining parts of a list, or of a map (keys and values counted).
@@ -16,7 +16,7 @@ const STORED_FREE_BYTES: usize = 64;
 pub(super) struct Parts {
     pub(super) left: u64,
     pub(super) keyed: bool,
-    /// The peer chooses the number of values, as in a list or map; a structure has a fixed number.
+    /// True for a list or a map, whose length the peer chooses, so that its elements count towards the memory limits.
     pub(super) many: bool,
 }
 
@@ -34,7 +34,8 @@ impl Decoder<'_> {
 }
 
 impl<'de> Deserializer<'de> {
-    /// Reads an element or a field, and notes its offset if that fails. The values within it begin later, so the largest offset is the cause.
+    /// Reads an element or a field, and records its offset if that fails. Nested values begin later, so the largest offset is the innermost
+    /// failed value.
     #[inline]
     fn inner_value<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value> {
         let start = self.r.at();
@@ -191,7 +192,8 @@ impl<'de> de::VariantAccess<'de> for &mut Items<'_, 'de> {
     }
 }
 
-/// A sequence of the next value and then, if that had unknown fields, of its bytes.
+/// Presents the next value as a sequence. The first element is the value. If the value had unknown fields, a second element has its encoded
+/// bytes.
 pub(super) struct WithBytes<'a, 'de> {
     de: &'a mut Deserializer<'de>,
     /// The input from the start of the value.

@@ -9,11 +9,13 @@ use proconsul_budget::Scoped;
 
 use crate::{EXPANSION_BYTES_MAX, error::DecodeError};
 
-/// Memory of one decoded request, at most, without the content of its strings. Structures count with their size, and each element
-/// of a list or map with at least 128 bytes. So a request has at most 524,288 elements.
+/// The most memory that one decoded request may take, not counting the content of its strings.
+///
+/// A structure counts with its size, and each element of a list or a map with at least 128 bytes. So a request has at most 524,288
+/// elements.
 pub const REQUEST_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Least that an element counts: its slot, the spare capacity of its container, and its allocation.
+/// The minimum that is charged for an element. It stands for the element's slot, its container's spare capacity, and its allocation.
 pub(super) const ELEMENT_BYTES: usize = 128;
 
 /// Size of the first node of a map's tree.
@@ -44,15 +46,17 @@ pub fn decoding_within(bytes_max: usize, decode: &dyn Fn() -> Result<(), DecodeE
     decode().map_err(|error| if LEFT.get() == Some(0) { DecodeError::TooLarge } else { error })
 }
 
-/// Runs `decode` as [`decoding_request`] does, with a limit of `bytes_max`, which does not count the elements of lists that own no
-/// allocation, such as numbers. [`EXPANSION_FREE`](crate::EXPANSION_FREE) bounds their memory. A map counts only its entries.
+/// Runs `decode` as [`decoding_request`] does, but with a limit of `bytes_max` and cheaper containers.
+///
+/// Elements of lists that own no allocation, such as numbers, are not charged, because [`EXPANSION_FREE`](crate::EXPANSION_FREE) bounds
+/// their memory. A map is charged only for its entries.
 #[inline]
 pub fn decoding_message<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
     let _restore = (Scoped::set(&LEFT, bytes_max), Scoped::set(&PLAIN_IS_FREE, ()));
     decode()
 }
 
-/// Runs `decode` with a limit of `bytes_max` in place of a lower [`EXPANSION_BYTES_MAX`].
+/// Runs `decode` with [`EXPANSION_BYTES_MAX`] raised to `bytes_max`. A lower `bytes_max` has no effect.
 #[inline]
 pub fn expanding_up_to<T>(bytes_max: usize, decode: impl FnOnce() -> T) -> T {
     let _restore = Scoped::set(&EXPANSION_MAX, bytes_max);
@@ -80,7 +84,7 @@ pub(crate) fn charge(bytes: usize) -> Result<(), DecodeError> {
     Ok(())
 }
 
-/// Counts a structure, which may be behind a pointer and so not a part of its container's element.
+/// Charges the size of a structure. It may be behind a pointer, so the size of its container's element need not include it.
 #[inline]
 pub(crate) fn charge_struct<T, E: serde::de::Error>() -> Result<(), E> {
     charge(size_of::<T>()).map_err(|error| E::custom(error.wire_text()))

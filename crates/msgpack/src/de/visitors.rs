@@ -12,10 +12,12 @@ use super::{Deserializer, Result, Text};
 use crate::buffered::is_buffer;
 
 impl<'de> Deserializer<'de> {
-    /// Reads a key for a visitor without state: one that serde derives, or one that a user wrote. This crate's visitors have state.
+    /// Reads a key for a zero-sized visitor, which serde has derived or a user has written. The visitors of `Wire` structures are not
+    /// zero-sized.
     #[inline]
     pub(super) fn serde_key<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
-        // Serde reads a structure with a flattened field as a map, and an enum's content follows its key.
+        // This key belongs to a serde type, so Go's lenient rules end here. `deserialize_struct` has not cleared the flag if the type is an
+        // enum, or a structure with a flattened field, which serde reads as a map.
         self.is_in_wire_struct = false;
         // A structure with a flattened field keeps the key for that field, which may be a map with keys of any type.
         if needs_drop::<V::Value>() {
@@ -23,7 +25,8 @@ impl<'de> Deserializer<'de> {
         }
         let key = self.string()?;
         self.serde_key_end = self.r.at();
-        // A derived visitor accepts both forms, and bytes save the check for UTF-8. Other visitors often accept only text.
+        // A derived visitor accepts bytes as well as text, and bytes save the check for UTF-8. Other visitors often accept only text. If
+        // serde renames its visitor, decoding is only slower.
         if type_name::<V>().ends_with("__FieldVisitor") {
             visitor.visit_borrowed_bytes(key)
         } else {
@@ -48,8 +51,8 @@ impl<'de> Deserializer<'de> {
     }
 }
 
-/// Passes a number that came in a signed form. Serde's buffer gets it in a narrow type, by which [`crate::Value`] tells it from the
-/// unsigned forms.
+/// Passes a number that is not negative, but was encoded in a signed form. Serde's buffer gets it as a `u8` or a `u32` if it fits, so that
+/// [`crate::Value`] can tell it from the unsigned forms, which arrive as `u64`.
 #[inline]
 pub(super) fn visit_non_negative<'de, V: Visitor<'de>>(value: u64, visitor: V) -> Result<V::Value> {
     match (u8::try_from(value), u32::try_from(value)) {

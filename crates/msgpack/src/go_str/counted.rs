@@ -1,8 +1,8 @@
 //! The reference-counted forms of a string, whose clone and drop are compiled once.
 //!
-//! Consul's structures have thousands of string fields, so the code that clones or drops one string is repeated throughout a program.
-//! Here it is one call. The called functions have the C ABI only because the compiler knows that such a function never unwinds. It then
-//! emits no clean-up path for the remaining fields behind each call.
+//! Consul's structures have thousands of string fields, so inlined code that clones or drops a string would be repeated throughout a
+//! program. Here each is one function call. The functions have the C ABI only because the compiler knows that such a function never
+//! unwinds. So it emits no code after each call to drop the remaining fields during a panic.
 
 use std::mem::{self, ManuallyDrop};
 use std::sync::Arc;

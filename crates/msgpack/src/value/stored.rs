@@ -18,7 +18,8 @@ use crate::rest::Verbatim;
 /// Levels of a value that are decoded. The rest of [`crate::DEPTH_MAX`] is for the structures around it.
 const DECODED_DEPTH_MAX: u16 = 160;
 
-/// First of the two elements of the list that stands for an encoded part. No peer can forge it: a [`Value::F32`] is never read.
+/// A value that is kept encoded is a list of this marker and the encoded bytes. No peer can forge the marker, because decoding never
+/// produces a [`Value::F32`].
 const ENCODED: Value = Value::F32(f32::MAX);
 
 thread_local! {
@@ -39,8 +40,10 @@ impl Value {
     }
 }
 
-/// Runs `decode` on data that must not be refused for its size, such as a committed log entry. A value may then have any depth:
-/// beyond 160 levels it is kept encoded, and is good only for being written again. [`crate::EXPANSION_BYTES_MAX`] is relaxed too.
+/// Runs `decode` on data that must not be refused for its size, such as a committed log entry.
+///
+/// A [`Value`] may then have any depth. What lies beyond 160 levels is kept encoded, and can only be encoded again. Small elements do not
+/// count towards [`crate::EXPANSION_BYTES_MAX`].
 pub fn decoding_stored<T>(decode: impl FnOnce() -> T) -> T {
     let _restore = Scoped::set(&DEPTH, 0);
     decode()

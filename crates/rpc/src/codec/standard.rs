@@ -32,7 +32,8 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8], limit: Limit) -> Result<
     decoded.map_err(|error| with_path(error.inner(), &error.path().to_string()).into())
 }
 
-/// Counts the entries of maps, and the elements of lists other than numbers and bools. Its value is true for a number or a bool.
+/// A first pass that limits the depth, and counts the entries of maps and the elements of lists. Numbers and bools in a list are not
+/// counted, so the visitor returns true for them.
 #[derive(Clone, Copy)]
 struct Census<'a> {
     elements_left: &'a Cell<usize>,

@@ -9,7 +9,7 @@
 //! Each alternative is two integers and a byte string: the offset and the length of a part of the value, and the encoded value that
 //! takes its place. No name ends with `ff`, which is not UTF-8, so the last byte of a table shows whether it has an appendix.
 //!
-//! Neither integer ever needs 64 bits. That width is a flag of the alternative.
+//! Neither integer ever needs 64 bits, so writing one of them in that width sets a flag: see [`Alternative`].
 use std::{cell::Cell, ops::Range};
 
 use proconsul_msgpack::EncodeError;
@@ -34,43 +34,43 @@ pub(crate) struct Alternative<'m> {
     pub(crate) place: Range<usize>,
     /// The binary representation. It has maps in place of records, so it does not depend on the table.
     pub(crate) binary: &'m [u8],
-    /// The sender's type reads it without serde's buffer. This is the flag of the offset.
+    /// The sender's type reads this part directly, and not from serde's buffer. On the wire, the offset then has 64 bits.
     pub(crate) is_direct: bool,
-    /// The part has no readable representation, so `place` has the binary one too. This is the flag of the length.
+    /// The part has no readable representation, so `place` contains the binary one too. On the wire, the length then has 64 bits.
     pub(crate) lacks_readable: bool,
 }
 
-/// An alternative in the value that is being decoded.
+/// A binary representation that has replaced a readable one in the copy of the value that is being decoded.
 pub(crate) struct Substitution {
     pub(crate) place: Range<usize>,
     /// The end of the readable representation in the message.
     pub(crate) original_end: usize,
-    /// A type has asked here whether the format is human-readable.
+    /// A type has called `is_human_readable` at this part, and so knows that it gets the binary representation.
     pub(crate) is_asked: Cell<bool>,
-    /// A visitor has read it without naming a type, as serde's buffer does.
+    /// A visitor has read this part without asking for a type, as serde's buffer does.
     pub(crate) is_untyped: Cell<bool>,
 }
 
 /// What the sender knows about the alternatives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Status {
-    /// The sender has not read its message back, and has listed every part with two representations.
+    /// The sender has not decoded its own message to check it, and has listed an alternative for every part with two representations.
     Unchecked = 0,
-    /// The sender's own type needs all of them.
+    /// The sender has checked that its own type needs all listed alternatives to arrive unchanged.
     Needed = 1,
-    /// The same, and that type reads them through serde's buffer.
+    /// As `Needed`, and the sender's type reads all these parts through serde's buffer.
     NeededInBuffer = 2,
-    /// Every reader uses all of them, whatever its type. See [`settle`](crate::settle).
+    /// Every reader must use all listed alternatives, whatever its type. See [`settle`](crate::settle).
     Settled = 3,
 }
 
-/// A message in its three parts.
+/// A message that is split into its value, its table of shapes and its appendix.
 #[derive(Debug)]
 pub(crate) struct Opened<'m> {
     pub(crate) value: &'m [u8],
     /// The shapes, without the appendix.
     pub(crate) table: &'m [u8],
-    /// In the order of their places, which do not overlap.
+    /// Sorted by their places in the value, which do not overlap.
     pub(crate) alternatives: Vec<Alternative<'m>>,
     pub(crate) status: Status,
 }
@@ -90,7 +90,7 @@ impl<'m> Opened<'m> {
         let status =
             *[Status::Unchecked, Status::Needed, Status::NeededInBuffer, Status::Settled].get(usize::from(status))?;
         let start = table.len().checked_sub(u32::from_be_bytes(length) as usize)?.checked_sub(HEAD_BYTES)?;
-        // Without its appendix, the message must not seem to have another.
+        // Reject a table that also ends with `ff`: once its appendix is removed, the message would seem to have another appendix.
         let (table, appendix) = Some(table.split_at(start)).filter(|(table, _)| table.last() != Some(&LAST_BYTE))?;
         let (mut entries, _) = appendix.strip_prefix(&HEAD)?.strip_prefix(&length)?.split_last_chunk::<6>()?;
         let mut alternatives = Vec::new();
@@ -109,7 +109,8 @@ impl<'m> Opened<'m> {
         Some(Self { value, table, alternatives, status })
     }
 
-    /// Returns the value with these alternatives in their places, and where they are in the result.
+    /// Returns a copy of the value in which the `chosen` binary representations replace the readable ones, and their positions in that
+    /// copy.
     pub(crate) fn substituted(&self, chosen: &[Alternative<'_>]) -> (Vec<u8>, Vec<Substitution>) {
         let mut value = Vec::with_capacity(self.value.len());
         let mut places = Vec::with_capacity(chosen.len());
@@ -152,7 +153,7 @@ pub(crate) fn write<'a>(
     Ok(())
 }
 
-/// Writes the envelope of the message that `out` has from `start` on.
+/// Writes the envelope of the finished message that begins at `out[start]`.
 #[inline]
 pub(crate) fn seal(out: &mut [u8], start: usize, value_bytes: usize) -> Result<(), EncodeError> {
     let table_bytes = out.len() - start - ENVELOPE_BYTES - value_bytes;

@@ -21,10 +21,11 @@ use crate::{
     ser::{Reencode, Tuples},
 };
 
-/// Length of the part of a name that a path includes. A message has a long name once, for any number of records.
+/// The number of bytes of a name that a path's hash covers. Many records can share one long name, so hashing all of it would let a small
+/// message take much time.
 pub(crate) const HASHED_NAME_BYTES_MAX: usize = 256;
 
-/// What has become of a part with a binary representation.
+/// Whether a part with a binary representation has the same binary representation in the decoded result.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Arrival {
     Exact,
@@ -36,11 +37,12 @@ pub(crate) enum Arrival {
 pub(crate) struct Comparison {
     /// The result has the message's fields and no others, with the same readable representations.
     pub(crate) is_equal: bool,
-    /// Each field is as in the message, or as in the baseline. Without a baseline, fields may be added or missing.
+    /// Each field of the result has the value that it has in the message or in the baseline. Without a baseline, the result may also have
+    /// additional fields, or lack some.
     pub(crate) is_consistent: bool,
-    /// One for each alternative of the message.
+    /// One entry for each alternative of the message.
     pub(crate) alternatives: Vec<Arrival>,
-    /// The offered byte strings, keys and marks that the result has at the same path, by ascending offset in the message.
+    /// The ascending offsets of those `offered` byte strings, keys and marks that the result has at the same path.
     pub(crate) confirmed: Vec<usize>,
 }
 
@@ -52,8 +54,9 @@ impl Comparison {
 
 /// Compares `result` with the message `sent`. Returns `None` if a value cannot be encoded, or the message is malformed.
 ///
-/// The `baseline` is what the same type reads from the message in JSON's way. It shows which differences the type itself
-/// causes. `offered` has the ascending offsets of the byte strings, keys and marks to look for. Otherwise a mark does not count.
+/// The `baseline` is what the same type reads from the message when it gets only what JSON has. It shows which differences the type itself
+/// causes. `offered` has the ascending offsets of the byte strings, keys and marks to look for in the result. Apart from that search, the
+/// comparison ignores marks.
 pub(crate) fn compare(
     sent: &Opened<'_>,
     result: &dyn Reencode,
@@ -79,7 +82,7 @@ pub(crate) fn compare(
     Some(index.comparison(baseline.is_some()))
 }
 
-/// The sender may have left alternatives out.
+/// Returns true if the encoded result `again` equals the message. It may have more alternatives, because a sender omits unneeded ones.
 fn has_same_bytes(sent: &Opened<'_>, again: &Opened<'_>) -> bool {
     let mut found = again.alternatives.iter();
     (sent.value, sent.table) == (again.value, again.table)
@@ -99,13 +102,14 @@ enum Step<'m> {
     Name(&'m [u8], usize),
     Element(Option<usize>),
     Key,
-    /// To the value whose key is no string, and has this hash.
+    /// A step to the value of a map whose key is not a string, and has this hash.
     Value(u64),
-    /// To a binary representation with this hash.
+    /// A step to a binary representation with this hash.
     Binary(u64),
 }
 
-/// The fields of all sides. Only decoded values add entries, so a peer cannot fill it with fields that are skipped.
+/// The fields of the message, of the result and of the baseline, by path. Only the two decoded values add entries, so a peer cannot make
+/// the index large by sending fields that the type skips.
 #[derive(Default)]
 struct Index {
     /// For each path and each [`Side`], the sum of the hashes of the values there, or 0.
@@ -113,14 +117,15 @@ struct Index {
     has_dropped_field: bool,
     /// For a path and a length, whether all such lists are tuples.
     is_tuple: HashMap<(u64, usize), bool>,
-    /// The variants of an enum have a tuple and another list at one path, and the tuple has come first.
+    /// One path has had a tuple and then an ordinary list of the same length, as two variants of an enum can. The positions that were
+    /// recorded for the tuple are then invalid, and the index is built again.
     has_mixed_lists: bool,
-    /// How much more often the result has a *part* than the message. A part is a byte string, a key, a marked nil or a binary
-    /// representation, hashed with its path.
+    /// For each byte string, key, marked nil and binary representation, hashed with its path: its count in the result minus its count in
+    /// the message. A negative number means that the value has not arrived.
     surplus: HashMap<u64, isize>,
-    /// The path and the part of each alternative of the message.
+    /// For each alternative of the message, its path and its key in `surplus`.
     alternatives: Vec<(u64, u64)>,
-    /// The offset and the part of each offered value.
+    /// For each offered value, its offset and its key in `surplus`.
     offered: Vec<(usize, u64)>,
 }
 
@@ -151,7 +156,7 @@ impl Index {
     }
 }
 
-/// Adds one side to the index.
+/// Walks the message, the result or the baseline, and adds its fields to the index.
 struct Walk<'a> {
     index: &'a mut Index,
     side: Side,
@@ -269,7 +274,8 @@ pub(crate) fn content_hashes(mut value: &[u8]) -> impl Iterator<Item = u64> {
     std::iter::from_fn(move || Head::read(&mut value).ok().map(content_hash))
 }
 
-/// The hash depends neither on the width of a head, nor on the number of a shape. A struct is a map under `flatten`.
+/// Hashes a scalar, or the head of a container. The hash depends neither on the width of the encoding nor on the number of a shape. Records
+/// and maps hash alike, because `flatten` writes a struct as a map.
 fn content_hash(head: Head<'_>) -> u64 {
     let kind = discriminant(&head);
     match head {

@@ -1,7 +1,7 @@
 //! Decodes a message.
 //!
-//! Where the receiver's type differs from the sender's, the result is what `serde_json` would give, or an error. So nil is no zero and
-//! no empty string, as it is in Consul's dialect.
+//! Where the receiver's type differs from the sender's, the result is what `serde_json` would give, or an error. So nil does not decode as
+//! zero or as an empty string, although it does in Consul's dialect.
 mod access; // the parts of lists, maps, records and enums
 mod budget; // the limit on the memory of a decoded value
 mod element; // the elements of a packed list
@@ -48,14 +48,14 @@ struct Decoder<'de> {
     reader: Reader<'de>,
     budget: Budget,
     depth: usize,
-    /// The length of `reader.rest` at the last key of a map.
+    /// The length that `reader.rest` had at the latest key that is not a string. While the two are equal, that key is the next value.
     key_at: usize,
-    /// The rest of the value from the last key on, if its entry is to be read twice.
+    /// The input from the latest key on, if that key's entry is to be read twice. See [`KeyForm::Twice`].
     repeat_from: Option<&'de [u8]>,
     hints: &'de Hints,
     /// [`Hints::key_form`], except within an entry that is being repeated.
     key_form: KeyForm,
-    /// `None` while there is nothing to note, as for most messages.
+    /// What this pass has observed. It is allocated on first use, because most messages have nothing to record.
     seen: Option<Box<Seen>>,
     has_asked: Cell<bool>,
 }
@@ -94,13 +94,14 @@ impl<'de> Decoder<'de> {
         binary.get(binary.partition_point(|it| it.place.end <= position)).filter(|it| it.place.contains(&position))
     }
 
-    /// Returns the offset in the message of the readable value at `position`.
+    /// Converts a position in the value that is being decoded, which may contain binary representations, to the offset in the original
+    /// message.
     fn offset_of(&self, position: usize) -> usize {
         let earlier = &self.input.binary[..self.input.binary.partition_point(|it| it.place.end <= position)];
         earlier.last().map_or(position, |it| position - it.place.end + it.original_end)
     }
 
-    /// Returns that offset if it is among these offers.
+    /// Returns the message's offset of the value at `position`, if `offers` lists that offset. `None` as `offers` stands for all offsets.
     fn offered(&self, position: usize, offers: Option<&[usize]>) -> Option<usize> {
         Some(self.offset_of(position)).filter(|offset| offers.is_none_or(|offers| offers.binary_search(offset).is_ok()))
     }
@@ -204,7 +205,8 @@ impl<'de> Decoder<'de> {
         result
     }
 
-    /// Visits `count` values as a list. `IS_OPEN`: the peer has chosen their number, so they count towards the budget.
+    /// Visits `count` values as a list. `IS_OPEN` is true if the peer chooses the number of elements, as for a `Vec` and unlike for a
+    /// tuple. Only such elements count towards the budget.
     #[inline]
     fn list<V: Visitor<'de>, const IS_OPEN: bool>(&mut self, count: usize, visitor: V) -> Result<V::Value> {
         self.within(|decoder| {
@@ -282,8 +284,9 @@ impl<'de> Decoder<'de> {
 
 /// Returns true for the visitor that serde derives for a struct without type parameters. The compiler turns this into a constant.
 ///
-/// Such a visitor takes the values alone, in the order of its fields. If that list has an alias, a record with all its names is too long
-/// and fails. A handwritten visitor may give a list another order, as for GeoJSON's longitude and latitude.
+/// Such a visitor accepts a list of values in the order of its fields, which saves matching the names. If the struct has an alias, serde
+/// lists the alias as another field, so a record with all those names is too long and fails. A handwritten visitor gets the names, because
+/// it may expect another order in a list, as for GeoJSON's longitude and latitude. If serde renames its visitor, decoding is only slower.
 #[inline]
 fn is_derived<V>() -> bool {
     type_name::<V>().ends_with("::__Visitor<'_>")
@@ -460,7 +463,8 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         }
     }
 
-    /// Also takes the empty map, which stands for no argument. A whole message may be any structure, so that a caller can ignore a reply.
+    /// Accepts nil, and the empty map that stands for a call without arguments. At the top level it also accepts any struct or list, so
+    /// that a caller can ignore a reply.
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match Head::read(&mut { self.reader.rest })? {
             Head::Nil | Head::UnitStruct | Head::Map(0) => self.reader.skip(1)?,
@@ -556,7 +560,8 @@ impl<'de> Deserializer<'de> for &mut Decoder<'de> {
         }
     }
 
-    /// A flattened map may have any key. A tag is a string, because serde would take a number for the position of a variant.
+    /// Reads a key as any value, because a flattened map may have keys of any type. Reads an enum's tag only as a string, because serde
+    /// would take a number for the position of a variant.
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         if self.is_at_key() { self.deserialize_any(visitor) } else { self.deserialize_str(visitor) }
     }

@@ -9,7 +9,8 @@ use crate::compare::hash;
 /// What serde says when its buffer is given, or asked for, a 128-bit number.
 const WIDE_IN_BUFFER: [&str; 2] = ["128 is not supported", "128, expected any value"];
 
-/// What `String`, `&str`, the keys of `serde_json` and `Vec` say that they expect. JSON has these for keys and bytes.
+/// The texts with which `String`, `&str`, the keys of `serde_json` and `Vec` describe what they expect. JSON has strings for numeric keys,
+/// and lists for bytes.
 const JSON_FORMS: [&str; 4] = ["a string", "a borrowed string", "a string key", "a sequence"];
 
 /// An [`EncodeError`] within the encoder. It is one pointer, so that the result of each field stays in a register.
@@ -118,7 +119,7 @@ impl DecodeError {
         Self(Box::new(Located { cause, path }))
     }
 
-    /// Puts the step from the failed value's container in front of the path.
+    /// Prepends one step to the error's path, as the error leaves the container of the failed value.
     #[cold]
     #[inline(never)]
     pub(crate) fn at(mut self, step: PathStep<'_>) -> Self {
@@ -126,7 +127,8 @@ impl DecodeError {
         self
     }
 
-    /// Explains the error of a pass that had keys as texts. `with_numbers` is the error of the pass before it.
+    /// Adds a remedy to the error of a pass in which numeric keys were strings. `with_numbers` is the error of the earlier pass, in which
+    /// they were numbers.
     pub(crate) fn with_keys_as_text(mut self, with_numbers: Option<String>) -> Self {
         let earlier = match with_numbers {
             _ if self.is_too_large() => return self,
@@ -140,11 +142,11 @@ impl DecodeError {
     }
 }
 
-/// A value that no number, string, list or byte string takes from serde's buffer.
+/// A placeholder that no number, string, list or byte string accepts from serde's buffer. The resulting error says what the type expects.
 pub(crate) const UNFIT: char = char::MAX;
 
-/// What types have refused during a pass. `untagged` and a flattened `Option` discard their errors, so these are noted
-/// where serde creates them.
+/// The errors that types have created during a pass. An untagged enum and a flattened `Option` discard their errors, so the errors are
+/// recorded when serde creates them.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Refusals {
     /// The number of all errors.
@@ -157,9 +159,9 @@ pub(crate) struct Refusals {
     pub(crate) not_utf8: usize,
     /// The [kinds](scalar_kind) of numbers and bools that were refused by a type that wants a string or a list.
     pub(crate) scalar_kinds: u8,
-    /// A number of a signed type that is not negative.
+    /// A type has refused a number that was passed as signed, but is not negative.
     pub(crate) signed: bool,
-    /// A second value for a field, or a second variant.
+    /// A struct has refused a second value for a field, or an enum has refused a second variant.
     pub(crate) repeated_key: bool,
     /// A type that wants neither a string nor a list has refused [`UNFIT`].
     pub(crate) unfit_for_other: bool,

@@ -1,8 +1,9 @@
 //! Chooses between the readable and the binary representations of a message.
 //!
-//! A type may write one thing to human-readable formats and another to binary ones, and either can lose information: the text of a
-//! `ByteSize` is rounded, and the binary form of a `SocketAddrV6` has no scope. Under `tag`, `untagged` and `flatten`, serde can read
-//! only some binary forms, and misreads others. A serializer sees none of this, so the choice is made by trial.
+//! A type may write one representation to human-readable formats and another to binary ones, and either can lose information: the text of a
+//! `ByteSize` is rounded, and the binary form of a `SocketAddrV6` has no scope. Under `tag`, `untagged` and `flatten`, serde can read only
+//! some binary forms, and misreads others. A serializer sees none of this, so the choice is made by a *trial*: the message is decoded, and
+//! the result is compared with what was sent.
 //!
 //! A set of binary representations is taken only if the whole message round-trips with it. Otherwise the readable form
 //! applies, which gives `serde_json`'s result. The sender chooses if it can read its own type, and otherwise the receiver
@@ -27,7 +28,7 @@ use crate::{
     survey::{hash_parts, null_some_count},
 };
 
-/// How many times longer than MessagePack the compact form is assumed to be at most. Shorter requests need no check.
+/// The compact form is assumed to be at most this many times as long as MessagePack. So [`check_fallback`] can skip shorter requests.
 const GROWTH_MAX: usize = 16;
 
 /// The budget for a message of this process.
@@ -39,7 +40,8 @@ const LOST_SOME: &str = "a `Some` whose content is null, such as `Some(None)` or
 /// Appends the message of `value`, with only the binary representations and the marks that a `T` needs to arrive unchanged. `T` is the
 /// type of the value, or its owned form. After an error `out` is as long as before.
 ///
-/// If there are `gaps`, which must be empty, they get the byte strings that the value [lends](crate::lending).
+/// If `gaps` is given, it must be empty. Large byte strings that the value [lends](crate::lending) are then put there, and not copied into
+/// `out`.
 ///
 /// # Errors
 /// As [`encode_into`](crate::encode_into).
@@ -82,7 +84,7 @@ fn resolve<T: Serialize + DeserializeOwned>(
 /// called only if the value has such a `Some`.
 ///
 /// # Errors
-/// The value that is read back has fewer of them.
+/// The decoded value has fewer values such as `Some(None)` than the sent one.
 #[inline]
 pub fn check_some_is_kept<T: Serialize>(
     value: &(impl Serialize + ?Sized),
@@ -109,12 +111,13 @@ pub fn check_no_null_some(value: &(impl Serialize + ?Sized)) -> Result<(), Encod
     }
 }
 
-/// Runs a trial at the sender. A type that is only ever sent may have a `Deserialize` that panics.
+/// Runs a trial decode at the sender, and returns `None` if it panics. A type that is only ever sent may have a `Deserialize` that panics.
 fn by_sender<R>(trial: impl FnOnce() -> R) -> Option<R> {
     catch_unwind(AssertUnwindSafe(trial)).ok()
 }
 
-/// Returns true if a `T` that is read from the message, or from its outline, has each of these parts with the same binary representation.
+/// Returns true if the readable representations lose nothing: a `T` that is decoded from them has each part with the same binary
+/// representation. The message's [outline](crate::outline) is tried before the whole message.
 fn survives_as_text<T: Serialize + DeserializeOwned>(
     message: &[u8],
     HashedParts { places, hashes: mut sent }: HashedParts,
@@ -124,7 +127,8 @@ fn survives_as_text<T: Serialize + DeserializeOwned>(
         let (message, mut found) =
             (Opened { value, alternatives: Vec::new(), ..message }, Vec::with_capacity(sent.len()));
         by_sender(|| hash_parts(&read_plain::<T>(&message, UNLIMITED, &by_result()).ok()?, &mut found).ok())??;
-        // The result also has the parts that need no trial, and its hash maps have other orders.
+        // Compare as a subsequence, because the result also has the parts that need no trial. Sort if that fails, because a `HashMap` in
+        // the result has another order.
         Some(
             is_subsequence(&sent, &found) || {
                 sent.sort_unstable();
@@ -142,7 +146,8 @@ fn is_subsequence(part: &[u64], whole: &[u64]) -> bool {
     part.iter().all(|hash| rest.any(|it| it == hash))
 }
 
-/// Removes the marks that `T` does not need. One within an alternative's place stays, so that the place keeps its length.
+/// Removes the marks whose `Some` a `T` restores by itself. A mark within a part that has an alternative stays, so that the part keeps its
+/// length.
 fn keep_needed_marks<T: Serialize + DeserializeOwned>(out: &mut Vec<u8>, start: usize) -> Result<(), EncodeError> {
     let Ok(message) = Opened::of(&out[start..]) else { return Ok(()) };
     let mut redundant = by_sender(|| redundant_marks::<T>(&message, &by_result())).unwrap_or_default();
@@ -189,8 +194,8 @@ fn keep_needed_alternatives<T: Serialize + DeserializeOwned>(
     appendix::seal(out, start, value_bytes)
 }
 
-/// Returns the alternatives that `T` needs, if the outline shows them. It does not for an alternative in serde's buffer, where what is
-/// omitted may select another variant.
+/// Returns the alternatives that `T` needs, if a trial of the outline is conclusive. It is not conclusive for a part in serde's buffer,
+/// because the omitted values could select another variant of an untagged enum.
 fn choose_by_outline<'m, T: Serialize + DeserializeOwned>(
     message: &Opened<'m>,
     omitted: Omitted,
@@ -260,8 +265,9 @@ pub fn offers_to<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget
     offers
 }
 
-/// Returns the message with the alternatives that a `T` takes from it, and marks them so that every type takes the same. Returns `None`
-/// if the message leaves no choice.
+/// Returns the message with only the alternatives that a `T` uses, and with a status that makes every other type use the same ones.
+///
+/// Returns `None` if the message leaves no choice between representations.
 ///
 /// A sender can put anything into an alternative. Without this step, it could show one value to a reader that authorizes a request, and
 /// another to the handler.
@@ -302,12 +308,12 @@ pub(crate) fn lacks_readable(parts: &[Alternative<'_>]) -> bool {
     parts.iter().any(|part| part.lacks_readable)
 }
 
-/// One way to read a message.
+/// The result of decoding a message with one choice of alternatives.
 struct Trial<'m, T> {
     decoded: Decoded<T>,
     /// The alternatives that have taken the place of readable representations.
     chosen: Vec<Alternative<'m>>,
-    /// Some part is changed in this reading, and no other reading has round-tripped.
+    /// Some part has lost information in this result, but no other choice of alternatives has round-tripped.
     is_last_resort: bool,
 }
 
@@ -320,8 +326,8 @@ impl<'m, T: Serialize + DeserializeOwned> Trial<'m, T> {
         Some(self.decoded.result.as_ref().ok()?)
     }
 
-    /// Returns `None` unless the message has round-tripped, apart from what the type also adds or drops when it reads
-    /// the `readable` form. Otherwise returns the chosen alternatives that are known to be harmless.
+    /// Returns the chosen alternatives that are known to be read correctly, or `None` if the message has not round-tripped. Fields that the
+    /// type also adds or drops in the `readable` trial do not count against the round trip.
     ///
     /// A part that the result lacks is usually in a field that this version does not have. But the field may also have
     /// another name, or `skip_serializing`, and then nothing shows what it has made of a binary representation.
@@ -344,9 +350,9 @@ impl<'m, T: Serialize + DeserializeOwned> Trial<'m, T> {
     }
 }
 
-/// Returns the first of these readings with which the message round-trips: the sender's choice, the readable form,
-/// binary representations for the parts which that form changes, and binary representations for all parts. If there is
-/// none, returns the readable form.
+/// Tries these choices in order, and returns the first with which the message round-trips: the sender's alternatives, no alternatives,
+/// alternatives for the parts that the readable form changes, and all alternatives. If none round-trips, returns the result of the readable
+/// form.
 #[inline(never)]
 fn choose<'m, T: Serialize + DeserializeOwned>(message: &Opened<'m>, budget: Budget) -> Trial<'m, T> {
     let (all, run) = (&message.alternatives, |chosen| Trial::<T>::run(message, chosen, budget));

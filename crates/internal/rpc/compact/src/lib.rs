@@ -1,8 +1,14 @@
 //! The compact form in which the clients and servers of `proconsul-rpc` exchange serde values.
 //!
-//! It carries what `serde_json` or bincode carries, with byte strings, NaN, 128-bit numbers and maps with any key. The names of a struct's
-//! fields are written once for each message, so a reader of another version still finds its fields by name. `docs/develop/reference.md` has the
-//! bytes. Not here: the agreement on the form, and the forms of other peers.
+//! The form carries every value that `serde_json` or bincode carries, including byte strings, NaN, 128-bit numbers and maps with any key.
+//! The names of a struct's fields are written once for each message, so a reader with another version of the struct still finds its fields
+//! by name. `docs/develop/reference.md` describes the bytes. Other crates negotiate the form, and encode the MessagePack that other peers
+//! get.
+//!
+//! The comments use these terms. A *shape* is a list of field names, and a *record* is a struct that refers to its shape by number. A
+//! *part* is a value with both a human-readable and a binary representation, and an *alternative* is the binary one in a message. A *mark*
+//! is the byte that turns nil into `Some` of nil. *serde's buffer* holds the content of `tag`, `untagged` and `flatten` until its type is
+//! known.
 //!
 //! ```
 //! use proconsul_compact::{Budget, decode, encode_into};

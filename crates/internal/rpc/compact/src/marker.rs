@@ -6,7 +6,7 @@ pub(crate) const FIXLIST: u8 = 0x90;
 pub(crate) const FIXSTR: u8 = 0xa0;
 pub(crate) const FIXSTR_LAST: u8 = 0xbf;
 pub(crate) const NIL: u8 = 0xc0;
-/// It differs from nil so that `Some` of it does not become `None`.
+/// A unit struct has its own marker, so that `Some` of a unit struct is not read as `None`.
 pub(crate) const UNIT_STRUCT: u8 = 0xc1;
 pub(crate) const FALSE: u8 = 0xc2;
 pub(crate) const TRUE: u8 = 0xc3;

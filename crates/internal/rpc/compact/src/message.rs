@@ -1,10 +1,11 @@
-//! The envelope of a message, and the parts of a message that is not decoded.
+//! The envelope of a message, and access to a message's value without decoding it.
 //!
 //! ```text
 //! c9 | length of the rest, without the next byte (u32) | version | length of the value (u32) | value | table of shapes
 //! ```
 //!
-//! To MessagePack this is one extension value. So a message says which form it has, and net/rpc finds its end without reading it.
+//! To a MessagePack reader, the whole message is one extension value. So the first bytes show that a message is in the compact form, and
+//! net/rpc finds its end without parsing its content.
 use proconsul_msgpack::{EncodeError, REQUEST_MEMORY_BYTES_MAX};
 
 use crate::{
@@ -46,7 +47,7 @@ impl Version {
     }
 }
 
-/// Length of what precedes the value.
+/// The length of the envelope, which precedes the value.
 pub const ENVELOPE_BYTES: usize = 10;
 
 /// Length of the part of the envelope that the extension's length does not count.
@@ -71,8 +72,9 @@ pub fn declared_length(bytes: &[u8]) -> Option<usize> {
     EXTENSION_HEAD_BYTES.checked_add(u32::from_be_bytes([a, b, c, d]) as usize).filter(|_| is_compact(bytes))
 }
 
-/// Returns what a message of `length` bytes that begins with `start` counts towards a limit on its size. The envelope is free, so that a
-/// value that fits as MessagePack fits in this form too.
+/// Returns the size of a message for the purpose of a size limit. The message has `length` bytes and begins with `start`.
+///
+/// The envelope is not counted, so that a value which just fits the limit as MessagePack also fits in the compact form.
 #[inline]
 pub fn counted_bytes(start: &[u8], length: usize) -> usize {
     if is_compact(start) { length.saturating_sub(ENVELOPE_BYTES) } else { length }
@@ -110,7 +112,8 @@ pub(crate) fn open(message: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
     opened.ok_or_else(|| Cause::Envelope.into())
 }
 
-/// A message whose value is taken apart without being decoded. Values refer only to the table, so they can be dropped and moved.
+/// A message whose value can be split and reassembled without being decoded. An encoded value refers only to the table of shapes, so it can
+/// be dropped or moved.
 #[derive(Debug)]
 pub struct Parts<'m> {
     message: Opened<'m>,
@@ -127,7 +130,7 @@ impl<'m> Parts<'m> {
     /// Reads the envelope and the table.
     ///
     /// # Errors
-    /// They are malformed, or the table exceeds `budget`.
+    /// The envelope or the table is malformed, or the table exceeds `budget`.
     pub fn of(message: &'m [u8], mut budget: Budget) -> Result<Self, DecodeError> {
         let message = Opened::of(message)?;
         Ok(Self { reader: Reader::new(message.value, message.table, &mut budget)?, message })
@@ -138,7 +141,7 @@ impl<'m> Parts<'m> {
         self.message.value
     }
 
-    /// Splits a piece of the message after its first value.
+    /// Splits `bytes`, which is a slice of the message's value, into its first encoded value and the rest.
     pub fn split_first<'b>(&self, bytes: &'b [u8]) -> Option<(&'b [u8], &'b [u8])> {
         let rest = self.reader.after_values(bytes, 1).ok()?;
         Some((&bytes[..bytes.len() - rest.len()], rest))
@@ -163,8 +166,9 @@ impl<'m> Parts<'m> {
         None
     }
 
-    /// Returns the message with another value, which consists of these pieces. A piece that is a slice of [`value`](Self::value) keeps
-    /// the binary representations of its parts.
+    /// Returns a copy of the message whose value is the concatenation of `pieces`.
+    ///
+    /// A piece that is a slice of [`value`](Self::value) keeps the binary representations that the appendix has for it.
     ///
     /// # Errors
     /// [`EncodeError::TooLong`].

@@ -1,4 +1,4 @@
-//! Shortens a message to the parts that have two representations, and to what its type needs around them.
+//! Shortens a message for the sender's trial decode. What remains is the parts with two representations, and the structure around them.
 //!
 //! Only a type's `Deserialize` shows whether a part survives as text, and serde reaches it only through the whole message. So the sender
 //! tries an *outline* first, in which long lists, maps and strings without such a part are empty. A type may refuse that, as an array or
@@ -15,10 +15,11 @@ use crate::{
 /// Size up to which a value stays as it is.
 const KEPT_BYTES_MAX: usize = 256;
 
-/// Most elements of a tuple or an array in serde. A longer list or map hardly depends on its length.
+/// The most elements that serde supports in an array. A longer list or map is not a tuple, so its type probably accepts a shorter one too.
 pub(crate) const FIXED_ELEMENTS_MAX: usize = 32;
 
-/// What an outline leaves out, besides the elements of lists and maps that are too long for a tuple.
+/// Which large values an outline replaces by empty ones. Every outline drops the unneeded elements of lists and maps that are too long for
+/// a tuple.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Omitted {
     AllLargeValues,
@@ -97,7 +98,7 @@ impl<'m> Outline<'m> {
         Some(())
     }
 
-    /// Adds a list or a map with only the elements that have a part. Each element consists of `values` values.
+    /// Adds a list or a map with only the elements that contain a part with two representations. `values` is 1 for a list and 2 for a map.
     fn add_some(&mut self, marker: u8, count: usize, values: usize) -> Option<()> {
         let (start, mut kept) = (self.value.len(), 0_u32);
         self.value.extend_from_slice(&[marker, 0, 0, 0, 0]);

@@ -4,7 +4,7 @@
 //! c7 | class and width | numbers in a row, if it has rows | head of a list | numbers, little-endian
 //! ```
 //!
-//! It means the same as the plain list of its elements. So a reader cannot tell which width the sender has chosen.
+//! To every reader, a packed list is the same as the plain list of its elements. So a reader cannot tell which width the sender has chosen.
 use crate::reader::Head;
 
 /// What the elements of a packed list are. The low byte has the class of the numbers in its high four bits, and their width in bytes in
@@ -15,7 +15,7 @@ pub(crate) struct Kind(pub(crate) u16);
 impl Kind {
     const SIGNED: u16 = 0x10;
     const FLOAT: u16 = 0x20;
-    /// Only in a message: the number of columns follows.
+    /// A flag in the kind's first byte on the wire. It says that a byte with the number of columns follows.
     const ROWS: u8 = 0x40;
 
     pub(crate) const U8: Self = Self(1);
@@ -127,7 +127,7 @@ impl<'de> Packed<'de> {
         Some(Self { kind: self.kind.number(), bytes })
     }
 
-    /// Returns the head that the first element has by itself.
+    /// Returns the first element as the head that it would have in a plain list.
     #[inline]
     pub(crate) fn first(self) -> Head<'de> {
         if let Some(row) = self.first_row() {
@@ -156,7 +156,7 @@ impl<'de> Packed<'de> {
         1 + above(fixed_max) + above(0xff) + 2 * above(0xffff) + 4 * above(0xffff_ffff)
     }
 
-    /// Returns the list from each of its elements on.
+    /// Returns one list for each element: the elements from that one to the end.
     #[inline]
     pub(crate) fn tails(self) -> impl Iterator<Item = Self> {
         (0..self.len()).map(move |index| Self { bytes: &self.bytes[index * self.kind.stride()..], ..self })

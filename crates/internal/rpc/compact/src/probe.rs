@@ -1,6 +1,7 @@
 //! Finds out whether a value is written as a number, as a row of numbers, as a byte string or as nil, without encoding it.
 //!
-//! The probe stops a `Serialize` at its first call. Once that is inlined, the result is a constant for most types.
+//! The probe is a serializer that returns at the first call that a `Serialize` makes. Once it is inlined, its result is a constant for most
+//! types.
 use std::{cell::Cell, fmt::Display};
 
 use serde::{
@@ -59,7 +60,8 @@ pub(crate) fn is_null<T: Serialize + ?Sized>(value: &T) -> bool {
 pub(crate) fn is_byte_string<T: Serialize + ?Sized>(value: &T, test: impl Fn(&[u8]) -> bool) -> bool {
     let is_passed = Cell::new(false);
     let on_bytes = |bytes: &[u8]| is_passed.set(test(bytes));
-    let _it_is_no_number = value.serialize(Probe { on_bytes: Some(&on_bytes), ..Probe::new(&Cell::new(false)) });
+    // The probe reports a byte string through `on_bytes`, and then returns an error because it is not a number.
+    let _ = value.serialize(Probe { on_bytes: Some(&on_bytes), ..Probe::new(&Cell::new(false)) });
     is_passed.get()
 }
 
@@ -69,7 +71,7 @@ struct Probe<'a> {
     is_asked: &'a Cell<bool>,
     /// The place for the numbers of a row. Without it, a tuple is refused.
     row: Option<&'a mut [u8]>,
-    /// With it, the probe is not human-readable.
+    /// Receives the value's byte string. If it is set, the probe reports that it is not human-readable.
     on_bytes: Option<OnBytes<'a>>,
 }
 
@@ -80,7 +82,7 @@ impl<'a> Probe<'a> {
     }
 }
 
-/// Writes the numbers of a row. Its result has only their kind.
+/// Writes the numbers of a tuple into `slot`. The resulting [`Number`] has only the row's kind, and no bytes.
 struct Row<'a> {
     slot: &'a mut [u8],
     kind: Option<Kind>,

@@ -1,7 +1,7 @@
 //! The hasher for the binary representations of a sender's parts.
 use std::hash::Hasher;
 
-/// Takes one multiplication for a number. It only compares this process's own values, so it needs no key.
+/// A fast hasher that needs one multiplication for each number. It only hashes this process's own values, so it needs no secret key.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct QuickHash(u64);
 
@@ -18,7 +18,7 @@ impl Hasher for QuickHash {
         self.0 = self.0.rotate_left(8) ^ u64::from(number);
     }
 
-    /// For one state, different numbers give different states.
+    /// From the same state, different numbers always give different states, because each step is invertible.
     #[inline]
     fn write_u64(&mut self, number: u64) {
         const ODD: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -14,13 +14,13 @@ type Result<T> = std::result::Result<T, DecodeError>;
 /// The name and the only field of the struct that `serde_json` writes for a `Number`, if it has the feature `arbitrary_precision`.
 pub(crate) const PRECISE_NUMBER: &str = "$serde_json::private::Number";
 
-/// The same for a `RawValue`.
+/// The name and the only field of the struct that `serde_json` writes for a `RawValue`.
 pub(crate) const RAW_JSON: &str = "$serde_json::private::RawValue";
 
 /// A whole scalar, or the beginning of a container.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Head<'de> {
-    /// With any marks before it.
+    /// Nil, including any `Some` marks before it.
     Nil,
     UnitStruct,
     Bool(bool),
@@ -33,15 +33,16 @@ pub(crate) enum Head<'de> {
     Str(&'de [u8]),
     Bytes(&'de [u8]),
     List(usize),
-    /// A whole list.
+    /// A packed list with all its elements.
     Packed(Packed<'de>),
     Map(usize),
-    /// The number of its shape.
+    /// The beginning of a record, with the number of its shape in the table.
     Record(usize),
 }
 
 impl<'de> Head<'de> {
-    /// Reads a head from the front of `rest`. Inlined into a caller that wants one kind, it shrinks to that kind's bytes.
+    /// Reads a head from the front of `rest`. When it is inlined into a caller that wants one kind of value, the compiler removes the other
+    /// arms.
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn read(rest: &mut &'de [u8]) -> Result<Self> {
         let &[byte] = take(rest)?;
@@ -191,10 +192,11 @@ impl<'de> Reader<'de> {
         Head::read(&mut self.rest)
     }
 
-    /// Reads a short string for a type that keeps it. Returns `None`, and reads nothing, for any other value and near the end.
+    /// Reads a string of up to 31 bytes for a type that copies it. Returns `None`, and consumes nothing, for any other value, for invalid
+    /// UTF-8, and within the last 32 bytes of the input.
     ///
-    /// `str::from_utf8` takes the bytes before and behind its aligned blocks one by one, in loops whose lengths the processor cannot
-    /// predict. A copy that is padded with zeros consists of whole blocks.
+    /// The string is validated in an aligned copy that is padded with zeros. That is faster, because `str::from_utf8` checks the bytes
+    /// outside whole aligned blocks one by one, in loops whose lengths the processor cannot predict.
     #[inline(never)]
     pub(crate) fn short_text<'b>(&mut self, copy: &'b mut Blocks) -> Option<&'b str> {
         static MASKS: [[u8; BLOCKS_BYTES]; 2] = [[0xff; BLOCKS_BYTES], [0; BLOCKS_BYTES]];

@@ -46,14 +46,16 @@ pub fn encode_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Resul
     Ok(encoder.finish(result)?)
 }
 
-/// What only a trial of the sender's type can decide.
+/// What the encoder has found that only a trial decode by the sender can resolve.
 pub(crate) struct Doubts {
     pub(crate) parts: Option<HashedParts>,
     pub(crate) has_null_some: bool,
 }
 
-/// As [`encode_into`], for a sender that resolves the doubts. It writes no alternatives, so a message with doubtful parts may be unfit
-/// to be sent. With `gaps`, which must be empty, lent byte strings are left out of a message without doubts.
+/// As [`encode_into`], for a sender that then checks the returned [`Doubts`]. No alternatives are written, so a message with doubtful parts
+/// must not be sent unchecked.
+///
+/// If `gaps` is given, it must be empty. A message without doubts then leaves its lent byte strings there.
 #[inline]
 pub(crate) fn encode<T: Serialize + ?Sized>(
     out: &mut Vec<u8>,
@@ -71,7 +73,7 @@ pub(crate) fn encode<T: Serialize + ?Sized>(
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tuples {
     Plain,
-    /// With a length of 32 bits, so that a comparison can tell it from a list whose order may not matter.
+    /// With a length of 32 bits, so that a comparison can tell a tuple, whose order matters, from a list that may be a set.
     Marked,
 }
 
@@ -98,14 +100,16 @@ impl<T: Serialize> Reencode for T {
 }
 
 struct Encoder<'o> {
-    /// The caller's buffer. While it is here, the compiler knows that no written byte changes its length.
+    /// The caller's buffer, moved here while encoding. Because the encoder owns it, the compiler knows that writing a byte cannot change
+    /// its length.
     out: Vec<u8>,
-    /// The place to which it returns, unless a `Serialize` panics.
+    /// Where `out` is moved back at the end. If a `Serialize` panics, the caller's buffer stays empty.
     target: &'o mut Vec<u8>,
     /// The position of the envelope.
     start: usize,
     shapes: Shapes,
-    /// With 16 bits, the compiler would load more than it has stored, which stalls the processor in each container.
+    /// The nesting depth. It is a `usize`, because with a `u16` the compiler loads more bytes than it has stored, which stalls the
+    /// processor in each container.
     depth: usize,
     /// The value contains a type of `proconsul-msgpack`.
     needs_dialect: bool,
@@ -157,7 +161,7 @@ impl<'o> Encoder<'o> {
         result.map(|()| Outcome::Written).inspect_err(|_| out.truncate(start))
     }
 
-    /// Makes the message whole, because doubts are resolved by decoding it.
+    /// Copies the lent byte strings into the output, because a trial decode needs the whole message in one buffer.
     #[cold]
     fn fill_gaps(&mut self) {
         if let Some(gaps) = self.gaps.take() {
@@ -174,7 +178,8 @@ impl<'o> Encoder<'o> {
         if is_nested || !self.two_forms.is_asked.get() { result } else { self.end_part(value, result) }
     }
 
-    /// Ends a record whose shape is new to the message, or has a long number, or that has no shape.
+    /// Ends a record on the slow path: its shape is new to the message, or the shape's number exceeds one byte, or the record is written as
+    /// a map.
     #[inline(never)]
     fn end_other_record(&mut self, start: usize, node: Node, entries: usize) -> Result {
         if node == Node::ROOT {
@@ -206,13 +211,13 @@ impl<'o> Encoder<'o> {
         if self.depth > DEPTH_MAX.into() { Err(too_deep()) } else { Ok(()) }
     }
 
-    /// Returns the shape of only this name, if it needs no search.
+    /// Returns the shape that consists of only this name, if the cache has it. Binary representations use no shapes.
     #[inline]
     fn known_first(&self, name: &'static str) -> Option<Node> {
         self.shapes.known_first(name).filter(|_| !self.two_forms.is_binary)
     }
 
-    /// Adds a field to a record's shape. Within a binary representation, it writes the name instead.
+    /// Adds a field to a record's shape. Within a binary representation, where a struct is a map, it writes the name as a key instead.
     #[inline(never)]
     fn other_field(&mut self, shape: Node, name: &'static str) -> Result<Node> {
         if self.two_forms.is_binary {

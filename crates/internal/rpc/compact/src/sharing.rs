@@ -14,7 +14,7 @@ thread_local! {
     static LENT: RefCell<Option<Bytes>> = const { RefCell::new(None) };
 }
 
-/// Runs `work`, during which [`shared`] finds the slices of `buffer`.
+/// Runs `work`. Meanwhile, [`shared`] can turn a slice of `buffer` into a [`Bytes`] without copying it.
 #[inline]
 pub fn lending<T>(buffer: &Bytes, work: impl FnOnce() -> T) -> T {
     let can_lend = buffer.len() >= SHARED_BYTES_MIN && LENT.try_with(|_| ()).is_ok();
@@ -35,7 +35,7 @@ pub fn shared(slice: &[u8]) -> Option<Bytes> {
     LENT.try_with(|lent| lent.borrow().as_ref().and_then(share)).ok()?
 }
 
-/// Turns a message into [`Bytes`]. The buffer of a large message serves a later one once those are dropped.
+/// Turns a message into [`Bytes`]. When the last reference to a large message is dropped, its buffer is reused for a later message.
 #[inline]
 pub fn recycled(message: Vec<u8>) -> Bytes {
     if message.len() < LARGE_REQUEST_BYTES { message.into() } else { Bytes::from_owner(Recycled::new(message)) }
@@ -58,7 +58,7 @@ impl Gaps {
         self.contents.iter().map(Bytes::len).sum()
     }
 
-    /// Follows the output, whose bytes from `position` on have moved by `distance`.
+    /// Adjusts the places after the output's bytes from `position` on have moved by `distance`.
     pub(crate) fn shift(&mut self, position: usize, distance: isize) {
         for place in self.places.iter_mut().rev().take_while(|place| **place >= position) {
             *place = place.wrapping_add_signed(distance);

@@ -11,8 +11,10 @@ use crate::{probe::is_null, quick_hash::QuickHash};
 
 type Result<T = ()> = std::result::Result<T, EncodeError>;
 
-/// Returns a hash of all that a value writes, in its order and in both of its representations. It does not depend on a form of the wire.
-/// Two equal `HashMap`s hash differently, and so may programs that were built with different compilers.
+/// Returns a hash of everything that a value serializes, in order and in both of its representations.
+///
+/// The hash does not depend on the wire format. Two equal `HashMap`s hash differently, and so may programs that were built with different
+/// compilers.
 ///
 /// # Errors
 /// The value's `Serialize` fails for both kinds of formats.
@@ -30,9 +32,9 @@ pub fn digest<T: Serialize + ?Sized>(value: &T) -> Result<u64> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ByteStrings {
-    /// Their number.
+    /// The number of byte strings.
     pub all: usize,
-    /// One of them is UTF-8, so it can be taken for a text.
+    /// At least one byte string is valid UTF-8, so a reader could take it for a text.
     pub has_text: bool,
 }
 
@@ -63,7 +65,7 @@ pub(crate) fn hash_parts<T: Serialize + ?Sized>(value: &T, hashes: &mut Vec<u64>
     Survey::<QuickHash> { only_parts: true, parts: Some(hashes), ..Survey::new(false) }.value(value)
 }
 
-/// With this hasher, the compiler removes the walk over all parts without byte strings.
+/// A hasher that does nothing. With it, the compiler removes the code that visits values in which there is nothing to count.
 #[derive(Default)]
 struct NoHash;
 
@@ -97,9 +99,9 @@ enum Kind {
 
 struct Survey<'p, H> {
     hasher: H,
-    /// Each part with two representations is hashed by itself, and nothing else is.
+    /// If true, each part with two representations gets a separate hash, and the rest of the value is not hashed.
     only_parts: bool,
-    /// Gets those hashes.
+    /// Receives the hash of each part, if `only_parts` is set.
     parts: Option<&'p mut Vec<u64>>,
     byte_strings: ByteStrings,
     null_some_count: usize,

@@ -2,9 +2,9 @@
 //!
 //! A shape is the list of the names of a record's fields. The table has the shapes one after the other, each as a list of strings.
 //!
-//! The messages of a method nearly always have the same table. So a thread keeps its latest tables, each with the results of comparing
-//! its shapes with the fields of structs. A table is found only by all its bytes, and those fields are `'static`. So a remembered result is
-//! the one that reading and comparing would give again.
+//! The messages of a method nearly always have the same table. So each thread caches its latest tables, together with the results of
+//! comparing their shapes with the field names of structs. A cached table is matched by all its bytes, and the field names are `'static`,
+//! so the cache never changes a result.
 use std::{cell::RefCell, ops::Range};
 
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     reader::{Head, name},
 };
 
-/// Limit on the tables that a thread remembers. The least recently used one makes room.
+/// The most tables that a thread caches. The least recently used one is evicted.
 const KEPT_TABLES_MAX: usize = 16;
 
 /// Limits on the encoded size and on the shapes of a table that is remembered.
@@ -37,9 +37,9 @@ struct Row {
     /// The place of the encoded names in the table.
     names: Range<usize>,
     count: usize,
-    /// The address and the number of the fields that this shape was last compared with.
+    /// The address and the length of the slice of field names that this shape was last compared with.
     compared_with: (usize, usize),
-    /// The shape has exactly these names, in their order.
+    /// The result of that comparison: the shape has exactly those names, in their order.
     is_equal: bool,
     /// The shape's only name, once an enum has had a variant of that name.
     variant: Option<&'static str>,
@@ -59,7 +59,7 @@ pub(crate) struct Table<'de> {
 }
 
 impl<'de> Table<'de> {
-    /// Charges `budget` alike, whether the table is remembered or not.
+    /// Parses a table, or takes it from the thread's cache. Both ways charge `budget` the same amount.
     #[inline]
     pub(crate) fn read(encoded: &'de [u8], budget: &mut Budget) -> Result<Self, DecodeError> {
         if encoded.is_empty() { Ok(Self { encoded, rows: Rows::default() }) } else { Self::with_rows(encoded, budget) }
@@ -108,7 +108,7 @@ impl<'de> Table<'de> {
         row.variant.or_else(|| row.find_variant(self.encoded, variants))
     }
 
-    /// Ends the use of the table, which the thread then remembers.
+    /// Returns the table to the thread's cache.
     #[inline]
     pub(crate) fn give_back(&mut self) {
         if !self.rows.key.is_empty() {
@@ -143,7 +143,8 @@ fn recall(encoded: &[u8]) -> Option<Rows> {
 }
 
 fn remember(rows: Rows) {
-    let _thread_ends = KEPT.try_with(|kept| {
+    // This fails only while the thread exits, when no cache is needed.
+    let _ = KEPT.try_with(|kept| {
         let mut kept = kept.borrow_mut();
         if kept.len() == KEPT_TABLES_MAX {
             kept.remove(0);

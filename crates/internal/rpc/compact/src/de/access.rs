@@ -13,7 +13,8 @@ use crate::{
     reader::{self, Head},
 };
 
-/// Length up to which a record's name is free. Every record of a shape repeats its names, which a message has only once.
+/// The length up to which a field's name does not count towards the budget. A message contains a name once, but a visitor may copy it for
+/// every record, so long names could take far more memory than the message.
 const FREE_NAME_BYTES: usize = 64;
 
 /// The elements of a list, or the fields of a record by position.
@@ -60,7 +61,8 @@ impl<'de, const IS_OPEN: bool> SeqAccess<'de> for Elements<'_, 'de, IS_OPEN> {
     }
 }
 
-/// The fields of a record whose names are exactly these. The visitor gets what [`Entries`] would give it, but no name is read and validated.
+/// Reads a record whose names are known to equal the struct's field names. The visitor gets the same as from [`Entries`], but the names are
+/// not read from the message or validated.
 pub(super) struct KnownFields<'a, 'de> {
     pub(super) decoder: &'a mut Decoder<'de>,
     pub(super) names: &'static [&'static str],
@@ -91,7 +93,7 @@ impl<'de> MapAccess<'de> for KnownFields<'_, 'de> {
     }
 }
 
-/// A variant with content, whose name is neither read nor validated.
+/// Reads a variant with content whose name is known to be one of the enum's, so the name is not read from the message or validated.
 pub(super) struct KnownVariant<'a, 'de> {
     pub(super) decoder: &'a mut Decoder<'de>,
     pub(super) name: &'static str,
@@ -136,8 +138,9 @@ impl<'a, 'de> Entries<'a, 'de> {
         if self.left == 1 { Ok(self) } else { Err(Error::invalid_length(self.left, &"a map of one variant")) }
     }
 
-    /// Goes back to the entry at `start`, or ends its repetition. The entries within a repetition come only once, so that
-    /// the work does not double with each level.
+    /// Rewinds to `start`, so that the current entry is read a second time. With `None`, ends that second reading.
+    ///
+    /// Entries within a repeated entry are read only once, so that the work does not double with each level of nesting.
     #[cold]
     fn repeat(&mut self, start: Option<&'de [u8]>) {
         self.is_repeating = start.is_some();
@@ -179,7 +182,7 @@ impl<'a, 'de> Entries<'a, 'de> {
         if self.is_open {
             return seed.deserialize(&mut *self.decoder);
         }
-        // serde would take a number for the position of a field or a variant.
+        // A struct or an enum gets the key as a string, because serde would take a number for the position of a field or a variant.
         seed.deserialize(self.decoder.key_as_text()?.into_deserializer())
     }
 }

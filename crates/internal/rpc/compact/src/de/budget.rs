@@ -1,15 +1,16 @@
 //! The limit on the memory of a decoded value.
 //!
-//! A value may always take 16 times its encoded size. The budget limits the rest: the many small allocations of a request, and elements of
-//! one byte that become large values, as `None` does in a list of large options.
+//! A decoded element may always take 16 times its encoded size. The budget limits the memory beyond that: the many small allocations of a
+//! request, and elements of one byte that become large values, as `None` does in a list of large options.
 use proconsul_msgpack::EXPANSION_FREE;
 
 use crate::{DecodeError, error::Cause, marker as m, packed::Packed};
 
-/// Least that an element of a request counts, unless it owns no allocation: its slot, its container's spare room, and its allocation.
+/// The minimum that is charged for an element of a request that may own an allocation. It stands for the element's slot, its container's
+/// spare capacity, and its allocation.
 pub const ELEMENT_BYTES: usize = 128;
 
-/// Least that a number takes in a type that may own an allocation, such as serde's buffer or a `Box`.
+/// The minimum memory that is assumed for a number in a type that may own an allocation, such as serde's buffer or a `Box`.
 const BOXED_NUMBER_BYTES: usize = 32;
 
 /// A budget is this many times the limit on the size of a message.
@@ -21,8 +22,9 @@ pub struct Budget {
     bytes_left: usize,
     is_exceeded: bool,
     element_bytes: usize,
-    /// How much longer the message could be within its size limit. So far, a packed list counts with the length of a plain one: packing
-    /// makes no value too large, and the largest message takes no more memory for it.
+    /// The number of bytes by which the message could grow within its size limit. Until this is used up, a packed list is charged as if it
+    /// had the length of a plain list. So packing never makes a value exceed its budget, and never lets the largest message take more
+    /// memory.
     growth_left: usize,
 }
 
@@ -63,12 +65,12 @@ impl Budget {
         self.charge(count.saturating_mul(self.element_bytes))
     }
 
-    /// Charges an element of a list whose type may own an allocation, and that was read from `encoded`. A number or a bool counts only
-    /// with its size, also in serde's buffer.
+    /// Charges an element of a list whose type may own an allocation, and which was read from `encoded`. A number or a bool allocates
+    /// nothing, even in serde's buffer, so it is not charged the minimum of [`ELEMENT_BYTES`].
     #[inline]
     pub(crate) fn charge_owning(&mut self, memory_bytes: usize, encoded: &[u8]) -> Result<(), DecodeError> {
         match encoded {
-            // No number is this long.
+            // An encoding of this length cannot be a number of up to 64 bits.
             _ if encoded.len() > 1 + size_of::<u64>() => self.charge_element(memory_bytes, encoded.len(), true),
             [..=m::FIXINT_MAX | m::FALSE | m::TRUE | m::F32..=m::I64 | m::NEGATIVE_FIXINT.., ..] => {
                 self.charge_element(memory_bytes.max(BOXED_NUMBER_BYTES), encoded.len(), false)

@@ -1,4 +1,4 @@
-//! The elements of a packed list, or of a byte string. A type gets each as the decoder gives it a number or a row of a plain list.
+//! Reads the elements of a packed list or of a byte string. A type gets each element exactly as it would get it from a plain list.
 use std::mem::needs_drop;
 
 use proconsul_msgpack::{EXPANSION_FREE, internal::PathStep};
@@ -20,7 +20,7 @@ use crate::{
 /// How elements count towards the budget.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Counting {
-    /// The type has chosen their number.
+    /// The elements are not charged, because the type fixes their number, as a tuple does.
     Free,
     AsList,
     AsByteString,
@@ -38,12 +38,12 @@ impl<'de> Decoder<'de> {
         PackedElements::<ANY_KIND>::visit(self, list, counting, visitor)
     }
 
-    /// The same for a struct, whose fields are the elements.
+    /// Visits a packed list as the fields of a struct, by position.
     pub(super) fn packed_struct<V: Visitor<'de>>(&mut self, list: Packed<'de>, visitor: V) -> Result<V::Value> {
         self.budget.charge_elements(list.len()).and_then(|()| self.packed(list, Counting::Free, visitor))
     }
 
-    /// Reads what is no plain list, for a type that has asked for a list, or for a tuple of this length.
+    /// Reads a packed list or a byte string for a type that has asked for a list. `length` is set if the type has asked for a tuple.
     #[inline(never)]
     pub(super) fn other_list<V: Visitor<'de>>(&mut self, length: Option<usize>, visitor: V) -> Result<V::Value> {
         let (kind, bytes, counting) = if let [m::PACKED, rest @ ..] = self.reader.rest {
@@ -64,8 +64,8 @@ impl<'de> Decoder<'de> {
         }
     }
 
-    /// As [`packed`](Self::packed), with a loop of its own for bytes. The list comes in registers: a copy of a `Packed` that was just
-    /// written would stall the processor.
+    /// As [`packed`](Self::packed), with a specialized loop for lists of bytes. `kind` and `bytes` are separate arguments so that they are
+    /// passed in registers: copying a `Packed` that was just written to memory would stall the processor.
     #[inline(never)]
     fn typed_packed<V: Visitor<'de>>(
         &mut self,
@@ -81,17 +81,17 @@ impl<'de> Decoder<'de> {
     }
 }
 
-/// Stands for a kind that only the list tells.
+/// The value of `KIND` for a list whose kind is known only at run time.
 const ANY_KIND: u16 = 0;
 
-/// With a `KIND`, the compiler knows the width of the elements.
+/// Reads the elements of a packed list in order. Unless `KIND` is [`ANY_KIND`], the width of the elements is a compile-time constant.
 struct PackedElements<'a, 'de, const KIND: u16> {
     decoder: &'a mut Decoder<'de>,
     list: Packed<'de>,
     counting: Counting,
     /// The number of bytes that are read.
     read: usize,
-    /// Gets that number at the end. The visitor owns this value, so that its loop need not store the number for each element.
+    /// Receives `read` when this struct is dropped. The visitor owns the struct, so its loop can keep `read` in a register.
     read_at_end: &'a mut usize,
 }
 
@@ -152,7 +152,7 @@ impl<'de, const KIND: u16> SeqAccess<'de> for PackedElements<'_, 'de, KIND> {
         value.map_err(|error| in_last_element(error, self.list.kind, self.read))
     }
 
-    /// The default has a further call, which is often not inlined for a row.
+    /// Overrides serde's default, which goes through `next_element_seed`. That extra call is often not inlined for a row.
     #[inline]
     fn next_element<T: Deserialize<'de>>(&mut self) -> Result<Option<T>> {
         let value = self.next::<T>()?.map(T::deserialize).transpose();
@@ -179,14 +179,14 @@ struct Element<'a, 'de> {
 }
 
 impl<'de> Element<'_, 'de> {
-    /// Returns the element for a type that wants a list, or what may stand for one.
+    /// Returns the element's numbers if it is a row. Otherwise fails with `expected` as the wanted type.
     #[inline]
     fn row(&self, expected: &str) -> Result<Packed<'de>> {
         let Packed { kind, bytes } = self.list;
         self.list.first_row().ok_or_else(|| first(kind, bytes).unexpected(expected))
     }
 
-    /// Visits a row, which probably has `length` numbers of this kind.
+    /// Visits a row as a tuple, with a fast path for a row that has exactly `length` numbers of the kind `KIND`.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn exact_row<V: Visitor<'de>, const KIND: u16>(self, length: usize, visitor: V) -> Result<V::Value> {
         let (Packed { kind, bytes }, number) = (self.list, Kind(KIND));
@@ -209,7 +209,7 @@ impl<'de> Element<'_, 'de> {
     #[inline]
     fn integer<T: Integer>(&self) -> Result<T> {
         let Packed { kind, bytes } = self.list;
-        // A list of bytes has no other width, unless the sender's type differs.
+        // A `u8` or an `i8` gets here only if the sender's type differs, so it skips this fast path.
         if size_of::<T>() > 1 && !kind.is_float() && kind.columns() == 0 {
             let bits = self.list.first_bits();
             let number = if kind.is_signed() { T::try_from(bits.cast_signed()).ok() } else { T::try_from(bits).ok() };
@@ -327,8 +327,8 @@ impl<'de> Deserializer<'de> for Element<'_, 'de> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
-        // The size of the type suggests its numbers. If that guess holds, all widths are constants, and the row is so little code that it
-        // is inlined into the loop of its list. Returning it through memory would stall the processor.
+        // Guess the kind of the numbers from the size of the tuple. If the guess is right, all widths are constants, and the code for a row
+        // is small enough to be inlined into the list's loop. Returning the row through memory would stall the processor.
         match size_of::<V::Value>().checked_div(length) {
             Some(1) => self.exact_row::<V, { Kind::U8.0 }>(length, visitor),
             Some(4) => self.exact_row::<V, { Kind::F32.0 }>(length, visitor),

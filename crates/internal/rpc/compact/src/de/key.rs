@@ -1,4 +1,4 @@
-//! A key that is no string. JSON writes a number or a bool as a string there, and has no other keys.
+//! Reads a map's key that is not a string. JSON writes a number or a bool as a string there, so some types expect that string.
 use serde::de::{Error, Unexpected};
 
 use super::{Decoder, Result, passes::KeyForm};
@@ -7,7 +7,7 @@ use crate::{
     reader::Head,
 };
 
-/// What a visitor gets that has not said which type of key it wants.
+/// The form in which a key is passed to a visitor that has not asked for a type, such as serde's buffer.
 pub(super) enum Key {
     Text(String),
     U32(u32),
@@ -60,7 +60,8 @@ impl Decoder<'_> {
         variants.iter().copied().find(|variant| *variant == name).ok_or_else(|| Error::unknown_variant(&name, variants))
     }
 
-    /// Offers the key as it is, unless that offer was withdrawn.
+    /// Chooses the form of a numeric or boolean key for a visitor that has not asked for a type. The key stays as it was sent, unless an
+    /// earlier pass has shown that the type needs JSON's string, or this pass is a probe.
     pub(super) fn untyped_key(&mut self) -> Result<Key> {
         if !is_scalar(self.reader.rest) {
             return Ok(Key::Unread);

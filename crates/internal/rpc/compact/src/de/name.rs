@@ -28,7 +28,7 @@ impl<'de> Name<'_, 'de> {
         Self { text, binary: None, has_asked: None }
     }
 
-    /// Parses the key if it is spelt as a serializer would. Otherwise `"1"`, `"01"` and `"+1"` would become one key.
+    /// Parses the key only if it has the canonical spelling. Otherwise `"1"`, `"01"` and `"+1"` would become one key.
     fn parsed<T: FromStr + Display + Debug>(&self) -> Option<T> {
         let key = self.text.parse::<T>().ok().filter(|_| !matches!(self.text, "NaN" | "inf" | "-inf"))?;
         (key.to_string() == self.text || format!("{key:?}") == self.text).then_some(key)

@@ -118,14 +118,15 @@ fn parsed(digits: &str) -> Result<(Head<'static>, bool)> {
 }
 
 impl<'de> Decoder<'de> {
-    /// Reads a head for a type that wants a plain number. A precise number becomes one.
+    /// Reads a head for a type that wants a primitive number. A `serde_json` number of arbitrary precision is parsed into such a number.
     #[inline(never)]
     pub(super) fn plain_number(&mut self) -> Result<Head<'de>> {
         let head = Head::read(&mut self.reader.rest)?;
         if self.reader.is_record_of(head, PRECISE_NUMBER) { Ok(parsed(self.string()?)?.0) } else { Ok(head) }
     }
 
-    /// Visits the rest of a precise number. One that no plain number stands for is offered as the private struct first.
+    /// Visits a `serde_json` number of arbitrary precision, whose record head is already read. If no primitive number has the same digits,
+    /// the visitor first gets the private struct. A later pass rounds the number if the visitor has not recognized that struct.
     #[cold]
     pub(super) fn precise_number<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
         let digits = self.string()?;
@@ -144,7 +145,7 @@ impl<'de> Decoder<'de> {
     }
 }
 
-/// The private struct.
+/// Presents a number to a visitor as `serde_json`'s private struct.
 struct PreciseNumber<'a, 'de>(Option<Digits<'a, 'de>>);
 
 impl<'de> MapAccess<'de> for PreciseNumber<'_, 'de> {
@@ -159,7 +160,8 @@ impl<'de> MapAccess<'de> for PreciseNumber<'_, 'de> {
     }
 }
 
-/// The field of the private struct. A type that knows the struct asks for a string, and a type that takes it for an object does not.
+/// The only field of `serde_json`'s private struct. A type that knows the struct asks for a string here, and a type that takes the struct
+/// for an ordinary object does not. `is_known` records the difference.
 struct Digits<'a, 'de> {
     digits: &'de str,
     is_known: &'a Cell<bool>,

@@ -1,12 +1,12 @@
-//! Decodes a value again where a pass shows that its type wants something else than it was offered.
+//! Decodes a message again if the first attempt shows that its type expects some value in another form. Each attempt is a *pass*.
 //!
-//! A visitor is used up by the first thing that it is given, and serde's buffer for `tag`, `untagged` and `flatten` hides
-//! the type behind it. So a decoder cannot ask. It first *offers* byte strings and numeric keys as they are, although
-//! JSON has lists and strings there: a list takes 32 times the memory, and the buffer does not parse a key.
+//! A visitor is consumed by the first value that it is given, and serde's buffer for `tag`, `untagged` and `flatten` hides the type behind
+//! it. So the decoder cannot ask what a type expects. It first *offers* byte strings and numeric keys as they were sent, although JSON has
+//! lists and strings there: a list takes 32 times the memory, and the buffer cannot parse a string into a numeric key.
 //!
-//! A type can mistake an offer. A `String` takes bytes that are UTF-8, a struct takes a number for the position of a
-//! field, and a flattened `Option` turns an error into `None`. So an offer stands only if the result has the same value
-//! at the same path. Every other offer is withdrawn, and the next pass gives the type what JSON has there.
+//! A type can misread an offer. A `String` accepts bytes that are UTF-8, a struct takes a number for the position of a field, and a
+//! flattened `Option` turns an error into `None`. So an offer stands only if the result has the same value at the same path. Every other
+//! offer is *withdrawn*: the next pass gives the type what JSON has there.
 use serde::de::DeserializeOwned;
 
 use super::{Budget, Decoder, Result};
@@ -23,17 +23,17 @@ use crate::{
 /// Length up to which a byte string that is no text may be taken for an ID or a hash.
 const ID_BYTES_MAX: usize = 1024;
 
-/// How the offers to a `T` are checked.
+/// How the decoder finds out whether a `T` has read the offered byte strings, keys and marks correctly.
 pub(crate) enum Check<'a, T> {
     /// The result is serialized, and compared with the message.
     Result(fn(&T) -> &dyn Reencode),
-    /// The type has no `Serialize`, but another reader of the same message has.
+    /// The type has no `Serialize`, so it gets the same offers as another reader of the message that has, such as a layer's handler.
     Like(&'a dyn Fn() -> Offers),
     /// The type has no `Serialize`.
     None,
 }
 
-/// The byte strings and keys of a message that serde's buffer gets as they are. It gets the others as in JSON.
+/// The byte strings and keys of a message that serde's buffer gets as they were sent. It gets the others as lists and strings, as in JSON.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Offers {
@@ -49,14 +49,15 @@ pub struct Offers {
 /// Identifies the visitor of a struct, by the address of its fields and by its type.
 pub(super) type StructVisitor = (usize, &'static str);
 
-/// What earlier passes have shown.
+/// The settings of one pass. They record what earlier passes have shown about the type.
 #[derive(Clone)]
 pub(super) struct Hints {
     pub(super) offers: Offers,
     pub(super) key_form: KeyForm,
-    /// The offers at these ascending offsets are [`UNFIT`](crate::error::UNFIT), so that each type's error says what it wants.
+    /// The offers at these ascending offsets are replaced by [`UNFIT`](crate::error::UNFIT), so that each type's error says what it
+    /// expects.
     pub(super) unfit: Vec<usize>,
-    /// No offered byte string is UTF-8, so that a string refuses it.
+    /// Each offered byte string that is UTF-8 is replaced by invalid UTF-8, so that a `String` which would accept it reports an error.
     pub(super) spoils_utf8: bool,
     /// Each offered byte string for which [`is_blob`] holds is an empty list.
     pub(super) empties_blobs: bool,
@@ -64,9 +65,9 @@ pub(super) struct Hints {
     pub(super) rounds_numbers: bool,
     /// A number that is not negative goes to `visit_u64`, whichever type was asked for, as in JSON.
     pub(super) prefers_unsigned: bool,
-    /// These visitors take no map. They were written for formats such as bincode.
+    /// The visitors that accept a struct only as a list. They were written for formats such as bincode.
     pub(super) by_position: Vec<StructVisitor>,
-    /// Derived structs get the names of their fields even where positions would do, so that an error has its true cause.
+    /// Derived structs are matched by name even where the faster match by position is possible, so that an error reports its true cause.
     pub(super) names_fields: bool,
     /// The ascending offsets of the [marks](super::marks) that are read as nil. `None` stands for all.
     pub(super) ignored_marks: Option<Vec<usize>>,
@@ -90,7 +91,8 @@ pub(super) static NO_HINTS: Hints = Hints {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyForm {
     AsSent,
-    /// A small key's entry comes twice. A map accepts that, and a struct or an enum refuses it.
+    /// The entry of a small key is passed twice. A map accepts that, but a struct or an enum that takes the key for a position reports an
+    /// error.
     Twice,
     /// A small key is a `u32`, which serde's buffer takes neither for a position nor for a key of a flattened map.
     U32,
@@ -98,7 +100,7 @@ pub(super) enum KeyForm {
     Signed,
 }
 
-/// What visitors have got in one pass.
+/// What the decoder has passed to visitors during one pass, and what they have refused.
 #[derive(Default)]
 pub(super) struct Seen {
     /// The offsets of the offered byte strings.
@@ -116,7 +118,7 @@ pub(super) struct Seen {
     pub(super) refuses_map: Option<StructVisitor>,
     /// The offsets of the marks.
     pub(super) marks: Vec<usize>,
-    /// Those among them that a visitor has met without asking for an `Option`.
+    /// The offsets of the marks that a visitor has read without asking for an `Option`, as serde's buffer does.
     pub(super) untyped_marks: Vec<usize>,
     pub(super) refusals: Refusals,
     has_asked: bool,
@@ -135,7 +137,7 @@ impl Seen {
         }
     }
 
-    /// Returns the byte strings that need no check: no type mistakes them, and none has refused them.
+    /// Returns the offsets of the byte strings that need no check, because no type can misread them and no type has refused a byte string.
     fn certain_bytes(&self) -> &[usize] {
         if self.refusals.bytes > 0 { &[] } else { &self.blobs }
     }
@@ -203,7 +205,8 @@ pub(crate) fn read<T: DeserializeOwned>(
     }
 }
 
-/// Returns only the result of [`read`] without alternatives. The other findings would cost more than a small value does.
+/// As [`read`] without alternatives, but returns only the result. Collecting the other findings would cost more than decoding a small
+/// value.
 #[inline]
 pub(crate) fn read_plain<T: DeserializeOwned>(message: &Opened<'_>, budget: Budget, check: &Check<'_, T>) -> Result<T> {
     let input = Input { value: message.value, table: message.table, binary: &[], budget };
@@ -273,8 +276,8 @@ impl<T: DeserializeOwned> Pass<T> {
     }
 }
 
-/// Runs the further passes. Each one adds a hint, and a program has only so many visitors. Each kind of offer is
-/// withdrawn at most twice. So the number of passes has a limit.
+/// Runs the passes after the first. Their number is limited: each pass adds a hint, a program has only so many visitors, and each kind of
+/// offer is withdrawn at most twice.
 pub(super) struct Passes<'a, T> {
     pub(super) message: &'a Opened<'a>,
     input: Input<'a>,
@@ -307,7 +310,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         Pass::run(self.input, hints)
     }
 
-    /// Adds hints until the type decodes the message, or none is left.
+    /// Repeats a failed pass with one more hint each time, until the type decodes the message or no hint is left to try.
     fn until_decoded(&self, mut pass: Pass<T>) -> Pass<T> {
         let mut with_numeric_keys = None;
         while !pass.is_too_large() {
@@ -345,7 +348,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         Opened::of(&message).is_ok_and(|message| message.table.windows(name.len()).any(|window| window == name))
     }
 
-    /// Withdraws offers until the result confirms all that remain.
+    /// Withdraws offers and decodes again, until the result has every remaining offer at the same path as the message.
     fn until_confirmed(&self, mut pass: Pass<T>, view: fn(&T) -> &dyn Reencode) -> Pass<T> {
         while let Pass { result: Ok(value), hints, seen } = &mut pass
             && !seen.is_certain()
@@ -354,7 +357,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
             offered.sort_unstable();
             let comparison = compare(self.message, view(value), None, &offered);
             let (is_equal, confirmed) = comparison.map(|it| (it.is_equal, it.confirmed)).unwrap_or_default();
-            // Byte strings go first. Most types read them from a list too, while a numeric key has no substitute.
+            // Withdraw byte strings before keys. Most types also read bytes from a list, but a numeric key cannot be read from a string.
             if withdraw(&mut hints.offers.bytes, &seen.bytes, &[&confirmed, seen.certain_bytes()])
                 || withdraw(&mut hints.offers.keys, &seen.keys, &[&confirmed])
             {
@@ -389,7 +392,8 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         pass
     }
 
-    /// Without a result to compare, the errors that types create and discard show which offers they mistake.
+    /// Checks the offers to a type without `Serialize`. The result cannot be compared with the message, so the only evidence is the errors
+    /// that types create, even if an untagged enum or a flattened `Option` then discards them.
     fn unchecked(&self, pass: Pass<T>) -> Pass<T> {
         let pass = self.with_wanted_blobs(self.without_positions(self.with_wanted_keys(pass)));
         if pass.result.is_err() || pass.seen.blobs.len() == pass.seen.bytes.len() {
@@ -401,7 +405,8 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         if listed.result.is_ok() {
             return self.without_positions(listed);
         }
-        // A string in a variant that is rejected anyway only replaces one error by another.
+        // The type needs byte strings, so check that no `String` has accepted one. A `String` in a variant that is rejected anyway only
+        // changes which error occurs, and not the number of errors.
         let spoiled = self.run(Hints { spoils_utf8: true, ..pass.hints.clone() }).seen.refusals;
         if spoiled.not_utf8 > pass.seen.refusals.not_utf8 && spoiled.count > pass.seen.refusals.count {
             return self.failed(Cause::BytesAsText, without(&pass.seen.bytes, &pass.seen.blobs), pass);
@@ -465,7 +470,7 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         Pass { result: Err(places::error(cause, self.message, offsets)), ..pass }
     }
 
-    /// Makes sure, without a look at the result, that no key has selected a field or a variant by its position.
+    /// Detects whether a numeric key has selected a field or a variant by its position. If so, decodes again with keys that cannot do that.
     fn without_positions(&self, pass: Pass<T>) -> Pass<T> {
         let takes_positions = pass.seen.has_small_key && pass.result.is_ok() && {
             let probe = self.run(Hints { key_form: KeyForm::Twice, ..pass.hints.clone() });

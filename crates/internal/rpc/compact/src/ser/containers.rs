@@ -17,14 +17,14 @@ use crate::{
 };
 
 impl<'o> Encoder<'o> {
-    /// Begins a list or a map. `levels` of depth end with it.
+    /// Begins a list or a map. Its end reduces the depth by `levels`, which is 2 if the container is the content of an enum's variant.
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn items(&mut self, kind: Counted, length: Option<usize>, levels: usize) -> Result<Items<'_, 'o>> {
         self.enter()?;
         let declared = length.unwrap_or(0);
         let start = self.out.len();
         put::head(&mut self.out, kind, declared)?;
-        // The output of a type with two representations is compared with others, so it has one spelling.
+        // A part with two representations is compared byte by byte with other encodings, so it is never packed.
         let may_pack = matches!(kind, Counted::List)
             && pack::is_worthwhile(declared, self.depth, || self.out.get(self.start + ENVELOPE_BYTES).copied())
             && !self.two_forms.is_asked.get();
@@ -51,7 +51,7 @@ impl<'o> Encoder<'o> {
     }
 }
 
-/// Replaces the head at `start`, and returns its end.
+/// Replaces the list's head at `start` by one with a 32-bit length, which identifies a tuple. Returns the end of the new head.
 #[cold]
 fn mark_as_tuple(out: &mut Vec<u8>, start: usize, length: usize) -> Result<usize> {
     out.truncate(start);
@@ -62,7 +62,7 @@ fn mark_as_tuple(out: &mut Vec<u8>, start: usize, length: usize) -> Result<usize
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Packing {
     Off,
-    /// The first element decides.
+    /// The list is packed if its first element is a number or a row of numbers.
     Possible,
     /// All elements so far are of this kind.
     Of(Kind),
@@ -77,7 +77,7 @@ pub(super) struct Items<'a, 'o> {
     content: usize,
     declared: usize,
     count: usize,
-    /// The levels of depth that end with it.
+    /// The amount by which the depth is reduced at the container's end.
     levels: usize,
     packing: Packing,
 }
@@ -87,7 +87,7 @@ impl Items<'_, '_> {
     #[inline]
     pub(super) fn collect<T: Serialize>(mut self, mut elements: impl Iterator<Item = T>) -> Result {
         let mut next = elements.next();
-        // A marked tuple needs its own head.
+        // Tuples are packed as rows only in `Tuples::Plain`, because `Tuples::Marked` needs a head for each tuple.
         if self.packing == Packing::Possible
             && let first = &mut [0; pack::ROW_BYTES_MAX]
             && let Some(kind) = next.as_ref().and_then(|element| write_element(element, first))
@@ -222,7 +222,7 @@ impl ser::SerializeMap for Items<'_, '_> {
 pub(super) struct Fields<'a, 'o> {
     encoder: &'a mut Encoder<'o>,
     start: usize,
-    /// The names so far. Within a binary representation, where a struct is a map, it stays the root.
+    /// The list of the field names so far. Within a binary representation, where a struct is a map, it stays the root.
     node: Node,
     entries: usize,
     levels: usize,

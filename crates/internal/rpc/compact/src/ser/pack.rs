@@ -1,7 +1,7 @@
 //! Writes [packed lists](crate::packed).
 //!
-//! serde passes the elements one by one. So they are first written in the width of their type, for as long as they are of one kind.
-//! Then the list is narrowed to the width that its integers need, or is rewritten as a plain list.
+//! serde passes the elements one by one. So they are first written in the full width of their type, for as long as all are of one kind. At
+//! the end, the list is narrowed to the width that its integers need, or is rewritten as a plain list if that is shorter.
 use serde::Serialize;
 
 use super::{
@@ -17,7 +17,7 @@ use crate::{
 /// Fewest elements of a packed list. Shorter lists gain nothing, and are often tuples of several kinds.
 const ELEMENTS_MIN: usize = 8;
 
-/// Most arguments of a method. A server takes their list apart, so it is never packed.
+/// The most arguments that a method can have. A server splits the list of arguments without decoding it, so that list is never packed.
 const ARGUMENTS_MAX: usize = 16;
 
 /// Length of the longest row: serde's longest array, of the widest numbers.
@@ -26,12 +26,12 @@ pub(super) const ROW_BYTES_MAX: usize = 32 * size_of::<u64>();
 /// Returns true if a list of numbers at this depth is packed. `root` returns the first byte of the whole value.
 #[inline]
 pub(super) fn is_worthwhile(length: usize, depth: usize, root: impl FnOnce() -> Option<u8>) -> bool {
-    // Arguments are the whole value, or a field of a watch's query.
+    // A short list could be a method's arguments if it is the whole value, or a field of a watch's query.
     let is_in_list = || matches!(root(), Some(m::FIXLIST..m::FIXSTR | m::LIST16 | m::LIST32));
     length >= ELEMENTS_MIN && (length > ARGUMENTS_MAX || depth > 2 || depth == 2 && is_in_list())
 }
 
-/// Replaces the head of a list, which begins at `start` and ends `out`, by the head of a packed one. Returns its end.
+/// Replaces the head of a plain list, which is `out[start..]`, by the head of a packed list. Returns the position of the first element.
 #[inline]
 pub(super) fn begin(out: &mut Vec<u8>, start: usize, kind: Kind, length: usize) -> Result<usize> {
     out.truncate(start);
@@ -40,8 +40,8 @@ pub(super) fn begin(out: &mut Vec<u8>, start: usize, kind: Kind, length: usize) 
     put::head(out, Counted::List, length).map(|()| out.len())
 }
 
-/// Appends at most `count` elements of this kind, in a loop that the compiler can vectorize. Returns their number, and the element of
-/// another kind that it has met.
+/// Appends at most `count` elements of this kind, in a loop that the compiler can vectorize. Returns how many it has written, and the first
+/// element of another kind if there was one.
 #[inline]
 pub(super) fn extend<T: Serialize>(
     out: &mut Vec<u8>,
@@ -64,8 +64,9 @@ pub(super) fn extend<T: Serialize>(
     (written, other)
 }
 
-/// Narrows the integers with which `out` ends, from `start` on, and returns their new kind. Returns `None`, and changes nothing, if they
-/// are shorter in a plain list, as many small numbers beside a large one are.
+/// Rewrites the integers in `out[start..]` in the smallest width that holds all of them, and returns their new kind.
+///
+/// Returns `None`, and changes nothing, if a plain list is shorter, as it is for many small numbers beside a large one.
 #[inline]
 pub(super) fn narrow(out: &mut Vec<u8>, start: usize, kind: Kind) -> Option<Kind> {
     if kind.is_float() || kind.width() == 1 {
@@ -110,8 +111,8 @@ fn narrow_from<const WIDTH: usize>(out: &mut Vec<u8>, start: usize, kind: Kind) 
     Some(kind.with_width(width))
 }
 
-/// Rewrites the packed list with which `out` ends as a plain one. It begins at `prefix`, and its elements at `start`. Returns the new
-/// start of its elements.
+/// Rewrites the packed list at the end of `out` as a plain list. The list begins at `prefix`, and its elements at `start`. Returns the new
+/// position of its first element.
 #[inline(never)]
 pub(super) fn unpack(out: &mut Vec<u8>, prefix: usize, start: usize, kind: Kind) -> Result<usize> {
     let bytes = out.split_off(start);

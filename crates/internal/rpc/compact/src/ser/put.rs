@@ -4,10 +4,11 @@ use std::ops::Range;
 use super::Result;
 use crate::{marker as m, message::be_length};
 
-/// Room that is reserved behind a string for the rest of its message. Otherwise the next byte would double a large buffer, and copy it.
+/// The capacity that is reserved after a large string for the rest of its message. Otherwise the next byte would double the buffer, and
+/// copy it.
 const SPARE_BYTES: usize = 4096;
 
-/// What a head with a number begins.
+/// The kinds of values whose head contains a number: a length, or for a record the number of its shape.
 #[derive(Clone, Copy)]
 pub(crate) enum Counted {
     Str,

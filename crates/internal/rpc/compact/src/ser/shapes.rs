@@ -27,7 +27,7 @@ thread_local! {
 pub(super) struct Node(u32);
 
 impl Node {
-    /// The empty list. It is nobody's child, so it also stands for "none" in the links.
+    /// The empty list. It is never a child or a sibling, so it also stands for "none" in those links.
     pub(super) const ROOT: Self = Self(0);
 
     #[inline]
@@ -36,7 +36,7 @@ impl Node {
     }
 }
 
-/// A child that is found by one comparison.
+/// A cached edge of the tree, which is matched by one comparison of addresses.
 #[derive(Clone, Copy)]
 struct Step {
     name: &'static str,
@@ -44,7 +44,7 @@ struct Step {
 }
 
 impl Step {
-    /// Returns a step that no name takes, because none has its address.
+    /// Returns a step that matches no field, because no field's name has its address.
     fn none() -> Self {
         static UNUSED: [u8; 1] = *b"-";
         Self { name: str::from_utf8(&UNUSED).unwrap_or_default(), child: Node::ROOT }
@@ -65,9 +65,9 @@ struct Links {
     /// The first of all children.
     child: Node,
     sibling: Node,
-    /// Its number in the current message.
+    /// The number of this shape in the current message, if the message uses it.
     number: Option<u32>,
-    /// Its row of a table; empty until a record has ended here.
+    /// This shape as it is encoded in a table. It is empty until a record with exactly these names has been written.
     row: Vec<u8>,
 }
 
@@ -77,13 +77,15 @@ impl Links {
     }
 }
 
-/// It is empty until the first field of a message, which borrows the thread's tree.
+/// The tree of shapes, and the shapes that the current message uses. It is empty until the message's first field, when it takes over the
+/// thread's tree.
 #[derive(Default)]
 pub(super) struct Shapes {
     nodes: Vec<Links>,
     /// The shapes of the current message, by their numbers.
     used: Vec<Node>,
-    /// Children of the root, by a hash of the name's address. Every variant and every first field is one, and they take turns.
+    /// A cache of the root's children, indexed by the address of the name. Every variant and every first field is such a child, so a single
+    /// `latest` entry would rarely hit.
     shortcuts: Vec<Step>,
 }
 
@@ -112,17 +114,18 @@ impl Shapes {
             self.nodes[node.index()].number = None;
         }
         if self.nodes.len() <= KEPT_NODES_MAX {
-            let _thread_ends = KEPT.try_with(|kept| kept.set(Some(self)));
+            // This fails only while the thread exits, when no cache is needed.
+            let _ = KEPT.try_with(|kept| kept.set(Some(self)));
         }
     }
 
-    /// Returns the list of only this name, if it has a shortcut.
+    /// Returns the list that consists of only this name, if `shortcuts` has it.
     #[inline]
     pub(super) fn known_first(&self, name: &'static str) -> Option<Node> {
         self.shortcuts.get(slot_of(name))?.by(name)
     }
 
-    /// Returns the list of `parent`'s names and then `name`, if that name has also followed `parent` the last time.
+    /// Returns the list of `parent`'s names followed by `name`, if `name` is the child of `parent` that was used last.
     #[inline]
     pub(super) fn known_next(&self, parent: Node, name: &'static str) -> Option<Node> {
         self.nodes.get(parent.index())?.latest.by(name)
@@ -187,7 +190,7 @@ impl Shapes {
     }
 }
 
-/// The names of one program lie side by side, so their low bits differ.
+/// Returns the index in `shortcuts`. A program's names are adjacent in memory, so the low bits of their addresses differ.
 #[inline]
 fn slot_of(name: &'static str) -> usize {
     name.as_ptr().addr() % SHORTCUTS

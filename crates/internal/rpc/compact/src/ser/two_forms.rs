@@ -1,9 +1,10 @@
 //! Writes both representations of a value whose `Serialize` asks whether the format is human-readable.
 //!
-//! The answer is yes at first. When that `Serialize` has returned, it runs again and gets no. The second result moves from the output
-//! to the list of alternatives. Values inside such a value get the same answers, and have no alternatives of their own.
+//! The encoder answers yes at first. When that `Serialize` has returned, the encoder runs it again and answers no, and moves the second
+//! result to the list of alternatives. Values within such a part get the same answers, and have no separate alternatives.
 //!
-//! Most parts survive as text. So a sender that can try its message first keeps only a hash of each binary representation.
+//! Most parts lose nothing as text. So a sender that can decode its own message first keeps only a hash of each binary representation, and
+//! checks the hashes after a trial decode.
 use std::{any::type_name, cell::Cell, ops::Range};
 
 use serde::Serialize;
@@ -28,13 +29,13 @@ pub(crate) struct HashedParts {
 
 #[derive(Default)]
 pub(super) struct TwoForms {
-    /// A `Serialize` that is still running has asked.
+    /// A `Serialize` that is still running has called `is_human_readable`.
     pub(super) is_asked: Cell<bool>,
-    /// The length of the output and the depth at that time.
+    /// The length of the output and the nesting depth at that call.
     pub(super) asked_at: Cell<(usize, usize)>,
-    /// The second run is in progress.
+    /// The second run of that `Serialize`, which writes the binary representation, is in progress.
     pub(super) is_binary: bool,
-    /// With this list, a part gets a place and a hash, and no alternative.
+    /// If this is set, each part gets only a place and a hash of its binary representation, and no alternative is written.
     pub(super) hashes: Option<Vec<u64>>,
     /// The end of the first run's output, or its error.
     readable: Option<Result<usize>>,
@@ -58,14 +59,15 @@ impl TwoForms {
         })
     }
 
-    /// Follows the output, whose bytes from `position` on have moved by `distance`.
+    /// Adjusts the parts' places after the output's bytes from `position` on have moved by `distance`.
     pub(super) fn shift(&mut self, position: usize, distance: isize) {
         for (place, ..) in self.places.iter_mut().rev().take_while(|(place, ..)| place.start >= position) {
             *place = place.start.wrapping_add_signed(distance)..place.end.wrapping_add_signed(distance);
         }
     }
 
-    /// Follows the output, which has got a mark before the nil at `position`. If that nil has an alternative, the mark belongs to it.
+    /// Adjusts the last part after a mark was inserted before the nil at `position`. If that nil is the part, the mark becomes a piece of
+    /// both its representations.
     pub(super) fn include_mark(&mut self, position: usize) {
         if let Some((place, binary, _)) = self.places.last_mut().filter(|(place, ..)| place.start == position) {
             place.end += 1;
@@ -94,7 +96,8 @@ impl TwoForms {
 }
 
 impl Encoder<'_> {
-    /// Takes the result of a `Serialize` that has asked, and writes what else the value needs.
+    /// Finishes a value whose `Serialize` has called `is_human_readable`. `result` is from the readable run. Unless the text is known to be
+    /// complete, this records a hash of the binary representation or writes an alternative.
     #[inline(never)]
     pub(super) fn end_part<T: Serialize + ?Sized>(&mut self, value: &T, mut result: Result) -> Result {
         let Self { out, two_forms: forms, .. } = self;
@@ -125,7 +128,7 @@ impl Encoder<'_> {
         }
     }
 
-    /// Takes the result of one run. Returns `None` if there has to be another.
+    /// Handles the result of the readable or the binary run. Returns `None` after the readable run, when the binary run has to follow.
     #[inline(never)]
     fn after_run(&mut self, result: Result) -> Option<Result> {
         let Self { out, two_forms: forms, .. } = self;
