@@ -2,7 +2,7 @@
 //!
 //! The form carries every value that `serde_json` or bincode carries, including byte strings, NaN, 128-bit numbers and maps with any key.
 //! The names of a struct's fields are written once for each message, so a reader with another version of the struct still finds its fields
-//! by name. `docs/develop/reference.md` describes the bytes. Other crates negotiate the form, and encode the MessagePack that other peers
+//! by name. `docs/develop/wire-formats.md` describes the bytes. Other crates negotiate the form, and encode the MessagePack that other peers
 //! get.
 //!
 //! The comments use these terms. A *shape* is a list of field names, and a *record* is a struct that refers to its shape by number. A
