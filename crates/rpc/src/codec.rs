@@ -6,7 +6,7 @@
 mod standard; // rmp-serde, within limits
 
 use proconsul_compact::{
-    Budget, ELEMENT_BYTES, Gaps, Offers, Outcome, Version, byte_strings, check_some_is_kept, encode_verified,
+    Budget, ELEMENT_BYTES, EncodeVerdict, Gaps, Offers, Version, byte_strings, check_some_is_kept, encode_verified,
     has_two_forms, have_same_contents, is_compact,
 };
 use proconsul_msgpack::{
@@ -138,7 +138,7 @@ impl Codec {
     }
 
     fn encode_into(self, out: &mut Vec<u8>, value: &impl Serialize) -> Result<(), EncodeError> {
-        if self.prefers_compact() && proconsul_compact::encode_into(out, value)? == Outcome::Written {
+        if self.prefers_compact() && proconsul_compact::encode_into(out, value)? == EncodeVerdict::Written {
             return Ok(());
         }
         self.encode_declared(out, value)
@@ -151,7 +151,7 @@ impl Codec {
         out: &mut Vec<u8>,
         value: &impl Serialize,
     ) -> Result<(), EncodeError> {
-        if self.prefers_compact() && encode_verified::<T>(out, None, value)? == Outcome::Written {
+        if self.prefers_compact() && encode_verified::<T>(out, None, value)? == EncodeVerdict::Written {
             return Ok(());
         }
         self.encode_declared_as::<T>(out, value)
@@ -204,7 +204,7 @@ impl Codec {
     ) -> Result<(), EncodeError> {
         let start = out.len();
         self.check(value)?;
-        if !self.prefers_compact() || encode_verified::<T>(out, gaps.as_deref_mut(), value)? != Outcome::Written {
+        if !self.prefers_compact() || encode_verified::<T>(out, gaps.as_deref_mut(), value)? != EncodeVerdict::Written {
             return self.encode_declared_as::<T>(out, value);
         }
         if out.len() - start + gaps.as_deref().map_or(0, Gaps::bytes) > bytes_max

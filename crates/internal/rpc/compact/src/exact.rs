@@ -17,7 +17,7 @@ use proconsul_msgpack::EncodeError;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Budget, DecodeError, ENVELOPE_BYTES, Gaps, Offers, Outcome, Parts,
+    Budget, DecodeError, ENVELOPE_BYTES, EncodeVerdict, Gaps, Offers, Parts,
     appendix::{self, Alternative, Opened, Status},
     compare::{Arrival, compare, content_hashes, hash},
     de::{Check, Decoded, read, read_plain, redundant_marks},
@@ -50,10 +50,10 @@ pub fn encode_verified<T: Serialize + DeserializeOwned>(
     out: &mut Vec<u8>,
     gaps: Option<&mut Gaps>,
     value: &(impl Serialize + ?Sized),
-) -> Result<Outcome, EncodeError> {
+) -> Result<EncodeVerdict, EncodeError> {
     let start = out.len();
     let (outcome, doubts) = crate::ser::encode(out, gaps, value)?;
-    if (doubts.parts.is_some() || doubts.has_null_some) && outcome == Outcome::Written {
+    if (doubts.parts.is_some() || doubts.has_null_some) && outcome == EncodeVerdict::Written {
         resolve::<T>(out, start, doubts, value).inspect_err(|_| out.truncate(start))?;
     }
     Ok(outcome)

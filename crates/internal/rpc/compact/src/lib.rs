@@ -46,7 +46,7 @@ pub use exact::{
 pub use message::{
     ENVELOPE_BYTES, Parts, Version, counted_bytes, declared_length, is_compact, number_field, whole_length,
 };
-pub use ser::{Outcome, encode_into};
+pub use ser::{EncodeVerdict, encode_into};
 pub use sharing::{Gaps, SHARED_BYTES_MIN, lending, recycled, shared};
 pub use survey::{ByteStrings, byte_strings, digest, has_two_forms};
 pub use unverified::{decode, decode_like};

@@ -26,7 +26,7 @@ type Result<T = (), E = BoxedError> = std::result::Result<T, E>;
 /// What [`encode_into`] has done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Outcome {
+pub enum EncodeVerdict {
     /// The message is appended.
     Written,
     /// Nothing is appended. The value has a type of `proconsul-msgpack`, such as a Go string, which only Consul's dialect carries exactly.
@@ -40,7 +40,7 @@ pub enum Outcome {
 ///
 /// # Errors
 /// The value is nested deeper than a decoder allows, is longer than 4 GiB, or its `Serialize` fails.
-pub fn encode_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<Outcome, EncodeError> {
+pub fn encode_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<EncodeVerdict, EncodeError> {
     let mut encoder = Encoder::begin(out, None);
     let result = encoder.value(value);
     Ok(encoder.finish(result)?)
@@ -61,7 +61,7 @@ pub(crate) fn encode<T: Serialize + ?Sized>(
     out: &mut Vec<u8>,
     gaps: Option<&mut Gaps>,
     value: &T,
-) -> Result<(Outcome, Doubts), EncodeError> {
+) -> Result<(EncodeVerdict, Doubts), EncodeError> {
     let mut encoder = Encoder::begin(out, gaps);
     encoder.two_forms.hashes = Some(Vec::new());
     let result = encoder.value(value);
@@ -95,7 +95,7 @@ impl<T: Serialize> Reencode for T {
         let mut message = Vec::new();
         let mut encoder = Encoder { tuples, ..Encoder::begin(&mut message, None) };
         let result = encoder.value(self);
-        matches!(encoder.finish(result), Ok(Outcome::Written)).then_some(message)
+        matches!(encoder.finish(result), Ok(EncodeVerdict::Written)).then_some(message)
     }
 }
 
@@ -140,7 +140,7 @@ impl<'o> Encoder<'o> {
     }
 
     #[inline]
-    fn finish(&mut self, result: Result) -> Result<Outcome> {
+    fn finish(&mut self, result: Result) -> Result<EncodeVerdict> {
         let has_doubts = self.two_forms.has_alternatives() || self.has_null_some;
         if self.gaps.is_some() && (has_doubts || self.needs_dialect || result.is_err()) {
             self.fill_gaps();
@@ -152,13 +152,13 @@ impl<'o> Encoder<'o> {
         shapes.finish(out);
         if *needs_dialect {
             out.truncate(start);
-            return Ok(Outcome::NeedsDialect);
+            return Ok(EncodeVerdict::NeedsDialect);
         }
         let result = result.and_then(|()| two_forms.append_to(out, start)).and_then(|()| {
             let table_bytes = out.len() - start - ENVELOPE_BYTES - value_bytes;
             Ok(write_envelope(&mut out[start..], value_bytes + gaps.as_deref().map_or(0, Gaps::bytes), table_bytes)?)
         });
-        result.map(|()| Outcome::Written).inspect_err(|_| out.truncate(start))
+        result.map(|()| EncodeVerdict::Written).inspect_err(|_| out.truncate(start))
     }
 
     /// Copies the lent byte strings into the output, because a trial decode needs the whole message in one buffer.

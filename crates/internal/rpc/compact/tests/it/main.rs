@@ -15,24 +15,24 @@ mod packed; // lists of one kind of number
 mod records; // shapes, and other versions of a struct
 mod two_forms; // readable and binary representations
 
-use proconsul_compact::{Budget, DecodeError, Outcome, decode_verified, encode_into, encode_verified};
+use proconsul_compact::{Budget, DecodeError, EncodeVerdict, decode_verified, encode_into, encode_verified};
 use serde::{Serialize, de::DeserializeOwned};
 
 const BUDGET: Budget = Budget::of_request(64 << 20);
 
 fn encoded(value: &impl Serialize) -> Vec<u8> {
     let mut message = Vec::new();
-    assert_eq!(encode_into(&mut message, value), Ok(Outcome::Written));
+    assert_eq!(encode_into(&mut message, value), Ok(EncodeVerdict::Written));
     message
 }
 
-fn outcome_of(value: &impl Serialize) -> Outcome {
+fn outcome_of(value: &impl Serialize) -> EncodeVerdict {
     encode_into(&mut Vec::new(), value).unwrap()
 }
 
 fn verified<T: Serialize + DeserializeOwned>(value: &T) -> Vec<u8> {
     let mut message = Vec::new();
-    assert_eq!(encode_verified::<T>(&mut message, None, value), Ok(Outcome::Written));
+    assert_eq!(encode_verified::<T>(&mut message, None, value), Ok(EncodeVerdict::Written));
     message
 }
 

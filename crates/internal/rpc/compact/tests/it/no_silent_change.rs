@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, fmt::Debug, net::SocketAddr};
 
 use bytes::Bytes;
 use bytesize::ByteSize;
-use proconsul_compact::{DecodeError, Outcome, decode, decode_verified};
+use proconsul_compact::{DecodeError, EncodeVerdict, decode, decode_verified};
 use proconsul_msgpack::{GoStr, Time};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -113,8 +113,8 @@ fn a_type_of_the_dialect_is_found_in_a_flattened_variant() {
         change: Change<T>,
     }
     let not_utf8 = GoStr::from(&b"\xff"[..]);
-    assert_eq!(outcome_of(&Request { change: Change::Set { value: not_utf8 } }), Outcome::NeedsDialect);
-    assert_eq!(outcome_of(&Request { change: Change::Set { value: Time::ZERO } }), Outcome::NeedsDialect);
+    assert_eq!(outcome_of(&Request { change: Change::Set { value: not_utf8 } }), EncodeVerdict::NeedsDialect);
+    assert_eq!(outcome_of(&Request { change: Change::Set { value: Time::ZERO } }), EncodeVerdict::NeedsDialect);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Shapes, and other versions of a struct.
 use std::{collections::BTreeMap, fmt};
 
-use proconsul_compact::{Outcome, Parts, decode, encode_into};
+use proconsul_compact::{EncodeVerdict, Parts, decode, encode_into};
 use proconsul_msgpack::{GoStr, Scan, Scanner};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -123,7 +123,10 @@ fn a_wrong_or_missing_length_is_corrected() {
 #[test]
 fn a_go_string_asks_for_consuls_dialect() {
     let mut out = vec![1];
-    assert_eq!(encode_into(&mut out, &(line(), [Box::new(GoStr::from(&b"\xff"[..]))])), Ok(Outcome::NeedsDialect));
+    assert_eq!(
+        encode_into(&mut out, &(line(), [Box::new(GoStr::from(&b"\xff"[..]))])),
+        Ok(EncodeVerdict::NeedsDialect)
+    );
     assert_eq!(out, [1]);
 }
 
