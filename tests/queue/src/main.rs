@@ -238,7 +238,8 @@ async fn report_health(raft: &Raft, health: &HealthReporter) {
 }
 
 async fn connect(addresses: &[&str]) -> Result<QueueClient> {
-    Ok(QueueClient::new(&Client::builder().servers(addresses).tls(certificates("client")).build().await?))
+    let builder = Client::builder().servers(addresses).tls(certificates("client")).timeout(Duration::from_secs(10));
+    Ok(QueueClient::new(&builder.build().await?))
 }
 
 #[tokio::main]

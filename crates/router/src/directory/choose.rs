@@ -61,6 +61,8 @@ pub(crate) struct Choice<'a> {
     pub(crate) exclude: &'a [ServerId],
     /// Servers that have refused the call because they are not the leader.
     pub(crate) followers: &'a [ServerId],
+    /// Some server has refused a call of this method as a follower, so only the leader accepts it.
+    pub(crate) needs_leader: bool,
     /// The server that is presumed to be the leader, if only the leader accepts the call's method. The directory fills this in from its
     /// cache of leaders.
     pub(crate) leader: Option<ServerId>,
@@ -118,7 +120,7 @@ struct Selected {
 
 impl Choice<'_> {
     /// Returns true for a retry or a hedged request.
-    fn follows_attempt(self) -> bool {
+    pub(super) fn follows_attempt(self) -> bool {
         !(self.avoid.is_empty() && self.answered.is_empty() && self.exclude.is_empty())
     }
 }
@@ -262,8 +264,8 @@ impl Directory {
     pub(super) fn with_settings<'a>(&self, datacenter: &str, choice: Choice<'a>) -> Choice<'a> {
         let Self { order, has_breaker, is_sticky, .. } = *self;
         let fails_fast = has_breaker && *datacenter != *self.datacenter;
-        let leader = self.leader_hints.get(choice.method).filter(|_| choice.key.is_none() && !choice.follows_attempt());
-        Choice { order, has_breaker, fails_fast, leader, is_sticky: is_sticky || choice.is_sticky, ..choice }
+        let choice = self.leader_hints.inform(choice);
+        Choice { order, has_breaker, fails_fast, is_sticky: is_sticky || choice.is_sticky, ..choice }
     }
 
     /// Returns the split that the call was assigned to, if that split is still usable and belongs to the call's route.
@@ -504,7 +506,7 @@ impl ServerList {
         self.count_attempt(at, choice.method, now);
         // A call that must go to the leader does not use up the leader's round-robin turn. Otherwise round robin would skip the leader for
         // the calls of other methods.
-        if let Some(at) = turn_of.filter(|_| !choice.needs_leader()) {
+        if let Some(at) = turn_of.filter(|_| !choice.needs_leader) {
             self.servers[at].turn.take(&mut self.clock);
             self.count_inherited_turn(at);
         }

@@ -35,23 +35,21 @@ impl LeaderHints {
         }
     }
 
-    pub(super) fn get(&self, method: &str) -> Option<ServerId> {
-        *self.0.get(method)?
+    /// Fills in what is known about the leader of the call's method. A call with a routing key stays with its server, and gets no hint.
+    pub(super) fn inform<'a>(&self, choice: Choice<'a>) -> Choice<'a> {
+        let Some(hint) = self.0.get(choice.method).filter(|_| choice.key.is_none()) else { return choice };
+        // After a failed attempt, the hint is in doubt, and the call asks every server.
+        Choice { needs_leader: true, leader: hint.filter(|_| !choice.follows_attempt()), ..choice }
     }
 }
 
 impl Choice<'_> {
-    /// Returns true if the call must go to the leader: a leader is cached for its method, or a follower has already refused the call.
-    pub(super) fn needs_leader(self) -> bool {
-        self.leader.is_some() || !self.followers.is_empty()
-    }
-
     /// Adjusts a server's health rank for a call that must go to the leader, so that the cached leader is preferred to the followers.
     ///
     /// Because the preference works through the health rank, the call follows the cached leader into any traffic split or failover
     /// priority, and leaves that server as soon as it is unreachable.
     pub(super) fn with_leadership(self, server: ServerId, fitness: Fitness) -> Fitness {
-        if !self.needs_leader() {
+        if !self.needs_leader {
             fitness
         } else if fitness == Fitness::Suspected {
             // This may be the old leader, frozen. A write would hang there, although an election is about to replace it.

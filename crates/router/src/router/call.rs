@@ -186,6 +186,7 @@ impl<'c> RoutedCall<'c> {
             answered: &attempts.servers.answered,
             exclude: &exclude,
             followers: &attempts.servers.followers,
+            needs_leader: !attempts.servers.followers.is_empty(),
             waits_since: attempts.servers.waits_since,
             ..first
         })

@@ -37,7 +37,8 @@ use crate::{BoxError, method::Is};
 /// }
 /// ```
 ///
-/// With the feature `grpc`, `NotLeader` converts to tonic's `Status`, so `?` and `into` work in a gRPC handler too. A server's layer may
+/// With the feature `grpc`, `NotLeader` converts to tonic's `Status`, so `?` and `into` work in a gRPC handler too. So does
+/// `Status::from_error`, but a status that you rebuild from a code and a message is an ordinary failure. A server's layer may
 /// also return it, in place of calling the handler.
 ///
 /// Only this type refuses a call. If a handler returns the error of a call that another server has refused, its own caller gets an
@@ -75,6 +76,11 @@ impl From<NotLeader> for tonic::Status {
 /// Returns true if `error` is [`NotLeader`], or wraps it directly. An error that has it deeper among its sources may report work that
 /// was partly done.
 pub(crate) fn is_not_leader(error: &(dyn Error + 'static)) -> bool {
+    // A status only carries the handler's error, as its source.
+    #[cfg(feature = "grpc")]
+    if error.is::<tonic::Status>() {
+        return error.source().is_some_and(is_not_leader);
+    }
     error.source().is_some_and(|source| source.is::<NotLeader>() || source.is::<NothingDone>())
 }
 

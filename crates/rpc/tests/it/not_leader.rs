@@ -90,7 +90,8 @@ impl Store for Follower {
 impl DnsService for Follower {
     async fn query(&self, _: Request<QueryRequest>) -> Result<Response<QueryResponse>, Status> {
         self.calls.fetch_add(1, SeqCst);
-        query::<()>(self.backend.as_ref().ok_or(NotLeader)?.channel(), "name").await?;
+        let wrapped = || Status::from_error(Box::new(StoreError::Sourced(NotLeader)));
+        query::<()>(self.backend.as_ref().ok_or_else(wrapped)?.channel(), "name").await?;
         Ok(Response::new(QueryResponse::default()))
     }
 }

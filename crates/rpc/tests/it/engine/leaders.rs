@@ -197,3 +197,25 @@ async fn large_requests_streams_and_watches_find_the_leader_too() {
         assert_eq!(changes.changed().await.unwrap(), index);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_does_not_hang_at_a_frozen_majority_beside_a_follower_that_is_not_serving() {
+    for system in SYSTEMS {
+        let world = led_by(3, 0).await;
+        let client = world.client().await;
+        for _ in 0..3 {
+            Job::write(0).send(&client, system).await.unwrap();
+            sleep(SECOND * 2).await;
+        }
+        world.elect(None);
+        world.machines[1..].iter().for_each(|machine| machine.freeze(true));
+        // This repeatable call finds both frozen servers silent.
+        drop(tokio::time::timeout(SECOND * 3, Job::read(0).send(&client, system)).await);
+        world.machines[0].set_serving("", false).await;
+        sleep(SECOND * 2).await;
+
+        let (result, took) = timed(Job::write(0).send(&client, system)).await;
+        assert_not_run(result, "not the leader");
+        assert!(took < HOLD + SECOND, "{system:?}: {took:?}");
+    }
+}
