@@ -23,7 +23,8 @@ pub trait RouteTable: Debug + Send + Sync {
 /// The part of a call that routes match on.
 #[derive(Clone, Copy)]
 pub enum RequestHead<'a> {
-    /// A raw connection, whose requests the router cannot see.
+    /// A request for a plain byte stream to a server. The router does not parse what is sent on it, so there is no method, path or header
+    /// to match.
     Connection,
     /// A net/rpc call.
     NetRpc {
@@ -43,7 +44,7 @@ pub enum RequestHead<'a> {
 /// What a route does with its calls.
 #[derive(Clone, Debug, Default)]
 pub struct RouteAction {
-    /// The [number](SplitGroup::number) of the group of splits to which the route sends its calls.
+    /// The route's destination, as the [number](SplitGroup::number) of a group of traffic splits (weighted sets of servers).
     pub group: usize,
     /// The length of the path prefix that the route matched, and the text that replaces that prefix. If the length exceeds the path's
     /// length, the whole path is replaced.
@@ -57,12 +58,14 @@ pub struct RouteAction {
     pub idle_timeout: Option<Duration>,
 }
 
-/// The group of splits that belong to one route destination. A call never moves to another group, even if no server of its group works.
+/// Identifies the traffic splits (weighted sets of servers, such as 90% v1 and 10% v2) among which a routing rule divides its calls.
+///
+/// A call never moves to another group, even if no server of its group works.
 #[derive(Clone, Debug)]
 pub struct SplitGroup {
-    /// Groups are numbered from 0.
+    /// The number by which a routing rule selects this group of traffic splits, counted from 0.
     pub number: usize,
-    /// The routes, which are the same for all groups of a list.
+    /// The routing rules. All groups of traffic splits in one server list share the same table.
     pub table: Arc<dyn RouteTable>,
 }
 

@@ -96,7 +96,7 @@ impl fmt::Debug for Recheck {
 /// The name that a client requires in a server's certificate.
 #[derive(Clone, Debug)]
 enum RequiredName {
-    /// The host if the server is given as an `https://` URL, and otherwise `server.dc1.consul`.
+    /// The server's certificate must name the URL's host if the server is given as an `https://` URL, and otherwise `server.dc1.consul`.
     Default,
     Host,
     Given(String),

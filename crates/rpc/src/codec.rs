@@ -21,30 +21,36 @@ use crate::{BoxError, Result};
 /// The default limit on the encoded size of a net/rpc request or of a stream's item, in bytes: 16 MiB.
 pub const MESSAGE_BYTES_MAX: usize = proconsul_netrpc::BODY_BYTES_MAX;
 
-/// The highest allowed setting of that limit. It is half of the bytes that a connection may buffer for incomplete requests.
+/// The highest value to which the user can raise the size limit of a net/rpc message (`netrpc_message_bytes_max`). It is half of the bytes
+/// that a connection may buffer for incomplete requests.
 pub(crate) const MESSAGE_BYTES_CEILING: usize = proconsul_netrpc::server::HELD_BYTES_MAX / 2;
 
 /// Capacity with which a message is encoded. Most need no more.
 pub(crate) const MESSAGE_BYTES: usize = 256;
 
-/// The remedy for a value that only the compact form carries.
+/// The advice in the error message for a value that MessagePack cannot carry, but this library's own compact encoding can.
 const USE_COMPACT_PEER: &str = "connect directly to a peer that is built with proconsul-rpc";
 
-/// [`proconsul_compact::offers_to`] for the type of a handler's argument.
+/// [`proconsul_compact::offers_to`], instantiated for a handler's argument type.
+///
+/// It records how that type reads an encoded request, so that a tower layer that decodes the request as another type gets the same values.
 pub(crate) type OffersTo = fn(&[u8], Budget) -> Offers;
 
-/// The form of a service's messages.
+/// The wire encoding of a net/rpc service's arguments and replies: a dialect of MessagePack, or this library's compact encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Codec {
     /// The dialect of HashiCorp's Go codec.
     Consul,
-    /// As `rmp_serde::to_vec_named` writes it.
+    /// Standard MessagePack, with structs as maps of field names, as `rmp_serde::to_vec_named` writes them.
     #[cfg(feature = "standard-msgpack")]
     Standard,
-    /// The form of `proconsul-compact`. A message with a type of `proconsul-msgpack` keeps Consul's dialect.
+    /// The encoding of `proconsul-compact`, used between two peers built with this crate.
+    ///
+    /// A message that contains one of `proconsul-msgpack`'s Go-compatible types, such as `GoStr`, falls back to Consul's MessagePack.
     Compact,
-    /// The compact form, for a service that declares standard MessagePack. A message with a type of `proconsul-msgpack` keeps that declared
-    /// form.
+    /// The encoding of `proconsul-compact`, for a service with the option `standard_msgpack`.
+    ///
+    /// A message that contains one of `proconsul-msgpack`'s Go-compatible types, such as `GoStr`, falls back to standard MessagePack.
     #[cfg(feature = "standard-msgpack")]
     CompactOrStandard,
 }
@@ -58,8 +64,9 @@ pub(crate) enum Limit {
 }
 
 impl Limit {
-    /// Returns the memory that a decoded message may take beyond 16 times its encoded size. That is four times the size limit of such a
-    /// message.
+    /// Returns the fixed part of the memory budget for decoding a message. The whole budget is this amount plus 16 times the encoded size.
+    ///
+    /// The fixed part is four times the maximum size of a request or a reply. A lower size limit than the default does not reduce it.
     #[inline]
     fn memory_bytes(self) -> usize {
         let (setting, scale) = match self {
@@ -93,7 +100,8 @@ impl Limit {
 }
 
 impl Codec {
-    /// Returns the form to use with a peer. `compact` is the version of the compact form that the peer has agreed on, if any.
+    /// Returns the encoding to use with a peer: `proconsul-compact`'s if the peer has negotiated a version of it (`compact`), and otherwise
+    /// the service's dialect of MessagePack.
     ///
     /// ```
     /// use proconsul_rpc::internal::Codec;
@@ -111,20 +119,20 @@ impl Codec {
         if compact.is_some() { preferred } else { declared }
     }
 
-    /// Returns true if values are encoded in the compact form where that is possible.
+    /// Returns true if this codec uses `proconsul-compact`'s encoding where it can, and false if it always uses MessagePack.
     #[inline]
     fn prefers_compact(self) -> bool {
         self != self.declared()
     }
 
-    /// Returns the form that the service declares.
+    /// Returns the service's dialect of MessagePack, Consul's or the standard one, which is used with peers that lack the compact encoding.
     #[inline]
     pub(crate) fn declared(self) -> Self {
         self.agreed(None)
     }
 
-    /// Returns the form of the reply, the items and the typed error for this request. It is the compact form only if the request is in that
-    /// form.
+    /// Returns the codec for everything that is sent in response to `request`: `proconsul-compact`'s encoding if the request uses it, and
+    /// otherwise the service's dialect of MessagePack.
     #[inline]
     pub(crate) fn replying_to(self, request: &[u8]) -> Self {
         self.agreed(is_compact(request).then_some(Version::LATEST))
@@ -144,7 +152,10 @@ impl Codec {
         self.encode_declared(out, value)
     }
 
-    /// Appends a value that the receiver decodes as a `T`. The compact form then carries only the binary representations that `T` needs.
+    /// Encodes `value` into `out`, for a receiver that will decode it as a `T`.
+    ///
+    /// Some types, such as IP addresses, have both a text and a binary serde representation. Knowing `T` lets the compact encoding leave
+    /// out the binary ones that the receiver does not need.
     #[inline]
     pub(crate) fn encode_as<T: Serialize + DeserializeOwned>(
         self,
@@ -157,7 +168,7 @@ impl Codec {
         self.encode_declared_as::<T>(out, value)
     }
 
-    /// Appends a value in the declared form. Fails if a `T` would read a value such as `Some(None)` from it as `None`.
+    /// Appends a value in the service's dialect of MessagePack. Fails if a `T` would read a value such as `Some(None)` from it as `None`.
     #[inline(never)]
     fn encode_declared_as<T: Serialize + DeserializeOwned>(
         self,
@@ -179,10 +190,10 @@ impl Codec {
         }
     }
 
-    /// Appends an argument, a reply or an item. Fails if its receiver would decode it as another value.
+    /// Encodes an argument, a reply or a stream item into `out`. Fails if its receiver would decode it as another value.
     ///
-    /// A UUID or an address is longer in the compact form than in MessagePack. So a message above `bytes_max` is sent in the declared form
-    /// instead, if a trial decode shows that its value is unchanged there.
+    /// A UUID or an IP address is longer in `proconsul-compact`'s encoding than in MessagePack. So a message above `bytes_max` is sent as
+    /// MessagePack instead, if a trial decode shows that its value is unchanged there.
     #[inline]
     pub(crate) fn encode_message<T: Serialize + DeserializeOwned>(
         self,
@@ -193,7 +204,9 @@ impl Codec {
         self.encode_message_with_gaps(out, None, value, bytes_max)
     }
 
-    /// As [`encode_message`](Self::encode_message). The compact form leaves [shared fields](crate::shared_bytes) in `gaps`.
+    /// Like [`encode_message`](Self::encode_message), but avoids copying `Bytes` fields that use [`shared_bytes`](crate::shared_bytes).
+    ///
+    /// The compact encoding leaves their contents out of `out`, and records them with their offsets in `gaps`. MessagePack copies them.
     #[inline]
     pub(crate) fn encode_message_with_gaps<T: Serialize + DeserializeOwned>(
         self,
@@ -225,7 +238,8 @@ impl Codec {
         have_same_contents(&self.decode::<T>(&encoded).ok()?, value).then_some(encoded)
     }
 
-    /// Fails if a declared form would turn one of the value's byte strings into a text, as it does in an untagged enum.
+    /// Fails if this codec is MessagePack, and a round trip would turn one of the value's byte strings into a string, as it does in an
+    /// untagged enum.
     ///
     /// A value that a Rust peer would refuse to decode is sent, because a peer in another language may read it.
     #[inline]
@@ -238,7 +252,8 @@ impl Codec {
             let decoded: T = codec.decode_message(&codec.encode(value).ok()?, Limit::Reply(0)).ok()?;
             Some(byte_strings(&decoded, false).all)
         };
-        // Compare with the compact form too, because the type itself may drop a byte string in every form.
+        // Count the byte strings that survive `proconsul-compact`'s encoding too. If no more survive there, the type's own serde code loses
+        // them, and MessagePack is not to blame.
         if sent.has_text
             && arriving(self)
                 .is_some_and(|count| count < sent.all && Some(count) < arriving(self.agreed(Some(Version::LATEST))))
@@ -249,7 +264,10 @@ impl Codec {
         Ok(())
     }
 
-    /// Fails for an argument with an address under `tag`, `untagged` or `flatten`, which a server reads only in the compact form.
+    /// Fails if the argument must be sent as MessagePack, but would not decode from it.
+    ///
+    /// That happens to a type such as `IpAddr` inside serde's `tag`, `untagged` or `flatten`, which only `proconsul-compact`'s encoding can
+    /// carry.
     ///
     /// A Rust server also refuses a UUID there whose bytes are valid UTF-8. Such an argument is still sent, because a Go server can read
     /// it.
@@ -274,7 +292,8 @@ impl Codec {
         self.decode_by(bytes, limit, |bytes, budget| proconsul_compact::decode(bytes, budget))
     }
 
-    /// Decodes a [settled](settle) request for a layer, which must get the value that the handler gets.
+    /// Decodes a request as a `T` for a tower layer, which must see the same values as the handler. [`settle`] must already have removed
+    /// any choice between text and binary representations from `bytes`.
     pub(crate) fn decode_like<T: DeserializeOwned>(self, bytes: &[u8], limit: Limit, handler: OffersTo) -> Result<T> {
         self.decode_by(bytes, limit, |bytes, budget| proconsul_compact::decode_like(bytes, budget, handler))
     }
@@ -324,8 +343,10 @@ impl Codec {
     }
 }
 
-/// Fixes the choice between the readable and the binary representations in a request of type `T`, so that the layers and the handler decode
-/// the same value. Returns the changed request, or `None` if it leaves no choice.
+/// Rewrites a request of type `T` so that it can be decoded in only one way, and tower layers see the same value as the handler.
+///
+/// A compact message may carry a value such as an IP address both as text and in binary, and this selects one of the two. Returns `None` if
+/// the request is already unambiguous.
 pub(crate) fn settle<T: Serialize + DeserializeOwned>(
     body: &[u8],
     bytes_max: usize,
@@ -333,7 +354,8 @@ pub(crate) fn settle<T: Serialize + DeserializeOwned>(
     proconsul_compact::settle::<T>(body, Limit::Request(bytes_max).budget())
 }
 
-/// Adds the remedy to an error of Consul's dialect.
+/// Adds advice on what to do to the error for a number that is too wide for Consul's dialect of MessagePack. Other errors are returned
+/// unchanged.
 pub(crate) fn with_remedy(error: EncodeError) -> EncodeError {
     match error {
         EncodeError::TooWide => {

@@ -66,7 +66,8 @@ impl Context {
         }
     }
 
-    /// Returns true for a net/rpc method that is `repeatable` or a `watch`, and false for every gRPC method.
+    /// Returns true if the called net/rpc method is declared safe to run twice: it is `repeatable`, or it is a `watch` (a long poll for a
+    /// value). Returns false for every gRPC method.
     pub fn is_repeatable(&self) -> bool {
         self.is_repeatable
     }

@@ -20,7 +20,8 @@ struct Inherited {
     ended: Option<watch::Sender<()>>,
 }
 
-/// Holds what a call's handler propagates to its own calls. It lives as long as the handler and the call's reply stream.
+/// Holds the deadline and the cancellation signal of a call that is being served, which the calls made by its handler inherit. It lives as
+/// long as the handler and the call's reply stream.
 pub(crate) struct Scope(Option<Inherited>);
 
 impl Scope {
@@ -30,7 +31,7 @@ impl Scope {
 
     /// Runs `work` with this call as the thread's current call, so that calls made by `work` inherit its deadline.
     pub(crate) fn enter<T>(&mut self, work: impl FnOnce() -> T) -> T {
-        /// Restores the outer scope, also after a panic.
+        /// A drop guard that restores the thread's previous current call, also after a panic.
         struct Leave<'a>(&'a mut Scope);
         impl Drop for Leave<'_> {
             fn drop(&mut self) {

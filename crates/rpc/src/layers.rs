@@ -141,7 +141,7 @@ impl<R> Service<R> for Next<R> {
     }
 }
 
-/// The error that the layers have returned for a call, together with how far the call got.
+/// The error that the user's tower layers have returned for a call, with the number of times that they let the call through.
 pub(crate) struct Stopped {
     pub(crate) error: BoxError,
     /// How many times the call has reached the innermost service. It is 0 if a layer rejected the call, and can exceed 1 if a layer retried
@@ -150,7 +150,10 @@ pub(crate) struct Stopped {
 }
 
 impl<R> Next<R> {
-    /// Waits until the layers are ready, and sends `request` through them. `passes` must be a clone of the counter inside `request`.
+    /// Waits until the tower layers are ready, and sends `request` through them.
+    ///
+    /// `request` carries a shared counter of how often it gets through all layers. `passes` must be a clone of that counter, so that an
+    /// error can say whether the call got through.
     pub(crate) fn run(&self, request: R, passes: Passes) -> Passing {
         Passing { calling: self.0.oneshot(request), passes }
     }
@@ -187,31 +190,33 @@ struct Progress {
     passes: AtomicUsize,
     is_read: AtomicBool,
     has_waited: AtomicBool,
-    /// The failure that a net/rpc handler has returned. If the layers return that same error, the caller gets this failure unchanged. Any
-    /// other error is treated as a layer's error.
+    /// The complete failure of a net/rpc handler, stored while the user's tower layers see only its text.
+    ///
+    /// If they return that same error, the caller gets this failure. Any other error is attributed to a layer.
     failure: Mutex<Option<Box<Failure>>>,
 }
 
 impl Passes {
     const CLOSED: usize = usize::MAX;
 
-    /// Records that the call has reached the innermost service.
+    /// Records that the call has got through all tower layers, and is about to be handled or sent.
     ///
     /// # Errors
-    /// Fails if the counter is closed, because the caller has already been given an error. A layer with a queue may still deliver the call
-    /// afterwards, and the call must not run then.
+    /// Fails if `close` was called, which means that the caller has already been given an error. A layer with a queue may still deliver the
+    /// call afterwards, and the call must not run then.
     pub(crate) fn count(&self) -> Result<(), BoxError> {
         let counted = self.0.passes.try_update(SeqCst, SeqCst, |count| (count != Self::CLOSED).then(|| count + 1));
         counted.map(drop).map_err(|_| "the call has ended already".into())
     }
 
-    /// Returns the number of passes so far.
+    /// Returns how many times the call has got through all tower layers so far.
     #[cfg(feature = "grpc")]
     pub(crate) fn so_far(&self) -> usize {
         self.0.passes.load(SeqCst)
     }
 
-    /// Returns how often the call has reached the innermost service, and makes every later `count` fail.
+    /// Returns how many times the call has got through all tower layers, and prevents it from getting through again: `Passes::count` fails
+    /// from here on.
     pub(crate) fn close(&self) -> usize {
         self.0.passes.swap(Self::CLOSED, SeqCst)
     }
@@ -225,15 +230,16 @@ impl Passes {
         self.0.is_read.load(SeqCst)
     }
 
-    /// Stores the failure of a net/rpc handler, and returns its `Fault` as the error that the layers see. `failure_behind` recovers the
-    /// complete failure afterwards.
+    /// Stores the failure of a net/rpc handler, and returns only its text part (a `Fault`) as the error for the user's tower layers.
+    ///
+    /// The failure may also hold an encoded error value. `failure_behind` retrieves both after the layers have returned.
     #[cold]
     pub(crate) fn fail(&self, failure: impl Into<Failure>) -> BoxError {
         self.0.failure.lock().insert(Box::new(failure.into())).fault.clone().into()
     }
 
-    /// Returns the stored failure of the handler if `error` is that failure's `Fault`, which means that the layers have not replaced the
-    /// error.
+    /// Takes the handler's failure that `fail` has stored, if the user's tower layers have returned its `error` unchanged. Returns `None`
+    /// if they have replaced the error, or if the handler has not failed.
     pub(crate) fn failure_behind(&self, error: &BoxError) -> Option<Failure> {
         self.0.failure.lock().take().filter(|own| error.downcast_ref() == Some(&own.fault)).map(|own| *own)
     }

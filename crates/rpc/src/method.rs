@@ -64,25 +64,28 @@ impl Service for Method {
 /// [`Client::call`](crate::Client::call).
 pub struct Method {
     pub(crate) signature: Signature,
-    /// Of the signature. Every call needs it.
+    /// The method's total and required numbers of arguments, cached from `signature` because every call needs them.
     pub(crate) arity: Arity,
     /// Its calls run in their connection's task.
     pub(crate) is_inline: bool,
     pub(crate) handler: Arc<dyn Start>,
-    /// `None` for a method without a trait, which takes the body as it is.
+    /// A function that tests whether a request body decodes as the method's arguments, used to adapt callers with more or fewer arguments.
+    ///
+    /// It is `None` for a method made from a closure, whose body is never adapted.
     pub(crate) fits: Option<Fits>,
     pub(crate) settle: Settle,
     pub(crate) offers: crate::codec::OffersTo,
 }
 
-/// [`codec::settle`](crate::codec::settle) for the type of the body.
+/// A function that rewrites a method's request body so that tower layers and the handler decode the same value from it. It is
+/// [`codec::settle`](crate::codec::settle), instantiated for the body's type.
 type Settle = fn(&[u8], usize) -> Result<Option<Vec<u8>>, EncodeError>;
 
 /// Says whether a body decodes as the arguments, under a limit on the size of messages.
 type Fits = fn(Codec, &[u8], usize) -> bool;
 
 impl Method {
-    /// Creates a unary method that is not repeatable. `name` has the form `Service.Method`.
+    /// Creates a unary method that is not idempotent, so its calls must not run twice. `name` has the form `Service.Method`.
     pub fn once<A: Message, R: Message, F>(
         name: &'static str,
         handler: impl Fn(Context, A) -> F + Send + Sync + 'static,
@@ -139,7 +142,8 @@ impl Method {
         self.signature.name
     }
 
-    /// Returns true if a body certainly has this method's number of arguments.
+    /// Returns true if `body` can go to the handler without adding or removing arguments. `sent` is the number of arguments that the caller
+    /// has announced, if any. False means that a closer look is needed.
     #[inline]
     pub(crate) fn takes_as_it_is(&self, body: &[u8], sent: Option<Arity>) -> bool {
         let is_within_query = self.signature.returns == Returns::Watched && sent.is_none();

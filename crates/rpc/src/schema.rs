@@ -54,7 +54,8 @@ pub struct Schema {
     /// a type rejects.
     is_format_2: bool,
     unchecked: Vec<String>,
-    /// The Rust type names of the parts that cannot be checked. The text format omits them, so a parsed schema has none.
+    /// The names of the Rust types in which a comparison of schemas cannot detect breaking changes, such as untagged enums. The text format
+    /// omits them, so a parsed schema has none.
     notes: Notes,
 }
 

@@ -104,7 +104,8 @@ impl Server {
 
     /// Returns a client with the default settings that is [connected to this server in memory](crate::ClientBuilder::in_memory), for tests.
     ///
-    /// The client inherits the server's setting of [`standby_thread`](ServerBuilder::standby_thread).
+    /// The client uses the watchdog thread that rescues connections from blocked worker threads only if the server does. See
+    /// [`standby_thread`](ServerBuilder::standby_thread).
     ///
     /// # Errors
     /// This method does not currently fail.

@@ -35,8 +35,8 @@ struct Shared<T> {
 
 struct Publication<T> {
     index: u64,
-    /// The encoded value, once for each codec that clients have requested. When the value changes, the entries that have no waiting query
-    /// are removed instead of being encoded again.
+    /// The encoded value, once for each codec that clients have requested. When the value changes, the entries for which no client's long
+    /// poll is waiting are removed instead of being encoded again.
     forms: Vec<Form<T>>,
 }
 
@@ -49,7 +49,7 @@ struct Form<T> {
 
 struct Published {
     version: Version,
-    /// The encoded reply to the watch's queries, a [`Current`], or the error if encoding has failed.
+    /// The encoded reply to the clients' long polls, which holds the value and its version, or the error if encoding has failed.
     reply: Result<Bytes, Fault>,
 }
 
@@ -278,7 +278,7 @@ impl Subscription {
     /// Waits until there is a version that the client has not seen, the query's wait time expires, or the `Watched` is dropped.
     pub(crate) async fn wait(mut self) {
         let news = self.published.wait_for(|published| published.version.is_news_after(self.seen));
-        // The caller replies with the current value, however the wait has ended.
+        // Ignore the result: after a change, a timeout or a closed channel alike, the long poll is answered with the current value.
         let _ = tokio::time::timeout(self.wait, news).await;
     }
 

@@ -4,11 +4,11 @@ use std::{collections::VecDeque, sync::Arc, time::Instant};
 
 use crate::{Batch, Limits};
 
-/// A position in a subject's sequence of batches: the number of batches published before that point.
+/// A position in the sequence of event batches of one subject (topic): the number of batches published before that point.
 pub(crate) type BatchPosition = u64;
 
-/// The latest batches of a subject. The newest batch is never dropped, so a subscriber that is up to date can always
-/// resume.
+/// A bounded buffer of the latest event batches of one subject (topic). The newest batch is never dropped, so a subscriber that is up to
+/// date can always resume.
 #[derive(Debug)]
 pub(crate) struct History<B> {
     kept: VecDeque<BufferedBatch<B>>,
@@ -16,8 +16,9 @@ pub(crate) struct History<B> {
     start: BatchPosition,
     /// Total size in bytes of all batches published so far.
     published_bytes: u64,
-    /// A time, and the end of the history at that time. Batches have no timestamps, but all those before that position
-    /// are at least that old.
+    /// The time of the last check for expired batches, and the position at which the next batch was to be appended then.
+    ///
+    /// Batches have no timestamps, but all those before that position were published by that time.
     aged: Option<(Instant, BatchPosition)>,
 }
 
@@ -54,8 +55,8 @@ impl<B> History<B> {
         Ok(self.kept.get(at as usize).map(|kept| &kept.batch))
     }
 
-    /// True if the batches from `position` on take up at most half of the limits, so that a reader there has room to
-    /// fall behind.
+    /// True if a subscriber at `position` has room to fall further behind: its unread event batches are all still buffered, and take at
+    /// most half of the buffer's limits on count and on bytes.
     pub(crate) fn is_recent(&self, position: BatchPosition, limits: &Limits) -> bool {
         let bytes = self.published_bytes - self.bytes_before(position);
         position >= self.start && self.end() - position <= limits.batches as u64 / 2 && bytes <= limits.bytes as u64 / 2
@@ -117,7 +118,7 @@ impl<B: Batch> History<B> {
     }
 }
 
-/// The batch at a position is no longer kept.
+/// The error for a subscriber that has fallen behind: the event batch or snapshot that it would read next has been dropped from the buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Evicted;
 

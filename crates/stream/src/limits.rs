@@ -1,10 +1,13 @@
 //! Limits on the memory of a publisher.
 use std::time::Duration;
 
-/// The maximum number of recent snapshot indexes of a subject from which a subscriber can resume. The oldest is forgotten first.
+/// For each subject (topic), the publisher remembers the log indexes of this many recent snapshots, so that a subscriber that has read one
+/// can reconnect without reading another.
+///
+/// The oldest is forgotten first.
 pub const RESUMABLE_SNAPSHOTS_MAX: usize = 32;
 
-/// Limits on what a publisher buffers for each subject.
+/// Limits on the events and snapshots that a publisher buffers for each subject (a topic that can be subscribed to).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The maximum number of batches that are buffered in addition to the newest one. A subscriber that falls further behind is closed

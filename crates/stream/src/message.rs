@@ -1,24 +1,28 @@
 //! The messages that a subscriber receives, and the reasons why a subscription is closed.
 use std::{error::Error, fmt, sync::Arc};
 
-/// The events that one log entry caused for one subject. A batch is immutable, and all subscribers share it.
+/// The events that one log entry caused for one subject (a topic that can be subscribed to). A batch is immutable, and all subscribers
+/// share it.
 pub trait Batch {
-    /// Index of the log entry that caused the events. It must be higher than the index of the subject's previous batch,
-    /// and at least 2, because the snapshot of an empty state has index 1.
+    /// Index of the log entry that caused the events. It must be higher than the index of the previous batch for the same topic, and at
+    /// least 2, because the snapshot of an empty state has index 1.
     fn index(&self) -> u64;
 
     /// Size of the batch in bytes, which counts towards [`Limits::bytes`](crate::Limits::bytes).
     fn weight(&self) -> usize;
 }
 
-/// State of a subject at one index, as batches that a new subscriber reads first.
+/// The complete state of a subject (topic) at one log index, expressed as batches of events that rebuild it. A new subscriber reads these
+/// before any live changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot<B> {
-    /// Index of the state. After the snapshot, subscribers receive every batch with a higher index, even if the
-    /// snapshot already includes its changes. A state that was never written to has index 0, which subscribers receive
-    /// as 1.
+    /// The log index at which the snapshot was taken.
+    ///
+    /// After the snapshot, subscribers receive every batch with a higher index, even if the snapshot already includes its changes. A state
+    /// that was never written to has index 0, which subscribers receive as 1.
     pub index: u64,
-    /// The state. The publisher ignores the indexes of these batches.
+    /// The events that rebuild the snapshot's state. The publisher ignores the log indexes of these batches, and uses the snapshot's
+    /// `index`.
     pub batches: Vec<B>,
 }
 

@@ -62,8 +62,8 @@ impl<K: Clone + Eq + Hash, B: Batch> Publisher<K, B> {
         subscription
     }
 
-    /// Publishes a batch to a subject and wakes its subscribers. If the subject has no subscribers, it drops the batch
-    /// and returns false.
+    /// Publishes a batch of events to the subscribers of `subject` (a topic), and wakes them. If there are none, it drops the batch and
+    /// returns false.
     ///
     /// A batch whose index is not higher than the index of the previous batch ends the subject's subscriptions with [`End::Reset`].
     pub fn publish(&mut self, subject: &K, batch: impl Into<Arc<B>>) -> bool {

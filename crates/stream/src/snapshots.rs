@@ -1,5 +1,5 @@
-//! The snapshots of one subject. Subscribers that arrive at about the same time share a snapshot, so it is built only
-//! once.
+//! Caches the snapshots of the state of one subject (topic), which new subscribers read before live events. Subscribers that arrive at
+//! about the same time share a snapshot, so it is built only once.
 use std::{collections::VecDeque, sync::Arc, time::Instant};
 
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     history::{BatchPosition, History},
 };
 
-/// Snapshots of a subject, oldest first.
+/// The cached snapshots of the state of one subject (topic), oldest first.
 #[derive(Debug)]
 pub(crate) struct SnapshotCache<B> {
     shared: VecDeque<SharedSnapshot<B>>,
@@ -38,9 +38,11 @@ impl<B> Default for SnapshotCache<B> {
 }
 
 impl<B> SnapshotCache<B> {
-    /// Adds a reader to the newest snapshot and returns the snapshot's number, or `None` if that snapshot is too old to
-    /// share. It is too old if its time is up, or if so many batches have followed it that a new reader would soon be
-    /// too slow.
+    /// Registers a new subscriber as a reader of the newest snapshot, and returns the snapshot's number. Returns `None` if there is no
+    /// snapshot, or if it is too old to share.
+    ///
+    /// It is too old after `Limits::snapshot_for`, or once the events published since then fill more than half of the event buffer. A new
+    /// reader would then risk being closed for falling behind.
     pub(crate) fn join(&mut self, now: Instant, history: &History<B>, limits: &Limits) -> Option<u32> {
         let newest = self.shared.back_mut()?;
         let shared = newest.is_young(now, limits) && history.is_recent(newest.then, limits);
@@ -55,14 +57,15 @@ impl<B> SnapshotCache<B> {
         self.shared.iter().find(|shared| shared.number == number)
     }
 
-    /// Removes a reader from a snapshot.
+    /// Records that one subscriber has stopped reading the snapshot `number`, so that the snapshot can be dropped once it has no readers.
     pub(crate) fn leave(&mut self, number: u32) {
         if let Some(shared) = self.shared.iter_mut().find(|shared| shared.number == number) {
             shared.readers -= 1;
         }
     }
 
-    /// True if there was a snapshot with exactly this index, and all later batches are still buffered.
+    /// True if a subscriber whose state is at the log index `index` can continue without a new snapshot: a recent snapshot had exactly this
+    /// index, and all event batches since then are still buffered.
     pub(crate) fn is_resumable(&self, index: u64) -> bool {
         self.resumable.iter().any(|(known, _)| *known == index)
     }
@@ -73,8 +76,10 @@ impl<B> SnapshotCache<B> {
         self.shared.retain(|shared| shared.readers > 0 || shared.number == newest && shared.is_young(now, limits));
     }
 
-    /// Drops the snapshots from which no reader could continue, because the batch that follows them has left the
-    /// buffer.
+    /// Drops the snapshots whose readers could not continue with live events, because the first event batch after the snapshot has been
+    /// evicted.
+    ///
+    /// `start` is the position of the oldest batch that is still buffered.
     pub(crate) fn forget_before(&mut self, start: BatchPosition) {
         self.shared.retain(|shared| shared.then >= start);
         self.resumable.retain(|(_, then)| *then >= start);

@@ -1,4 +1,5 @@
-//! The state of one subject, and the cursors with which subscribers read it.
+//! Holds the buffered events, snapshots and subscribers of one subject (a topic that can be subscribed to), and tracks each subscriber's
+//! read position.
 use std::{sync::Arc, task::Waker, time::Instant};
 
 use parking_lot::Mutex;
@@ -10,10 +11,11 @@ use crate::{
     subscribers::{SlotKey, Subscribers},
 };
 
-/// State that the publisher and the subscribers of one subject share.
+/// State that the publisher and the subscribers of one subject (topic) share.
 pub(crate) type Subject<B> = Mutex<SubjectState<B>>;
 
-/// Batches, snapshots and subscribers of a subject. Without open subscriptions it keeps no batch and no snapshot.
+/// The buffered event batches, the snapshots and the subscribers of one subject (topic). Without open subscriptions it keeps no batch and
+/// no snapshot.
 #[derive(Debug)]
 pub(crate) struct SubjectState<B> {
     history: History<B>,
@@ -32,11 +34,13 @@ pub(crate) struct Cursor {
 /// What a subscriber reads next.
 #[derive(Clone, Copy, Debug)]
 enum NextRead {
-    /// [`Message::NewSnapshotToFollow`], and then the snapshot with this number.
+    /// The subscriber is next told to discard its state ([`Message::NewSnapshotToFollow`]). It then reads the cached snapshot with this
+    /// number.
     Notice(u32),
-    /// Batch `at` of snapshot `number`, or [`Message::EndOfSnapshot`] if there is no such batch.
+    /// The subscriber next reads the event batch at offset `at` in the cached snapshot `number`, or [`Message::EndOfSnapshot`] if it has
+    /// read them all.
     Snapshot { number: u32, at: u32 },
-    /// The batch at this position of the history.
+    /// The subscriber follows live events, and next reads the event batch at this position in the buffer of published batches.
     Live(BatchPosition),
 }
 
@@ -80,8 +84,11 @@ impl<B> SubjectState<B> {
         self.subscribers.add()
     }
 
-    /// Removes a subscriber that has read up to `cursor`. The caller must release the lock before it drops the returned
-    /// waker, because that can drop a task that owns other subscriptions.
+    /// Removes a subscriber, and releases the snapshot that its read position `cursor` is in, if any. Returns the waker of the subscriber's
+    /// task, if one is registered.
+    ///
+    /// The caller must unlock the mutex around `self` before it drops that waker, because that can drop a task that owns other
+    /// subscriptions.
     pub(crate) fn remove_subscriber(&mut self, key: SlotKey, cursor: &Cursor) -> Option<Waker> {
         if let Some(number) = cursor.snapshot() {
             self.snapshots.leave(number);
@@ -152,8 +159,8 @@ impl<B: Batch> SubjectState<B> {
         self.open() > 0
     }
 
-    /// Returns a cursor that continues after index `after`, if a buffered batch or a recent snapshot has exactly that
-    /// index.
+    /// Returns the read position for a subscriber that resumes after the log index `after`. Returns `None` unless a buffered event batch or
+    /// a recent snapshot has exactly that index.
     pub(crate) fn resume(&self, after: u64) -> Option<Cursor> {
         let known = self.history.has(after) || self.snapshots.is_resumable(after);
         known.then(|| Cursor { index: after, next: NextRead::Live(self.history.above(after)) })
@@ -171,7 +178,7 @@ impl<B: Batch> SubjectState<B> {
             return Err(why);
         }
         self.read(cursor).map_err(|Evicted| {
-            // The slot has no waker that would need waking: publishing the missed batches has already taken it.
+            // Discard the waker that `end` returns. There is no task to wake, because this subscriber is polling right now.
             drop(self.end(key, End::TooSlow));
             End::TooSlow
         })

@@ -1,9 +1,10 @@
-//! The table of a subject's subscriptions, a slab whose keys have serial numbers.
+//! The table of the subscriptions to one subject (topic). It is a slab whose keys have serial numbers, so that a stale key cannot reach a
+//! reused slot.
 use std::task::Waker;
 
 use crate::{End, Wakes};
 
-/// Subscriptions of a subject: how to wake each, and why it ended.
+/// Subscriptions to one subject (topic): how to wake each, and why it ended.
 #[derive(Debug, Default)]
 pub(crate) struct Subscribers {
     slots: Vec<Slot>,

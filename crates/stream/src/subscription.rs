@@ -26,7 +26,8 @@ impl<B> Subscription<B> {
         Self { subject: Arc::clone(subject), key, cursor: Cursor::START }
     }
 
-    /// Sets the cursor to the one that `place` returns. Returns false, and changes nothing, if `place` returns `None`.
+    /// Sets where this subscription starts reading. The closure `place` picks that position from the topic's locked state. Returns false,
+    /// and changes nothing, if the closure returns `None`.
     pub(crate) fn place(&mut self, place: impl FnOnce(&mut SubjectState<B>) -> Option<Cursor>) -> bool {
         let placed = place(&mut self.subject.lock());
         placed.map(|cursor| self.cursor = cursor).is_some()
@@ -45,8 +46,8 @@ impl<B: Batch> Subscription<B> {
             Some(result) => Poll::Ready(result),
             None => {
                 let replaced = state.wait(self.key, cx.waker());
-                // Release the lock first: dropping a waker can drop a task that owns another subscription of this
-                // subject.
+                // Release the lock first: dropping a waker can drop a task that owns another subscription to the same topic, whose
+                // destructor takes this lock.
                 drop(state);
                 drop(replaced);
                 Poll::Pending
@@ -111,7 +112,8 @@ impl fmt::Debug for CancelHandle {
     }
 }
 
-/// A subject without its batch type, so that [`CancelHandle`] need not be generic.
+/// The operations on a topic's shared state that [`CancelHandle`] needs. As a trait object, it erases the event type, so that the handle
+/// need not be generic.
 trait Endable: Send + Sync {
     fn end(&self, key: SlotKey, why: End);
     fn is_open(&self, key: SlotKey) -> bool;

@@ -17,11 +17,11 @@ pub use violation::Violation;
 /// Largest snapshot that a view accepts by default, so that a publisher that never ends one cannot exhaust the memory. Each batch counts
 /// as its size in bytes plus [`BATCH_BYTES`].
 pub const SNAPSHOT_BYTES_MAX: usize = 512 * 1024 * 1024;
-/// Bytes that each batch of a snapshot counts in addition to its own size, so that an endless series of empty batches also reaches the
-/// limit.
+/// The overhead in bytes that is added for each batch of events when a snapshot's size is checked against its limit, so that an endless
+/// series of empty batches also reaches that limit.
 pub const BATCH_BYTES: usize = 64;
 
-/// A batch whose events a [`View`] can read.
+/// A batch of events that exposes its individual events, so that a subscriber can apply them to its local copy of the state, a [`View`].
 pub trait Events: Batch {
     /// One event.
     type Event;
@@ -34,7 +34,7 @@ pub trait Events: Batch {
 pub trait Fold {
     /// One event.
     type Event;
-    /// Value that readers get.
+    /// The value that the application reads from the accumulated state, such as a list of service instances.
     type Output;
     /// Reason why an event cannot be applied.
     type Error: std::error::Error + Send + Sync + 'static;
@@ -48,16 +48,16 @@ pub trait Fold {
     /// Resets the state to empty.
     fn clear(&mut self);
 
-    /// Returns the state for readers.
+    /// Builds the value that the application reads, from the events applied so far.
     fn output(&self) -> Self::Output;
 }
 
-/// Complete state of a subject at one index.
+/// What a subscriber's materialized view returns to its readers: the complete state of its topic at one log index.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Reading<T> {
-    /// Index of the last event in it.
+    /// The log index up to which `value` reflects the published events.
     pub index: u64,
-    /// The state.
+    /// The state that the subscriber has built from the events up to `index`.
     pub value: Arc<T>,
 }
 
@@ -67,41 +67,42 @@ impl<T> Clone for Reading<T> {
     }
 }
 
-/// Effect of a message on readers.
+/// How applying one message of a subscription has changed the materialized view, which tells the caller whether to wake the view's readers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// There is a complete state with a new index.
+    /// The message has completed a snapshot or applied a live change, so readers of the view can get a new state.
     Published,
     /// The state is discarded: readers wait for the next snapshot.
     Discarded,
-    /// Readers see no change yet.
+    /// The message was a part of a snapshot that is still incomplete, so readers of the view see no change yet.
     Nothing,
 }
 
-/// Part of the stream that comes next.
+/// Which messages a subscriber expects next: the parts of a snapshot, or live changes.
 #[derive(Clone, Copy, Debug)]
 enum Phase {
     /// Batches of a snapshot, then its end.
     Snapshot(SnapshotProgress),
-    /// Batches with indexes above `View::index`.
+    /// The snapshot is complete, and live batches of events follow. Each must have a higher log index than the view's current state.
     Live,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct SnapshotProgress {
-    /// The stream has announced the snapshot.
+    /// True if the publisher has begun this snapshot with `Message::NewSnapshotToFollow`.
     is_announced: bool,
     /// The highest index among the snapshot's batches so far, or 0 before the first batch.
     newest: u64,
     bytes: usize,
 }
 
-/// State machine of a subscriber.
+/// A materialized view: a subscriber's local copy of a topic's state. It is built from a snapshot, and then kept up to date with live
+/// events.
 #[derive(Debug)]
 pub struct View<F: Fold> {
     fold: F,
     phase: Phase,
-    /// Index of the state; 0 while there is no complete one.
+    /// The log index that the view's state reflects, or 0 while the view has not received a complete snapshot.
     index: u64,
     /// The cached result of [`Fold::output`] for the state at `index`. It is computed at the first read.
     output: Option<Arc<F::Output>>,
@@ -114,14 +115,15 @@ impl<F: Fold> View<F> {
         Self::with_limit(fold, SNAPSHOT_BYTES_MAX)
     }
 
-    /// Creates an empty view that accepts snapshots of up to `snapshot_bytes_max` bytes.
+    /// Creates an empty materialized view. It rejects a snapshot (the initial state that a publisher sends) of more than
+    /// `snapshot_bytes_max` bytes.
     pub fn with_limit(fold: F, snapshot_bytes_max: usize) -> Self {
         let phase = Phase::Snapshot(SnapshotProgress::default());
         Self { fold, phase, index: 0, output: None, snapshot_bytes_max }
     }
 
-    /// Prepares for the first message of a new subscription, and returns the index to resume from, or 0 if the view
-    /// needs a snapshot.
+    /// Prepares for the first message of a new subscription. Returns the log index to resume from, or 0 if the view has no complete state,
+    /// so that the publisher must send all of it as a snapshot.
     pub fn subscribe(&mut self) -> u64 {
         // A snapshot that was cut off cannot be continued.
         if self.index == 0 {
@@ -145,7 +147,8 @@ impl<F: Fold> View<F> {
         taken.inspect_err(|_| self.discard())
     }
 
-    /// Forgets the state. The next subscription begins with a snapshot.
+    /// Empties this local copy of the publisher's state. The next subscription then begins with a snapshot of the whole state instead of
+    /// resuming.
     pub fn discard(&mut self) {
         self.fold.clear();
         self.output = None;
@@ -153,7 +156,7 @@ impl<F: Fold> View<F> {
         self.phase = Phase::Snapshot(SnapshotProgress::default());
     }
 
-    /// Index of the state; 0 while there is no complete one.
+    /// Returns the log index that the view's state reflects, or 0 while the view has not received a complete snapshot.
     pub fn index(&self) -> u64 {
         self.index
     }
@@ -201,7 +204,8 @@ impl<F: Fold> View<F> {
         Ok(Effect::Published)
     }
 
-    /// Applies a batch that follows the snapshot.
+    /// Applies a live batch of events, which arrives after the initial snapshot is complete. Fails unless its log index is higher than the
+    /// view's.
     fn update<B: Events<Event = F::Event>>(&mut self, batch: &B) -> Result<Effect, Violation> {
         let index = batch.index();
         if index == self.index {

@@ -20,7 +20,7 @@ use crate::{
 pub(super) struct Wait {
     pub(super) unready: Unready,
     pub(super) connector: Connector,
-    /// Resolves when the dial of the [awaited](Unready::awaited) server has failed or is overdue.
+    /// Resolves when the dial of [the server that the call is waiting for](Unready::awaited) has failed or is overdue.
     pub(super) dial_event: Option<OwnedNotified>,
 }
 
@@ -77,8 +77,8 @@ impl RoutedCall<'_> {
             let mut hold_ends = None;
             if unready.awaited.is_none() {
                 let failure = failure(dial_error.unwrap_or(CLOSED_AT_ONCE));
-                // A hedged request does not wait for reconnects. It fails, and the driver decides when to hedge again and with which
-                // servers.
+                // A hedged request does not wait for reconnects. It fails, and the call's retry loop (`driver`) decides when to hedge again
+                // and with which servers.
                 if is_hedge {
                     return Err(failure);
                 }
@@ -87,7 +87,8 @@ impl RoutedCall<'_> {
                 }
                 hold_ends = driver.hold(failure, now)?;
             }
-            // Keep the `Race`, which dials the servers with staggered starts. Its dials continue for as long as some waiting call holds it.
+            // `race` dials the servers in the background with staggered starts, and returns a handle that waiting calls share. Keep that
+            // handle, because the dials continue only while at least one call holds it.
             _race = Some(router.race(&connector, self.datacenter(), unready.scope, Some(unready.chosen.0), pace));
             tokio::select! {
                 biased;

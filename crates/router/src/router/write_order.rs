@@ -1,8 +1,8 @@
 //! Keeps a write of an agent, or of a forwarding server, from overtaking an earlier one.
 //!
-//! An attempt tells this module when its write is sent, is abandoned by its caller, or fails. Such a write is a [`CallKind::OrderedWrite`].
-//! It goes to the first server of the list, on that server's oldest connection, and never moves because the server seems unresponsive.
-//! `directory/write_order.rs` decides when another server becomes the first.
+//! Each attempt of such a write (a [`CallKind::OrderedWrite`]) reports here when it is sent, is abandoned by its caller, or fails. The
+//! caller keeps its servers in an ordered list, and sends all writes to the first one, on that server's oldest connection. A write never
+//! moves because the server seems unresponsive. `directory/write_order.rs` decides when another server becomes the first.
 use std::time::Instant;
 
 use proconsul_msgpack::{GoStr, Wire, from_slice};
@@ -15,11 +15,12 @@ use crate::{
     policy::{CallKind, Classification},
 };
 
-/// The hooks by which one attempt updates the state that keeps its caller's writes in order.
+/// Reports the events of one attempt (sent, abandoned, failed) to the router, which uses them to choose the server for later writes, so
+/// that those cannot overtake an earlier write.
 pub(super) struct WriteOrder<'a>(&'a Attempt<'a>);
 
 impl<'a> WriteOrder<'a> {
-    /// Returns `None` if the caller's policy does not keep writes in order.
+    /// Returns the write-ordering hooks for `attempt`, or `None` if its call is configured without a guarantee on the order of writes.
     pub(super) fn of(attempt: &'a Attempt<'a>) -> Option<Self> {
         attempt.plan().keeps_write_order().then_some(Self(attempt))
     }
@@ -60,8 +61,8 @@ impl<'a> WriteOrder<'a> {
         let Attempt { call, pick, .. } = self.0;
         let leaves = match cause {
             _ if self.0.is_hedge => false,
-            // A read dials a second connection when the connection of the writes is silent. Consul's client would still be waiting on that
-            // silent connection, so the failure of this extra dial must not switch servers.
+            // If the connection that carries the writes has stopped responding, a read dials a second connection to that server. Consul's
+            // client would still be waiting on the first connection, so the failure of this extra dial must not switch servers.
             Cause::Dial(_) => self.is_write() || !self.0.pool().has_silent_write_session(&pick.server),
             _ => {
                 class.server.is_servers_error()
@@ -74,7 +75,8 @@ impl<'a> WriteOrder<'a> {
             }
         } else if let Some(list) = call.router.directory.lock().list_of(pick) {
             // A server returns a denial or a rate limit without queueing the write. Such an error therefore says nothing about earlier
-            // writes that may still be pending at that server, so it only rotates the list, as a failed read does.
+            // writes that may still be pending at that server, so it is treated like a failed read: `cycle` moves the server to the end of
+            // the server list only if no abandoned write pins it, whereas `leave` also removes that pin.
             if self.is_write() && !cause.is_acl_denial() && !cause.is_rate_limit() {
                 list.leave(pick.id, now);
             } else {

@@ -2,7 +2,7 @@
 #[cfg(feature = "grpc")]
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-/// The header changes of a split or a route. They apply to gRPC and plain HTTP.
+/// The header changes that a traffic split (a weighted set of servers) or a routing rule makes to its gRPC and plain HTTP calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SplitHeaders {

@@ -1,4 +1,5 @@
-//! The argument of a net/rpc call, in the form that the server of each attempt understands.
+//! Encodes the argument of a net/rpc call for the server that each attempt goes to: in this library's compact encoding if that server
+//! supports it, and otherwise in MessagePack.
 //!
 //! serde only lends a byte string to an encoder or a visitor, so a `Bytes` is copied once on each side, unless its field has
 //! the adapter [`shared_bytes`](crate::shared_bytes).
@@ -20,19 +21,21 @@ use crate::{
 };
 
 thread_local! {
-    /// Capacity for the thread's next argument, which is often as long as the last. Each step of growth would copy it.
+    /// The initial buffer capacity for the next call argument that this thread encodes. It follows the size of the previous argument,
+    /// because growing a buffer copies it.
     static EXPECTED_BYTES: Cell<usize> = const { Cell::new(MESSAGE_BYTES) };
 }
 
 type Encoded = Result<Payload<'static>, EncodeError>;
 
-/// The argument of a generated client's call.
+/// The argument of a call from a macro-generated client. It owns the value, and encodes it in advance in `proconsul-compact`'s encoding.
 ///
-/// The first attempt takes the encoding, whose memory is free once the connection has written it. Any further attempt encodes the value
-/// again, and so does an attempt at a server without the compact form.
+/// The first attempt moves those bytes out, so that they are freed once the connection has written them. Any further attempt encodes the
+/// value again, and so does an attempt at a server that understands only MessagePack.
 pub(super) struct OwnedArgument<A> {
     signature: &'static Signature,
-    /// The value, and its compact form until an attempt takes that. The lock makes the argument `Sync`.
+    /// The argument's value, and its bytes in `proconsul-compact`'s encoding until an attempt moves them out to send them. The lock makes
+    /// the argument `Sync`.
     value: Mutex<(A, Option<Payload<'static>>)>,
     max: usize,
 }
@@ -55,17 +58,19 @@ impl<A: Message> Payloads for OwnedArgument<A> {
     }
 }
 
-/// An argument that the call only borrows. It is encoded in both forms at once, because the server is not chosen yet.
+/// An argument that the call only borrows, and so cannot encode later. The server is not chosen yet, so the argument is encoded both with
+/// `proconsul-compact` and in MessagePack.
 pub(super) struct EncodedForms {
-    /// For a server that has agreed on the compact form.
+    /// The argument as `proconsul-compact` encodes it, for a server that has negotiated that encoding.
     compact: Payload<'static>,
-    /// For any other server. An error fails only an attempt at such a server.
+    /// The argument in MessagePack, for a server that has not negotiated `proconsul-compact`'s encoding. An encoding error fails only an
+    /// attempt at such a server.
     declared: Encoded,
     max: usize,
 }
 
 impl EncodedForms {
-    /// Encodes the query of a watch.
+    /// Encodes the request of one long poll for a watched value, both with `proconsul-compact` and in MessagePack.
     pub(super) fn of_query(codec: Codec, form: Form, query: &impl Message, max: usize) -> Result<Self, CallError> {
         let [compact, declared] = [Some(Version::LATEST), None].map(|compact| {
             let mut encoded = Vec::with_capacity(MESSAGE_BYTES);
@@ -75,10 +80,11 @@ impl EncodedForms {
         Ok(Self { compact: checked(compact, max).map_err(not_run)?, declared, max })
     }
 
-    /// Encodes the argument of a call by name.
+    /// Encodes the argument of a call that names its method by a string, as `Client::call` does, both with `proconsul-compact` and in
+    /// MessagePack.
     ///
-    /// A compact form above the size limit is not replaced by shorter MessagePack, as it is for a generated client. The argument has no
-    /// `Deserialize`, so nothing could show that MessagePack keeps its value.
+    /// If the compact encoding exceeds `max` bytes, the call fails even if MessagePack would be short enough. A generated client falls back
+    /// to MessagePack after a trial decode, but this argument has no `Deserialize` to check the result with.
     pub(super) fn by_name(argument: &dyn Encode, max: usize) -> Result<Self, CallError> {
         let declared = argument
             .check_no_null_some()
@@ -125,11 +131,12 @@ fn checked(encoded: Result<Payload<'_>, EncodeError>, max: usize) -> Result<Payl
 fn encode(signature: &Signature, compact: Option<Version>, argument: &impl Message, max: usize) -> Encoded {
     let mut encoded = Vec::with_capacity(EXPECTED_BYTES.get());
     let gaps = encode_message(&mut encoded, signature.codec.agreed(compact), argument, max)?;
-    // A large argument takes a spare buffer.
+    // The encoder switches to a pooled buffer for a large argument, so do not preallocate that much for the next argument.
     let expected = if encoded.len() < LARGE_REQUEST_BYTES { encoded.capacity().min(2 * encoded.len()) } else { 0 };
     EXPECTED_BYTES.set(expected.max(MESSAGE_BYTES));
     let payload = payload_with_gaps(encoded, gaps);
-    // A message with gaps cannot be opened, but its value begins behind the envelope all the same.
+    // Find the first bytes of the value. A compact message in several parts cannot be parsed from its first part alone, so skip its
+    // fixed-size header (the envelope) here.
     let value = payload.start.get(ENVELOPE_BYTES..).filter(|_| !payload.rest.is_empty());
     let form = form_of(signature, value.unwrap_or_else(|| first_part(&payload)));
     Ok(Payload { form, ..payload })
@@ -141,7 +148,8 @@ fn encode_message(out: &mut Vec<u8>, codec: Codec, message: &impl Message, max: 
     codec.encode_message_with_gaps(out, Some(&mut gaps), message, max).map(|()| gaps)
 }
 
-/// Cuts an encoding at the places of its shared fields, which become parts by themselves.
+/// Builds a payload from `encoded` and the `Bytes` fields that the encoder has left out to avoid copying them. `encoded` is split at each
+/// field's offset, and the field is inserted there as a separate buffer.
 #[inline]
 fn payload_with_gaps(mut encoded: Vec<u8>, Gaps { places, contents, .. }: Gaps) -> Payload<'static> {
     if places.is_empty() {
@@ -155,13 +163,16 @@ fn payload_with_gaps(mut encoded: Vec<u8>, Gaps { places, contents, .. }: Gaps) 
     Payload { start: encoded.into(), rest, form: Form::default() }
 }
 
-/// Returns the first part, which has at least the head of the value.
+/// Returns the first of the payload's buffers, skipping `start` if that is empty. It is long enough to show the type of the encoded value.
 #[inline]
 fn first_part<'p>(payload: &'p Payload<'_>) -> &'p [u8] {
     payload.rest.first().filter(|_| payload.start.is_empty()).map_or(&payload.start, |part| part)
 }
 
-/// Returns the form of a generated client's call. It has the number of arguments, unless `body` shows that there is one.
+/// Returns what the request header says about a generated client's call: its number of arguments, and which directions stream.
+///
+/// The number is omitted if the method is not a watch and has a single argument whose encoding, `body`, cannot be mistaken for zero or
+/// several arguments.
 #[inline]
 pub(super) fn form_of(signature: &Signature, body: &[u8]) -> Form {
     let is_evident =
@@ -169,7 +180,7 @@ pub(super) fn form_of(signature: &Signature, body: &[u8]) -> Form {
     Form { arguments: (!is_evident).then(|| signature.arity()), streams: signature.streams() }
 }
 
-/// Returns the payload of an encoded argument. The connection writes a large one from where it is.
+/// Wraps an encoded argument as a payload. A large argument becomes a shared buffer, which the connection writes without copying it.
 #[inline]
 fn payload_of(encoded: Vec<u8>) -> Payload<'static> {
     if encoded.len() < SHARED_BYTES_MIN {

@@ -108,8 +108,8 @@ struct WatchLoop<A> {
 impl<A: Message> WatchLoop<A> {
     async fn next_change<V: Message, E: FromFailure>(&mut self) -> Result<V, E> {
         if self.failures > 0 {
-            // After an error, the reader must get the current value even if it has not changed, so forget the last digest. Keep the index,
-            // so that an older version is still not accepted.
+            // After an error, the reader must get the current value even if it has not changed, so forget the hash (`digest`) of the last
+            // value. Keep its version number (`index`), so that an older version is still not accepted.
             self.query.digest = 0;
             sleep(CALL_BACKOFF.pause(self.failures, fastrand::u64(..))).await;
         }

@@ -195,8 +195,10 @@ fn status_with_deadline(error: BoxError, otherwise: fn(BoxError) -> Status) -> S
 }
 
 impl Servers {
-    /// Sends a gRPC call that has passed through the layers. The call's time limits come from `limits` rather than from `options`, and
-    /// `CallLimits::begin` must have been called on them.
+    /// Sends a gRPC call to a server, after any of the user's tower layers have run.
+    ///
+    /// The call's time limits come from `limits` rather than from `options`. Their timeout must already have been converted to a deadline
+    /// by `CallLimits::begin`.
     pub(super) async fn send_grpc(
         &self,
         mut request: http::Request<Body>,

@@ -50,7 +50,8 @@ pub(super) struct Discovery {
 struct Found {
     /// The addresses of each configured name, in the order of `names`, followed by one entry with the addresses of the in-memory servers.
     by_source: Vec<Vec<SocketAddr>>,
-    /// The latest list from the user's discovery stream.
+    /// The latest list of server addresses, grouped into weighted traffic splits, from the stream that the user has supplied for service
+    /// discovery.
     splits: Vec<Split<NamedAddress>>,
 }
 

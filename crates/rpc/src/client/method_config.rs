@@ -77,8 +77,8 @@ pub(super) struct MethodConfigs(BTreeMap<Box<str>, Entry>);
 #[derive(Debug)]
 struct Entry {
     config: MethodConfig,
-    /// True once the name has matched a call, or a warning about the name has been logged. Such an entry is skipped when looking for
-    /// misspelled names.
+    /// True once the method or service name under which this entry is configured has matched a call, or has been logged as a likely
+    /// misspelling. The search for misspelled names skips such an entry.
     is_checked: AtomicBool,
 }
 
@@ -109,7 +109,8 @@ impl MethodConfigs {
         self.0.get("").map(|entry| &entry.config)
     }
 
-    /// Logs a warning, once for each entry, if a configured name looks like a misspelling of `called`.
+    /// Logs a warning if a name that was passed to `method_config` looks like a misspelling of `called`, the method or service of a call.
+    /// Each name is reported at most once.
     ///
     /// That is the case if their last `parts` components are equal, so that they differ only in the package or the separator.
     fn warn_of_near_misses(&self, called: &str, parts: usize) {

@@ -1,4 +1,5 @@
-//! A net/rpc call, from its encoded argument to the router.
+//! The client's path for a net/rpc call: applies the method's settings and time limits, runs the user's tower layers, and hands the call to
+//! the router, which picks a server and retries.
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -40,10 +41,10 @@ pub(super) struct Head {
     pub(super) seen_index: u64,
 }
 
-/// A query of a watch.
+/// Distinguishes the two kinds of long poll that a client sends to watch a value: with or without a version that it already has.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum QueryKind {
-    /// The server responds at once.
+    /// The client has no version of the watched value to compare with, so the server responds to this poll without waiting for a change.
     First,
     Waiting,
 }
@@ -54,12 +55,12 @@ pub(super) enum Returned {
 }
 
 impl Head {
-    /// Returns the head of a call by name.
+    /// Describes a unary call that names its method by a string, as `Client::call` does, and so has no generated signature.
     pub(super) fn plain(method: &'static str, is_repeatable: bool) -> Self {
         Self { method, codec: Codec::Consul, is_repeatable, has_streams: false, query: None, seen_index: 0 }
     }
 
-    /// Returns the head of a generated client's call.
+    /// Describes a call of the method that `signature` declares, for a client that the `service` macro has generated.
     #[inline]
     pub(super) fn of(signature: &Signature) -> Self {
         let plain = Self::plain(signature.name, signature.is_repeatable);
@@ -119,9 +120,11 @@ impl Client {
         })
     }
 
-    /// Sends a call through the layers, if there are any, to the router. `finish` converts the result, after the argument is dropped.
+    /// Sends a call through the user's tower layers, if there are any, and then to a server. `finish` converts the result, after the
+    /// argument is dropped.
     ///
-    /// The router's future is large. It is awaited where it is made, because a combinator around it would copy it.
+    /// The future of `Servers::call` is large. It is awaited directly in this block, because wrapping it in a combinator such as `map`
+    /// would copy it.
     #[expect(clippy::manual_async_fn, reason = "an `async fn` would keep its arguments twice")]
     pub(super) fn send<T>(
         &self,
@@ -132,7 +135,7 @@ impl Client {
         async move {
             let servers = &self.0.servers;
             let mut limits = CallLimits::default();
-            // A watch has its own rules for time and for retries.
+            // `query` is set for a long poll of a watched value. Such a poll ignores the call's time limits and the per-method settings.
             if head.query.is_none() {
                 limits = self.limits();
                 if let Some(config) = servers.methods.of(head.method) {
@@ -157,9 +160,10 @@ impl Client {
 }
 
 impl Servers {
-    /// Makes a call that has passed the layers.
+    /// Sends a net/rpc call to a server, after any of the user's tower layers have run.
     ///
-    /// `limits` take the place of the limits in `options`, which many calls may share.
+    /// The timeout and the deadline come from `limits`, which belong to this call. Those in `options` are ignored, because many calls may
+    /// share one `CallOptions`.
     pub(super) async fn call(
         &self,
         head: &Head,
@@ -199,7 +203,8 @@ impl Servers {
     }
 }
 
-/// Returns the time limit of a watch's query: the server's wait with its jitter, and the time for a failover.
+/// Returns the client's timeout for one long poll: the server's default wait for a change, its maximum jitter, and the time for which a
+/// call may be retried during a failover (`hold`).
 fn query_timeout() -> Duration {
     let TimeLimits { default_query_time: wait, hold, .. } = TimeLimits::default();
     wait + wait / JITTER_PART + hold

@@ -42,9 +42,10 @@ pub struct CallOptions {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DeadlineInheritance {
-    /// The calls do not inherit the deadline.
+    /// Calls that a handler makes do not inherit the deadline of the call that it is serving.
     Off,
-    /// The deadline limits only the wait for a response, so a stream can outlive the handler that opened it.
+    /// A handler's deadline limits only how long the calls that it makes wait for their response to begin. A stream that such a call opens
+    /// can therefore outlive the handler.
     ///
     /// Among gRPC servers, only `proconsul-rpc` servers receive the deadline, because any other server would cancel the stream when the
     /// deadline passes.

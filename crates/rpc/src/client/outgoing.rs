@@ -29,8 +29,9 @@ use crate::{
     layers::{Calling, FOREIGN_RESPONSE, Passes, Reply, Stopped},
 };
 
-/// How long the timeout around the layers waits beyond the call's deadline. The margin lets the router time out first, because only its
-/// error says whether the call was sent.
+/// How long after a call's deadline the client gives up on the user's tower layers.
+///
+/// The margin lets the code that sends the call (the router) time out first, because only its error says whether the call was sent.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(5);
 
 /// The argument of a net/rpc call. It is reference-counted, so that a layer can clone the call in order to retry it.
@@ -48,7 +49,8 @@ pub struct Outgoing {
     pub(super) not_run: NotRunPasses,
 }
 
-/// Counts how many of the times that the layers sent a call ended in `NotRun`. The call may have run unless all of them did.
+/// Counts the sends of one call that have certainly not reached a handler (`NotRun`). A tower layer that retries can send a call several
+/// times, and the call may have run unless every send is counted here.
 ///
 /// The error that the layers finally return cannot be trusted for this, because it may come from another call that a layer has made.
 #[derive(Clone, Default)]
@@ -64,12 +66,16 @@ impl NotRunPasses {
     }
 }
 
-/// Data that the innermost service hands directly to the caller of a net/rpc call, bypassing the layers. If a layer retries the call, only
-/// the last attempt's data is kept.
+/// A result of a net/rpc call that the response type of the user's tower layers cannot carry: an open stream, an unsent long poll or a
+/// typed error.
+///
+/// It is handed to the caller outside the layers. If a layer retries the call, only the last attempt's result is kept.
 pub(super) enum HeldBack {
     Stream(Box<OpenedStream>),
-    /// The options of a watch's long poll, which has not been sent yet. The caller sends it after the layers have returned, so that the
-    /// wait neither runs into their timeouts nor holds their permits.
+    /// The options of a long poll for a watched value, which has not been sent yet.
+    ///
+    /// It is sent after the user's tower layers have returned, so that the wait neither triggers a timeout layer nor occupies a slot of a
+    /// concurrency limit.
     Query(CallOptions),
     /// The text and the encoded value of a handler's typed error.
     ///
@@ -200,8 +206,10 @@ impl Outgoing {
         }
     }
 
-    /// Converts the error that the layers have returned to a `CallError`. Whether the call may have run is decided by the attempts that
-    /// really reached the router, and not by what the error claims.
+    /// Converts the error that the user's tower layers have returned to a `CallError`.
+    ///
+    /// A layer can return any error, even one from another call. So whether this call may have run is decided by counting: it may have run
+    /// if it was sent (`passes`) more often than a send is known not to have run (`not_run`).
     fn judge(Stopped { error, passes }: Stopped, not_run: &NotRunPasses) -> CallError {
         match error.downcast::<CallError>() {
             Ok(error) if not_run.may_have_run(passes) => error.after_another_attempt(),

@@ -44,7 +44,7 @@ pub struct Upload(Option<EncodeRequests>);
 type EncodeRequests = Box<dyn FnOnce(Codec, usize) -> Streaming<Bytes> + Send + Sync>;
 
 impl Upload {
-    /// For a method without a stream of requests.
+    /// The value that a generated client passes in place of a request stream if the method does not stream requests.
     pub const NONE: Self = Self(None);
 
     /// Wraps a request stream. Each request is encoded lazily, just before it is sent.
@@ -131,7 +131,7 @@ impl Drop for Replies {
 impl Replies {
     fn hand_over(&mut self, end: RepliesEnd) {
         if let (Some(frames), Some(uploading)) = (self.frames.take(), self.uploading.take()) {
-            // Sending fails if the upload task has already ended, and then there is nothing to hand over.
+            // This fails only if the task that writes the request stream has already ended, and so does not need the reader of the replies.
             let _ = uploading.send((frames, end));
         }
     }
@@ -252,8 +252,9 @@ impl Replies {
 
 /// Drives `sending`, which writes the requests, whether or not the caller is reading replies.
 ///
-/// If the replies end successfully, or are dropped by a caller that keeps its upload, the requests continue until the server closes the
-/// stream. If the replies end in any other way, this function returns, which cancels the call.
+/// `replies_ended` yields the read half if the replies end successfully, or if the caller drops them and the client is configured to keep
+/// sending in that case. The requests then continue until the server closes the stream. If the channel closes without a value, this
+/// function returns, which cancels the call.
 async fn keep_uploading(
     sending: impl Future<Output = WriteHalf<RpcStream>>,
     replies_ended: oneshot::Receiver<(Reader, RepliesEnd)>,

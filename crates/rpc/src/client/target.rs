@@ -41,10 +41,11 @@ impl<'t> Target<'t> {
         Ok(Self { scheme, place })
     }
 
-    /// Returns the name under which the router knows the server `text` at one of its addresses.
+    /// Returns a server's name for the router, such as `shop:7000 at 10.0.0.7:7000`, from the `text` that the user has configured and one
+    /// `address` that it resolves to.
     ///
-    /// The name includes `text`, so that the dialler can recover the scheme and the host from it with `of_name`. The address is appended
-    /// unless it is a placeholder, or `text` already has it.
+    /// The name includes `text`, so that the scheme and the host can be parsed from it when dialling. The address is normally left out if
+    /// `text` already has it, or if it is the `0.0.0.0:N` that stands in for a Unix socket or an unresolved name.
     pub(super) fn name(text: &str, address: SocketAddr) -> String {
         let is_made_up = address.ip().is_unspecified();
         let says_all = Target::parse(text)

@@ -12,12 +12,13 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(3 * 365 * 24 * 3600);
 /// The time limits of a call. They come from the call's options, from the handler that makes the call, and from the client.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CallLimits {
-    /// The call's own timeout, until `begin` turns it into a deadline. A call that goes directly to the router keeps it as a duration, and
-    /// lets the router read the clock.
+    /// The call's own timeout. `CallLimits::begin` converts it to a deadline and clears this field. A unary net/rpc call without tower
+    /// layers skips that step, which saves reading the clock.
     pub(super) timeout: Option<Duration>,
     pub(super) deadline: Option<Instant>,
-    /// The deadline of the handler that makes the call, and how much of the call that deadline covers. It can shorten the other limits, but
-    /// never replaces them.
+    /// If a handler makes this call: the handler's deadline, and whether it limits the whole call or only the wait for the response.
+    ///
+    /// It can shorten the call's or the client's timeout, but never extends either.
     pub(super) inherited: Option<(Instant, DeadlineInheritance)>,
     /// The time at which the client's timeout expires. It is set only for a call that goes through layers, so that time spent in the layers
     /// counts too.
@@ -72,7 +73,8 @@ impl CallLimits {
         earlier(self.deadline, self.inherited(DeadlineInheritance::WholeCall))
     }
 
-    /// Returns the deadline inherited from the calling handler, if it was inherited in the mode `kind`.
+    /// Returns the deadline of the handler that makes this call, but only if `kind` matches what that deadline limits: the whole call, or
+    /// just the wait for the response.
     pub(super) fn inherited(&self, kind: DeadlineInheritance) -> Option<Instant> {
         self.inherited.filter(|(_, inheritance)| *inheritance == kind).map(|(deadline, _)| deadline)
     }

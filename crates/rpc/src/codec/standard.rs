@@ -1,4 +1,5 @@
-//! Standard MessagePack by `rmp-serde`, within the limits that Consul's dialect has.
+//! Encodes and decodes standard MessagePack with `rmp-serde`. Decoding limits the nesting depth and a request's number of elements, as this
+//! library's decoder for Consul's MessagePack does.
 use std::{cell::Cell, fmt};
 
 use proconsul_msgpack::{DEPTH_MAX, EncodeError, internal::with_path};
@@ -32,8 +33,9 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8], limit: Limit) -> Result<
     decoded.map_err(|error| with_path(error.inner(), &error.path().to_string()).into())
 }
 
-/// A first pass that limits the depth, and counts the entries of maps and the elements of lists. Numbers and bools in a list are not
-/// counted, so the visitor returns true for them.
+/// A visitor that walks a message before it is decoded, to limit its nesting depth and its number of map entries and list elements.
+///
+/// Visiting a value returns true if it is a number or a bool. The enclosing list does not count such an element.
 #[derive(Clone, Copy)]
 struct Census<'a> {
     elements_left: &'a Cell<usize>,
@@ -89,7 +91,7 @@ impl<'de> Visitor<'de> for Census<'_> {
         visit_bytes(&[u8]) => false,
     }
 
-    /// Skips an extension.
+    /// Skips a MessagePack extension value, which `rmp-serde` presents as a newtype struct.
     fn visit_newtype_struct<D: Deserializer<'de>>(self, extension: D) -> Result<bool, D::Error> {
         IgnoredAny::deserialize(extension).map(|_| false)
     }

@@ -9,7 +9,7 @@ use crate::{BoxError, CallError, Message, TypedError, method::typed_error, schem
 /// The macro sees only syntax, so it cannot find these types itself if the return type is an alias of `Result`.
 #[diagnostic::on_unimplemented(message = "a `typed_error` method returns `Result<Reply, Error>`, and `{Self}` is none")]
 pub trait HandlerOutput<const IS_RESULT: bool> {
-    /// The type of `Ok`, or the plain value.
+    /// The type of the handler's reply: `T` if the handler returns `Result<T, E>`, and otherwise the return type itself.
     type Reply;
     /// The type of `Err`.
     type Error;

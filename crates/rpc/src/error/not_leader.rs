@@ -46,7 +46,9 @@ use crate::{BoxError, method::Is};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NotLeader;
 
-/// The source of [`NotLeader`]. A transparent wrapper hides the error that it wraps, but it still shows that error's source.
+/// A marker that [`NotLeader`] returns as its `Error::source`, so that the server can recognize it inside a user's error.
+///
+/// An `#[error(transparent)]` wrapper hides `NotLeader` itself from the source chain, but still exposes this marker.
 #[derive(Debug, thiserror::Error)]
 #[error("the handler has done nothing")]
 struct NothingDone;
@@ -76,7 +78,7 @@ impl From<NotLeader> for tonic::Status {
 /// Returns true if `error` is [`NotLeader`], or wraps it directly. An error that has it deeper among its sources may report work that
 /// was partly done.
 pub(crate) fn is_not_leader(error: &(dyn Error + 'static)) -> bool {
-    // A status only carries the handler's error, as its source.
+    // A tonic `Status` is just a container whose source is the handler's error, so test that source instead.
     #[cfg(feature = "grpc")]
     if error.is::<tonic::Status>() {
         return error.source().is_some_and(is_not_leader);
@@ -89,10 +91,10 @@ impl<E: Error + 'static> Is<E> {
     pub const NOT_LEADER: fn(&E) -> bool = |error| is_not_leader(error);
 }
 
-/// The fallback test for [`NotLeader`], for a typed error that does not implement [`Error`] and so cannot wrap it as a source. It works
-/// like [`NotOption`](crate::method::NotOption).
+/// Supplies `Is::<E>::NOT_LEADER` for a handler's error type that does not implement [`Error`], and so cannot wrap [`NotLeader`]. For other
+/// types, the compiler prefers the inherent constant of that name.
 pub trait NotError<E> {
-    /// A function that always returns false, because this error type has no source. See [`Is`].
+    /// Tests whether an error wraps [`NotLeader`]. It always returns false, because `E` does not implement `Error` and so has no source.
     const NOT_LEADER: fn(&E) -> bool = |_| false;
 }
 

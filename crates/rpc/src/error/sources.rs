@@ -16,7 +16,8 @@ use proconsul_types::internal::TokenBucket;
 
 use super::{NotLeader, is_not_leader};
 
-/// The burst size of the token bucket that limits, for the whole process, how often the sources of errors are logged.
+/// The burst size of the token bucket that limits, for the whole process, how often a failed call's error is logged with its
+/// `Error::source` chain.
 const LINES_BURST: u32 = 32;
 const LINES_PER_SECOND: f64 = 1.0;
 

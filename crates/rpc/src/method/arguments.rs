@@ -1,10 +1,13 @@
-//! Rewrites the body of a caller whose version of a method has fewer or more optional arguments.
+//! Adds or removes trailing optional arguments in an encoded request, if the caller's version of a method has fewer or more than the
+//! server's.
 //!
-//! No argument travels as an empty map, one as it is, and several as a list. So `[1, 2]` may be one argument or two. A generated client
-//! says which in the header's key `Arguments`. Clients in other languages do not, and then the first reading that decodes is taken.
-//! The body is rewritten before the layers, so that a layer never authorizes another argument than the handler gets.
+//! Zero arguments are encoded as an empty map, one as itself, and several as a list. So `[1, 2]` may be one argument or two. A generated
+//! client sends the count in the field `Arguments` of the request header. Clients in other languages do not, so the server tries each
+//! interpretation until one decodes. The body is rewritten before the tower layers run, so that a layer never authorizes another argument
+//! than the handler gets.
 //!
-//! The compact form writes nil, lists and the empty map as MessagePack does. It differs in its envelope, and in where a value ends.
+//! The same code serves MessagePack and `proconsul-compact`'s encoding, which write nil, lists and the empty map alike. A compact message
+//! only needs its outer framing removed, and its own way of finding the end of a value.
 use proconsul_compact::{Budget, Parts, is_compact};
 use proconsul_msgpack::{REQUEST_MEMORY_BYTES_MAX, Scan, Scanner};
 use proconsul_netrpc::internal::Arity;
@@ -12,7 +15,7 @@ use proconsul_netrpc::internal::Arity;
 const NIL: u8 = 0xc0;
 const NO_ARGUMENT: &[u8] = &[0x80];
 
-/// Every byte, for the pieces that are no arguments.
+/// The byte values 0 to 255. A rewritten request body is a list of borrowed slices, and takes its list headers and nil markers from here.
 static BYTES: [u8; 256] = {
     let mut bytes = [0; 256];
     let mut byte = 0;
@@ -23,38 +26,46 @@ static BYTES: [u8; 256] = {
     bytes
 };
 
-/// Most arguments of a method, and most keys of a watch's query that are searched for its argument.
+/// The maximum number of arguments of a method. An encoded list with more elements is never taken for a list of arguments.
 const PARTS_MAX: usize = 16;
 
 /// Splits bytes after their first value.
 type SplitFirst<'s> = &'s dyn Fn(&[u8]) -> Option<(&[u8], &[u8])>;
 
-/// An encoded value in pieces. Arguments stay slices of their message, which tells the compact form where they have moved.
+/// An encoded value as slices to be concatenated. Each argument stays a slice of the original message, so that `proconsul-compact` can tell
+/// from its address which part of that message has moved.
 type Pieces<'b> = Vec<&'b [u8]>;
 
-/// Says whether a value decodes as the arguments.
+/// A function that returns true if the concatenation of the given slices decodes as the method's argument types.
 type Fits<'f> = &'f dyn Fn(&[&[u8]]) -> bool;
 
-/// Returns true if one argument with this encoding could be taken for none or for several.
+/// Returns true if `body`, the encoding of a single argument, is an empty map or a short list. Those also encode zero arguments and several
+/// arguments, so a server could misread it.
 pub(crate) fn is_ambiguous(body: &[u8]) -> bool {
     let body = Parts::value_of(body).unwrap_or(body);
     body == NO_ARGUMENT || list(body).is_some()
 }
 
-/// Returns true if the body certainly needs no rewriting. It looks only at the first bytes.
+/// Returns true if `body` certainly has the number of arguments that the server's method declares, so that none must be added or removed.
+///
+/// It looks only at `sent`, the count from the caller, and the first bytes.
 pub(crate) fn is_as_declared(body: &[u8], sent: Option<Arity>, declared: Arity) -> bool {
     let body = if sent.is_none() { Parts::value_of(body).unwrap_or(body) } else { body };
     match (sent, declared.all) {
         (Some(sent), all) => sent.all == all,
-        // Consul's dialect cannot skip every value, so a longer body may have to be replaced.
+        // The method ignores its body, but the decoder for Consul's MessagePack fails to skip some values. So a body of more than one byte
+        // may have to be replaced by an empty map.
         (None, 0) => body.len() == 1,
         (None, 1) => !is_ambiguous(body),
         (None, all) => declared.required > 1 && list(body).is_some_and(|(length, _)| length == usize::from(all)),
     }
 }
 
-/// Returns the body with the declared number of arguments, or `None` if it stays as it is. With `is_query`, the arguments are within the
-/// query of a watch. `fits` says whether a message decodes as the arguments.
+/// Rewrites a request body from the caller's number of arguments (`sent`) to the server's (`declared`). Returns `None` if the body stays as
+/// it is.
+///
+/// If `is_query` is true, the body is a long-poll request, whose field `Argument` holds the arguments. `fits` tests whether a message
+/// decodes as the method's arguments.
 ///
 /// # Errors
 /// One side requires an argument that the other does not have.
@@ -107,16 +118,19 @@ fn adapt_value<'b>(
     ))
 }
 
-/// Finds the arguments of a caller that has not said how many it sends.
+/// Rewrites `body` to the `declared` number of arguments, for a caller that has not sent its count. It tries reading the body as zero, one
+/// and several arguments, and prefers a reading that decodes (`fits`).
 fn guess<'b>(body: &'b [u8], declared: Arity, fits: Fits<'_>, first: SplitFirst<'_>) -> Option<Pieces<'b>> {
-    // The handler ignores such a body, but a layer may read it: Go clients have their token there.
+    // Leave the body of a method without parameters unchanged. The handler ignores it, but a tower layer may read it: Go clients have their
+    // token there.
     if declared.all == 0 && fits(&[body]) {
         return None;
     }
     let required = usize::from(declared.required);
     let none = (body == NO_ARGUMENT).then(Vec::new);
     let one = Some(vec![body]);
-    // A list in place of the only argument is more likely a mistake than a newer caller, unless the rest of the list is nil.
+    // If the method takes one argument and gets a list, the caller has more likely sent the wrong type than added optional arguments. So
+    // read the list as several arguments only if all elements after the first are nil.
     let is_plausible =
         |parts: &Vec<&[u8]>| declared.all > 1 || (parts.len() > 1 && parts[1..].iter().all(|part| *part == [NIL]));
     let several = list(body).and_then(|(length, rest)| values(rest, length, first)).filter(is_plausible);
@@ -145,7 +159,8 @@ fn split_by<'b>(body: &'b [u8], count: u8, first: SplitFirst<'_>) -> Option<Vec<
     }
 }
 
-/// Returns the body of the first `count` arguments. Missing ones are nil.
+/// Builds a request body with exactly `count` arguments, as slices to be concatenated. Surplus `arguments` are dropped, and missing ones
+/// become nil.
 fn pieces<'b>(arguments: &[&'b [u8]], count: u8) -> Pieces<'b> {
     let byte = |byte: u8| std::slice::from_ref(&BYTES[usize::from(byte)]);
     let mut pieces = match count {
@@ -158,7 +173,8 @@ fn pieces<'b>(arguments: &[&'b [u8]], count: u8) -> Pieces<'b> {
     pieces
 }
 
-/// Splits the query of a watch into what comes before its argument, the argument, and what follows.
+/// Splits a long-poll request, a MessagePack map, around the value of its key `Argument`. Returns the bytes before that value, the value,
+/// and the bytes after it.
 pub fn split_query(query: &[u8]) -> Option<[&[u8]; 3]> {
     let (&head @ 0x80..=0x8f, mut rest) = query.split_first()? else { return None };
     for _ in 0..head & 0x0f {
@@ -172,7 +188,8 @@ pub fn split_query(query: &[u8]) -> Option<[&[u8]; 3]> {
     None
 }
 
-/// Returns the length of a list that is short enough to be one of arguments, and the bytes of its elements.
+/// If `body` is a MessagePack list of at most 16 elements, the most arguments that a method can have, returns its length and the bytes of
+/// its elements.
 fn list(body: &[u8]) -> Option<(usize, &[u8])> {
     match body {
         [head @ 0x90..=0x9f, rest @ ..] => Some((usize::from(head & 0x0f), rest)),
@@ -190,7 +207,7 @@ fn values<'b>(mut bytes: &'b [u8], count: usize, first: SplitFirst<'_>) -> Optio
     (0..count).map(next).collect()
 }
 
-/// The [`SplitFirst`] of MessagePack.
+/// Splits `bytes` into their first MessagePack value and the rest. Returns `None` if that value is incomplete or invalid.
 fn value(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let Ok(Scan::Complete { used }) = Scanner::standard().feed(bytes) else { return None };
     bytes.split_at_checked(used)

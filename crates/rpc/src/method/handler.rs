@@ -50,7 +50,7 @@ impl<H: Send + Sync> Start for Typed<H> {
     }
 }
 
-/// What a call still needs once its handler has started.
+/// The state that is kept while a call's handler runs, in order to encode its reply or report its error afterwards.
 struct Begun {
     responder: Responder,
     passes: Passes,
@@ -75,7 +75,8 @@ impl Begun {
         }
     }
 
-    /// Returns what the layers see of the handler's error.
+    /// Records the handler's error for the caller, and returns its text as the error for the user's tower layers. `NotLeader` is recorded
+    /// as a rejection of a call that has not run.
     #[cold]
     fn fail(&self, error: &BoxError) -> BoxError {
         if is_not_leader(&**error) {
@@ -114,7 +115,8 @@ impl Responder {
     }
 }
 
-/// The size of a method's last reply, rounded up. The next one is often as long, and each step of growth would copy it.
+/// The initial buffer capacity for a method's next reply: the size of its last reply, rounded up and capped. Replies often have similar
+/// sizes, and growing a buffer copies it.
 struct ReplyCapacity(AtomicUsize);
 
 impl ReplyCapacity {
@@ -150,7 +152,7 @@ struct Declared {
     encode: Box<EncodeLater>,
 }
 
-/// Encodes a value once the form of its call is known.
+/// A closure that encodes a handler's error value later, once the codec of its call is known.
 type EncodeLater = dyn Fn(Codec) -> Result<Vec<u8>, EncodeError> + Send + Sync;
 
 impl std::fmt::Debug for Declared {
@@ -159,7 +161,9 @@ impl std::fmt::Debug for Declared {
     }
 }
 
-/// The body of an error's response. Other errors have an empty map there, which a bare value could be taken for.
+/// The response body that carries a handler's typed error, as the map `{"Value": error}`.
+///
+/// An error without a value has an empty map as its body. The wrapper keeps a value that encodes as an empty map distinct from that.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ErrorBody<E> {
@@ -170,7 +174,7 @@ pub struct ErrorBody<E> {
 /// Converts a typed error. If its value cannot be encoded, the client gets the text.
 pub fn typed_error<E: Message + ErrorText>(error: E) -> BoxError {
     let text = error.to_string();
-    // The lock only makes the value `Sync`.
+    // `BoxError` must be `Sync`, but `E` is only `Send`. The mutex is there to bridge that, and is never contended.
     let body = Mutex::new(ErrorBody { value: error });
     let encode = move |codec: Codec| {
         let body = body.lock();
@@ -240,7 +244,8 @@ where
     })
 }
 
-/// Makes a method whose arguments are an `A`, within a body that is a `B`.
+/// Builds a `Method` from a typed handler. `A` is the type of its arguments, and `B` the type of the whole request body: `A` itself, or
+/// `Query<A>` for a long poll.
 fn method<A: Message, B: Message, H: Send + Sync + 'static>(
     signature: Signature,
     handler: H,
@@ -257,7 +262,10 @@ fn method<A: Message, B: Message, H: Send + Sync + 'static>(
     }
 }
 
-/// Returns true if `body` is an `A`. Consul's dialect reads an empty map as an empty list too, but here it stands for no argument.
+/// Returns true if `body` decodes as an `A`.
+///
+/// An empty map means that the caller has sent no argument. So it does not count as an empty list or string, although the decoder for
+/// Consul's MessagePack accepts it as one.
 fn fits<A: Message>(codec: Codec, body: &[u8], message_bytes_max: usize) -> bool {
     let is_list = |value: &A| matches!(codec.encode(value).as_deref(), Ok([0x90 | 0xa0]));
     codec

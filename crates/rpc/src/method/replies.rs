@@ -16,7 +16,7 @@ pub(crate) type PollFrame = dyn FnMut(&mut Context<'_>, &mut Vec<u8>) -> Poll<Op
 /// The replies of a call, without their type.
 pub(crate) struct Items {
     pub(crate) poll_frame: Box<PollFrame>,
-    /// The replies must be polled within this scope.
+    /// The call's deadline and cancellation. `poll_frame` must run inside this scope, so that calls made by the reply stream inherit them.
     pub(crate) scope: Scope,
 }
 

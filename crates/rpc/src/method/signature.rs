@@ -12,11 +12,11 @@ pub struct Signature {
     pub name: &'static str,
     /// The method may run twice.
     pub is_repeatable: bool,
-    /// The form of all its messages.
+    /// The dialect of MessagePack that the method's service declares for its arguments and replies.
     pub codec: Codec,
     /// The arguments, without the context and the stream of requests.
     pub parameters: &'static [Parameter],
-    /// The items of its stream of requests.
+    /// The item type of the method's request stream, as a handle for building its schema, or `None` if the method does not stream requests.
     pub requests: Option<Traced>,
     /// The number of its replies.
     pub returns: Returns,
@@ -44,12 +44,13 @@ pub struct Parameter {
     pub name: &'static str,
     /// Its type is an `Option`.
     pub is_option: bool,
-    /// Its type.
+    /// The argument's type, as a type-erased handle from which its schema is built.
     pub traced: Traced,
 }
 
 impl Signature {
-    /// Returns the signature of a method without a trait, whose one argument is the whole body.
+    /// Returns the signature of a method that is made from a closure instead of a service trait. Its single argument is the whole request
+    /// body.
     pub(crate) const fn plain<A: Message, R: Message>(
         name: &'static str,
         is_repeatable: bool,
@@ -66,7 +67,8 @@ impl Signature {
         Arity { all: self.parameters.len() as u8, required: required as u8 }
     }
 
-    /// Returns the value of the header's key `Streams`.
+    /// Returns bit flags that say whether the method streams its replies and its requests. They are sent as `Streams` in the request
+    /// header.
     pub(crate) fn streams(&self) -> u8 {
         u8::from(self.returns == Returns::Replies) * Form::REPLIES + u8::from(self.requests.is_some()) * Form::REQUESTS
     }
@@ -77,26 +79,26 @@ impl Signature {
 pub struct Is<T>(PhantomData<T>);
 
 impl<T> Is<Option<T>> {
-    /// See [`Is`].
+    /// Makes `Is::<T>::OPTION` true if `T` is an `Option`, by taking precedence over the trait constant that is false.
     pub const OPTION: bool = true;
 }
 
-/// See [`Is`].
+/// Makes `Is::<T>::OPTION` false for every type other than `Option`, for which an inherent constant takes precedence.
 pub trait NotOption {
-    /// See [`Is`].
+    /// False, because the tested type is not an `Option`.
     const OPTION: bool = false;
 }
 
 impl<T> NotOption for Is<T> {}
 
 impl<T, E> Is<Result<T, E>> {
-    /// See [`Is`].
+    /// Makes `Is::<T>::RESULT` true if `T` is a `Result`, by taking precedence over the trait constant that is false.
     pub const RESULT: bool = true;
 }
 
-/// As [`NotOption`], for a `Result`.
+/// Makes `Is::<T>::RESULT` false for every type other than `Result`, for which an inherent constant takes precedence.
 pub trait NotResult {
-    /// See [`Is`].
+    /// False, because the tested type is not a `Result`.
     const RESULT: bool = false;
 }
 

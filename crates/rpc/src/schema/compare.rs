@@ -12,7 +12,8 @@ use super::{
     },
 };
 
-/// How many levels of nested structs are searched for changed default values when a field can be skipped.
+/// How many levels of nested structs are compared for changed default values. Defaults matter for a field that the sender may omit
+/// (`skip_serializing_if`), because the receiver then fills in its own.
 const DEFAULTS_DEPTH_MAX: usize = 4;
 
 pub(super) fn breaking_changes(old: &Schema, new: &Schema) -> Vec<String> {
@@ -49,7 +50,8 @@ impl<'s> Comparison<'s> {
         }
     }
 
-    /// Reports the members whose types serde does not fully describe. For these, identical schemas do not prove compatibility.
+    /// Reports each field, argument or reply whose structure serde does not reveal, such as an untagged enum. For these, identical schemas
+    /// do not prove compatibility.
     fn opaque_types(&mut self) {
         for definition in &self.new.definitions {
             for member in &definition.members {
@@ -80,7 +82,9 @@ impl<'s> Comparison<'s> {
         self.new.unchecked.iter().any(|allowed| allowed == place)
     }
 
-    /// Reports that `place` cannot be checked, unless the user has exempted `place` itself or all of its uncheckable parts.
+    /// Reports that breaking changes cannot be detected in `place`, a field, argument or reply such as `Order.price`.
+    ///
+    /// Nothing is reported if the user has passed `place`, or each of its opaque parts, to `allow_unchecked`.
     ///
     /// `types` has a list of Rust type names for each such part. Exempting any name in a list exempts that part.
     fn unchecked(&mut self, place: &str, types: &[Vec<&str>], why: &str) {
@@ -201,7 +205,8 @@ impl<'s> Comparison<'s> {
         self.old.is_format_2 && self.new.is_format_2
     }
 
-    /// Returns true if the two types have the same shape. Otherwise reports the change, and returns false.
+    /// Returns true if the `old` and the `new` version of a type have the same structure, apart from the contents of structs and enums.
+    /// Otherwise records a breaking change at `place`, and returns false.
     fn types(&mut self, place: &str, what: &str, old: &Type, new: &Type, is_error: bool) -> bool {
         let have_one_shape = self.have_one_shape(old, new, is_error);
         if !have_one_shape {
@@ -216,8 +221,8 @@ impl<'s> Comparison<'s> {
         have_one_shape
     }
 
-    /// Returns true if two types have the same built-in structure. Structs and enums inside them are not compared here, but are queued
-    /// in `due`.
+    /// Returns true if two types consist of the same scalars and containers, as in `list<option<u8>>`. Pairs of structs or enums inside
+    /// them are not compared here, but are added to the work list `self.due`.
     fn have_one_shape(&mut self, old: &Type, new: &Type, is_error: bool) -> bool {
         if let (Some(old), Some(new)) = (self.old.find(&old.name), self.new.find(&new.name)) {
             if old.role == new.role && self.seen.insert((&old.name, &new.name, is_error)) {
@@ -297,8 +302,8 @@ fn without_option(ty: &Type) -> &Type {
 /// if that is harmless.
 fn harm_of_absence(member: &Member, other: &Definition, is_error: bool) -> Option<&'static str> {
     match member.role {
-        // An unknown variant is harmless in a typed error, which then reaches the client as text. An unknown unit variant is also
-        // harmless if the enum has `#[serde(other)]`.
+        // An unknown variant is harmless in a method's error type, because a client that cannot decode the error still gets its message. An
+        // unknown unit variant is also harmless if the enum has `#[serde(other)]`.
         Role::Variant if is_error || (other.has(OTHER) && !member.has_content()) => None,
         Role::Variant => Some("cannot be decoded by a peer without it"),
         _ if !member.is_optional() => Some("has no default"),

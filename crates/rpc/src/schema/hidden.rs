@@ -1,7 +1,8 @@
-//! Records the "hidden" parts of a schema, whose changes a comparison cannot detect, together with the names of their Rust types.
+//! Records the fields, arguments and replies in which comparing two schemas cannot detect breaking changes, such as untagged enums,
+//! together with the names of their Rust types.
 //!
-//! The notes are left out of the schema's text, because renaming a Rust type is not a breaking change. The tracer stores them as
-//! temporary flags on each member, and `Notes::take_from` removes those flags after tracing.
+//! These records are left out of the schema's text, because renaming a Rust type is not a breaking change. While a schema is built, they
+//! are stored as temporary flags on each field, argument or reply. `Notes::take_from` then moves them out.
 use std::collections::BTreeMap;
 
 use super::{
@@ -9,29 +10,30 @@ use super::{
     text::{Definition, values},
 };
 
-/// The temporary flag that marks a part whose changes cannot be detected. Its value is a space-separated list of the Rust types of that
-/// part and its containers.
+/// The name of a temporary schema flag, `hidden=…`, for a value in which breaking changes cannot be detected, such as an untagged enum.
+///
+/// The flag lists the Rust types of that value and its containers, separated by spaces. It exists only while the schema is built.
 const NOTE: &str = "hidden";
 
-/// The temporary flag for a field whose default value cannot be observed, because `Serialize` never writes it.
+/// A flag, set only while a schema is built, for a struct field whose default value cannot be observed because `Serialize` never writes it.
 ///
-/// Either the field is skipped for several values, or the whole struct is skipped when the field has its default.
+/// Either `skip_serializing_if` omits the field for more values than its default, or the whole struct is omitted when the field has its
+/// default.
 pub(super) const UNKNOWN_DEFAULT: &str = "hidden-default";
 
-/// Wrapper types that are skipped when a message names a Rust type whose compatibility cannot be checked, so that the wrapped type is named
-/// instead.
+/// Wrapper types that are left out when a schema compatibility report names a Rust type, so that it says `Decimal` for `Option<Decimal>`.
 const WRAPPERS: [&str; 5] = ["Option", "Box", "Arc", "Rc", "NamedContext"];
 
 #[derive(Clone, Debug, Default, Eq)]
 pub(super) struct Notes {
-    /// The Rust type names of the parts whose compatibility cannot be checked, for each field, argument or reply. The key is a name such as
-    /// `Order.price`.
+    /// For each field, argument or reply, the Rust types in it whose breaking changes a comparison of schemas cannot detect. The key is a
+    /// name such as `Order.price`.
     places: BTreeMap<String, Vec<String>>,
     /// The service uses at least one type of `proconsul-msgpack`.
     pub(super) has_dialect: bool,
 }
 
-/// All notes compare as equal. The text format omits them, and a schema must equal the result of parsing its text.
+/// Always equal. `Notes` holds Rust type names that a schema's text omits, and a schema must equal the result of parsing its own text.
 impl PartialEq for Notes {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -50,8 +52,9 @@ impl Notes {
         Self { places: notes, has_dialect }
     }
 
-    /// Returns one list of Rust type names for each part at `place` whose changes cannot be detected. A list starts with the part's
-    /// type, followed by its containers from the inside out.
+    /// Returns the Rust type names of each opaque value, such as an untagged enum, within the field, argument or reply `place`.
+    ///
+    /// Each list starts with the value's type, followed by its containers from the inside out.
     pub(super) fn types_at(&self, place: &str) -> Vec<Vec<&str>> {
         let notes = self.places.get(place).into_iter().flat_map(|notes| values(notes, NOTE));
         notes.map(|names| names.split_whitespace().collect()).collect()
@@ -62,7 +65,7 @@ impl Notes {
     }
 }
 
-/// Returns true if the Rust type of the member at `place` names a type of `proconsul-msgpack`.
+/// Returns true if the Rust type of the field, argument or reply at `place` mentions a type of `proconsul-msgpack`, such as `GoStr`.
 pub(super) fn is_of_dialect(place: &Place) -> bool {
     let names = [Step::TypeName, Step::VisitedTypeName].into_iter().filter_map(|step| probed_name(place, step));
     names.chain([place.root_name()]).any(|name| name.contains("proconsul_msgpack::"))
@@ -72,8 +75,8 @@ fn probed_name(place: &Place, step: Step) -> Option<&'static str> {
     if let Finding::TypeName(name) = place.then(step).probe() { Some(name) } else { None }
 }
 
-/// Returns the flag that marks the value at `place` as impossible to check, and names its Rust types. `outer` lists the Rust types of
-/// the enclosing containers.
+/// Returns a schema flag such as `hidden=Decimal Vec`, which says that breaking changes in the value at `place` cannot be detected. `outer`
+/// lists the Rust types of the enclosing containers.
 pub(super) fn note(place: &Place, outer: &[&'static str]) -> String {
     let probed = |step| probed_name(place, step);
     let declared = match place.parent() {

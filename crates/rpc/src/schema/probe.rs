@@ -19,7 +19,7 @@ pub struct Traced {
 }
 
 impl Traced {
-    /// Returns the handle of `T`.
+    /// Returns a type-erased handle through which the schema builder can run `T`'s `Deserialize` and `Serialize`.
     pub const fn of<T: Message>() -> Self {
         Self {
             rewrite: |probe| T::deserialize(probe).map(|value| Codec::Compact.encode(&value).ok()),
@@ -32,7 +32,8 @@ impl Traced {
 #[derive(Clone)]
 pub(super) struct Place {
     root: Traced,
-    /// The value of `is_human_readable`. It is true for JSON and the compact encoding, and false for MessagePack.
+    /// What the deserializer reports as serde's `is_human_readable`: true to imitate JSON and `proconsul-compact`, and false for
+    /// MessagePack.
     pub(super) is_readable: bool,
     pub(super) path: Vec<Step>,
 }
@@ -50,7 +51,8 @@ impl Place {
         Self { path: [&self.path[..], &[step]].concat(), ..*self }
     }
 
-    /// Returns the enclosing position, and the step that leads from there to this position. Returns `None` at the root.
+    /// Splits off the last step of this path into a type. For a struct's field, it returns the path to the struct and `Step::Field`.
+    /// Returns `None` if the path is empty.
     pub(super) fn parent(&self) -> Option<(Self, &Step)> {
         self.path.split_last().map(|(last, path)| (Self { path: path.to_vec(), ..*self }, last))
     }
@@ -67,8 +69,9 @@ impl Place {
         matches!(self.give(sample), Finding::Accepted)
     }
 
-    /// Deserializes `sample` as the root type, and serializes the result again. Returns `None` if the sample is rejected, `Some(None)`
-    /// if serializing fails, and otherwise the output.
+    /// Deserializes the test value `sample` as the outermost type of this path, and serializes the result again.
+    ///
+    /// Returns `None` if the type rejects the value, `Some(None)` if serializing fails, and otherwise the output.
     pub(super) fn rewrite_root(&self, sample: &Sample) -> Option<Option<Sample>> {
         let written = self.run(At::Within(sample)).ok()?;
         Some(written.and_then(|message| Codec::Compact.decode(&message).ok()))
@@ -86,21 +89,22 @@ pub(super) enum Step {
     Inner,
     /// An element of a list.
     Element,
-    /// The path continues into an element of a tuple. The samples are the values to supply for the elements before it.
+    /// Descends into an element of a tuple. Holds test values for the elements before it, which must be deserialized first.
     After(Vec<Sample>),
     Key,
-    /// The value of a map entry. The sample, if one was found, is supplied as the entry's key.
+    /// Descends into the value of a map entry. Holds a test value for the entry's key, if a valid one was found.
     Value(Option<Sample>),
     Field(&'static str),
     Variant(&'static str),
-    /// Ends a path by supplying this sample as the value at the current position.
+    /// A final step: feeds this test value to the `Deserialize` of the type that the earlier steps have reached.
     Give(Sample),
-    /// Ends a path by supplying these fields to a struct. The probe stops before any conversion of the whole struct, such as
-    /// `try_from`, could reject them.
+    /// A final step: feeds this map of test values as the fields of the struct that the earlier steps have reached.
+    ///
+    /// Deserialization is then aborted, before a conversion of the whole struct, such as `try_from`, could reject them.
     GiveFields(Sample),
-    /// Ends a path at a field, and reports the name of the field's Rust type.
+    /// A final step: reports the name of the Rust type of the field that the earlier steps have reached.
     TypeName,
-    /// Ends a path at a scalar, and reports the name of the Rust type that the scalar's visitor produces.
+    /// A final step: reports the name of the Rust type that the serde visitor produces for the scalar that the earlier steps have reached.
     VisitedTypeName,
 }
 
@@ -109,7 +113,8 @@ pub(super) enum Step {
 #[error("the probe has ended")]
 pub(super) enum Finding {
     Scalar(&'static str),
-    /// The type expects an option, a list, a tuple, a map or a newtype. `name` says which, and is empty for a newtype.
+    /// The examined type's `Deserialize` has asked for an option, a list, a tuple, a map or a newtype. `name` says which, and is empty for
+    /// a newtype.
     Container {
         name: &'static str,
         parts: usize,
@@ -171,7 +176,7 @@ struct Probe<'p> {
 #[derive(Clone, Copy)]
 enum At<'p> {
     Along(&'p [Step]),
-    /// The probe is supplying this sample, or this part of a larger sample, to the type.
+    /// The deserializer feeds this test value, which may be a part of a larger one, to the type that is being examined.
     Within(&'p Sample),
 }
 
@@ -191,8 +196,10 @@ impl<'p> Probe<'p> {
         }
     }
 
-    /// Enters a container: returns the path's next step, and a probe for the rest of the path. If the path ends here, returns
-    /// `Finding::Container` as the error.
+    /// Descends into a container type such as a list: returns the next step of the path that this deserializer follows, and a deserializer
+    /// for the remaining steps.
+    ///
+    /// If no step remains, it aborts with `Finding::Container`, which describes the container.
     fn enter<T>(self, name: &'static str, parts: usize) -> Result<(&'p Step, Self)> {
         match self.at {
             At::Along([step, rest @ ..]) => Ok((step, self.along(rest))),
@@ -200,8 +207,10 @@ impl<'p> Probe<'p> {
         }
     }
 
-    /// Deserializes one element, key or value of a container. If that part is on the probe's path and is accepted, the probe stops with
-    /// `Finding::Accepted`.
+    /// Deserializes one element, key or value of a container.
+    ///
+    /// If that part is the one being examined (`At::Along`), success is turned into the error `Finding::Accepted`, which aborts the
+    /// deserialization of the enclosing types.
     fn read<'de, T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value> {
         match self.at {
             At::Along([Step::TypeName]) => Err(Finding::TypeName(type_name::<T::Value>())),
@@ -210,8 +219,8 @@ impl<'p> Probe<'p> {
         }
     }
 
-    /// Passes the current sample to `visitor` without conversion. If there is no sample, stops the probe with the finding that the type
-    /// expects the scalar `name`.
+    /// Passes this deserializer's test value to `visitor` without conversion. If it has none, it aborts with an error that reports what the
+    /// type has asked for: the scalar `name`, such as `u8`.
     fn scalar<'de, V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
         if let At::Along([Step::VisitedTypeName]) = self.at {
             return Err(Finding::TypeName(type_name::<V::Value>()));
@@ -363,11 +372,11 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 }
 
-/// The probes that supply a container's contents to a visitor: a list's elements, a map's alternating keys and values, or a variant's
-/// name and payload.
+/// One deserializer for each item that a container hands to a serde visitor: a list's elements, a map's alternating keys and values, or a
+/// variant's name and payload.
 struct Parts<'p> {
     parts: std::vec::IntoIter<Probe<'p>>,
-    /// True if `parts` holds only a map's value, because no sample was found for the map's key type.
+    /// True if `parts` holds only a map's value, because no test value was found that the map's key type accepts.
     lacks_key: bool,
 }
 
@@ -400,8 +409,8 @@ impl<'de> MapAccess<'de> for Parts<'_> {
         self.next()?.read(value)
     }
 
-    /// Skips the key if it has no sample. The standard library's maps call this method, so their value type can be probed even without
-    /// a valid key.
+    /// Deserializes a map entry, or only its value if no valid test key was found. The standard library's maps call this method, so their
+    /// value type can be examined even without a key.
     fn next_entry_seed<K: DeserializeSeed<'de>, V: DeserializeSeed<'de>>(
         &mut self,
         key: K,

@@ -8,21 +8,24 @@ use super::{
     scalars,
 };
 
-/// Maximum nesting depth within a type at which the search for a test value that the type accepts still continues.
+/// The schema builder searches for a value that a type's `Deserialize` accepts. This is the maximum nesting depth of that search.
 const PATH_MAX: usize = 64;
 
-/// Maximum number of positions in a type that are visited to build one test value. Mutually recursive types could otherwise make the search
-/// take too long.
+/// The maximum number of fields, elements and variants that are visited in one search for a value that a type's `Deserialize` accepts.
+///
+/// Mutually recursive types could otherwise make the search take too long.
 const VISITS_MAX: usize = 5000;
 
-/// Maximum nesting depth of the maps that [`guess`] builds.
+/// The maximum nesting depth of the maps that [`guess`] tries as input for a type that does not reveal its structure, such as an internally
+/// tagged enum.
 const GUESSED_DEPTH_MAX: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Sampler {
     /// Cache of the minimal samples of structs and enums, keyed by the Rust type name and the names of the fields or variants.
     known: BTreeMap<(&'static str, &'static [&'static str]), Sample>,
-    /// The stack of types whose samples are being built, which detects recursion. For a container, the list of field names is empty.
+    /// The stack of nested types for which a valid test value is being built, each with its field or variant names (none for a container).
+    /// It detects recursive types.
     outer: Vec<(&'static str, &'static [&'static str])>,
     visits: usize,
 }
@@ -34,24 +37,25 @@ impl Sampler {
         self.find(place, false)
     }
 
-    /// Returns a value that the type at `place` accepts, preferring non-empty containers and non-zero scalars. Structs and enums in the
-    /// value still get minimal samples.
+    /// Returns a test value that deserializes as the nested type that the path `place` leads to. It prefers non-empty containers and
+    /// non-zero scalars, except inside structs and enums.
     pub(super) fn filled(&mut self, place: &Place) -> Option<Sample> {
         self.visits = 0;
         self.find(place, true)
     }
 
-    /// Returns the positions inside a container: a list's element, a map's key and value, a tuple's elements, or the content of an
-    /// option or a newtype.
+    /// Returns the paths to the types inside the container type at `place`: a list's element, a map's key and value, a tuple's elements, or
+    /// the content of an option or a newtype.
     ///
-    /// To reach an element of a tuple, all earlier elements need samples. So the result ends with the first element for which no sample
-    /// is found.
+    /// To reach an element of a tuple, all earlier elements must be deserialized from valid test values. So the result ends with the first
+    /// element for which no such value is found.
     pub(super) fn parts(&mut self, place: &Place, container: &str, count: usize) -> Vec<Place> {
         self.visits = 0;
         self.find_parts(place, container, count)
     }
 
-    /// Builds a value of the root type that contains `sample` at `place`.
+    /// Builds a test value of a whole message around `sample`, the test value for one nested part. `place` is the path from the message to
+    /// that part. Other required parts get minimal values.
     pub(super) fn embedded(&mut self, place: &Place, sample: Sample) -> Option<Sample> {
         let Some((parent, step)) = place.parent() else { return Some(sample) };
         let around = match step {
@@ -137,8 +141,8 @@ impl Sampler {
         })
     }
 
-    /// Returns the cached sample of a struct or an enum, or builds one with `make`. Returns `None` on recursion, that is, if a sample
-    /// of the same type is already being built.
+    /// Returns a test value that the struct or enum at `place` accepts, from the cache or built with `make`. Returns `None` if none is
+    /// found, or on recursion, when a value of the same type is already being built.
     fn named(
         &mut self,
         place: &Place,
@@ -168,7 +172,7 @@ impl Sampler {
         Some(fields)
     }
 
-    /// Returns a sample of an enum with this variant.
+    /// Returns a test value that the enum at `place` deserializes as `variant`, or `None` if none is found.
     pub(super) fn variant(&mut self, place: &Place, variant: &'static str) -> Option<Sample> {
         self.visits = 0;
         self.find_variant(place, variant)
@@ -219,7 +223,7 @@ fn guess(test: &dyn Fn(&Sample) -> Finding, depth: usize) -> Option<Sample> {
     while let Finding::MissingField(name) = test(&map) {
         let with = |value: &Sample| test(&map.with_field(name, Some(value.clone())));
         if map.field(name).is_some() || matches!(with(&Sample::Nil), Finding::MissingField(still) if still == name) {
-            // Adding the field here does not help, so the missing field belongs to an enclosing map.
+            // serde still reports the field as missing although this map has it, so the field belongs to an enclosing map.
             break;
         }
         let value = (depth < GUESSED_DEPTH_MAX).then(|| guess(&with, depth + 1))??;

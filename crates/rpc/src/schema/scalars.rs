@@ -28,11 +28,13 @@ const TEXTS: [(&str, &str); 19] = [
     ("socket6", "[::1]:1"),
 ];
 
-/// The lengths of the test strings and byte strings. They cover common sizes of IDs, hashes and keys, and fall on both sides of common
-/// length limits.
+/// The lengths of the strings and byte strings that are fed to a type's `Deserialize` to find out which lengths it accepts.
+///
+/// They cover common sizes of IDs, hashes and keys, and fall on both sides of common length limits.
 const LENGTHS: [usize; 9] = [4, 8, 16, 20, 32, 64, 128, 256, 4096];
 
-/// If an integer type rejects any value in a first quick test, every integer from `-SMALL_MAX` to `SMALL_MAX` is tested.
+/// If a type's `Deserialize` rejects one of a few sample integers, such as 0 or the maximum, the schema builder tries every integer from
+/// `-SMALL_MAX` to `SMALL_MAX` to record which ones it accepts.
 const SMALL_MAX: i128 = 1024;
 
 /// Returns the minimum and maximum of the integer type `name`, or `None` for another type. A 128-bit type gets the 64-bit range.
@@ -71,15 +73,18 @@ pub(super) fn values(name: &str) -> Vec<(String, Sample)> {
     }
 }
 
-/// Describes which test values a scalar type accepts, for a type that rejects some of them.
+/// Describes a scalar type whose `Deserialize` rejects some values, such as `NonZeroU8`, by which of a fixed set of trial values it
+/// accepts.
 pub(super) struct Restriction {
     pub(super) accepted: String,
-    /// The type may be an enum that is encoded as a number or a string. Probing cannot tell which variant each value stands for.
+    /// True if the restricted type may be an enum that is encoded as a number or a string. Feeding values to its `Deserialize` cannot
+    /// reveal which variant each value stands for.
     pub(super) hides_meaning: bool,
 }
 
-/// Returns true if a string type accepts no test string other than `""` and `"a"`. Such a type probably parses a list of names, as a
-/// set of flags does.
+/// Returns true if, of all strings that were fed to a type's `Deserialize`, it has accepted at most `""` and `"a"`.
+///
+/// Such a type probably parses names from a fixed set, as a bit-flags type parses `"READ | WRITE"`.
 ///
 /// `accepted` is the type's [`Restriction::accepted`].
 pub(super) fn takes_only_names(accepted: &str) -> bool {

@@ -23,16 +23,17 @@ pub const STANDARD_MSGPACK: &str = "standard_msgpack";
 /// Flag for a field or an argument that the sender may omit.
 pub(super) const DEFAULT: &str = "default";
 pub(super) const DENY_UNKNOWN_FIELDS: &str = "deny_unknown_fields";
-/// Flag for an enum that accepts unknown unit variants, as with `#[serde(other)]`.
+/// The word in a schema file that marks an enum that accepts unknown unit variants, as with `#[serde(other)]`.
 pub(super) const OTHER: &str = "other";
-/// Flag that gives a member's type in human-readable encodings (JSON and the compact encoding), if that differs from its type in
-/// MessagePack.
+/// In a schema file, `json=…` gives the type of a field, argument or reply in human-readable serde formats, if that differs from its type
+/// in MessagePack. A UUID, for example, is `bytes` with `json=string`.
 pub(super) const JSON: &str = "json";
-/// Schema flag for a type whose `Deserialize` rejects some values. It lists the [test values](super::scalars) that the type accepts.
+/// In a schema file, `accepts=…` marks a type whose `Deserialize` rejects some values. It lists which of [a fixed set of trial
+/// values](super::scalars) the type accepts.
 pub(super) const ACCEPTS: &str = "accepts";
 /// Schema flag for a number or a string that may be an encoded enum, whose variants cannot be discovered through its `Deserialize`.
 pub(super) const OPAQUE: &str = "opaque";
-/// Flag that gives, as JSON, an example of a value that the type accepts.
+/// In a schema file, `example=…` gives a value that the type accepts, as JSON.
 pub(super) const EXAMPLE: &str = "example";
 /// Flag for a variant whose payload has the type `unit`, such as `Done(())`. It distinguishes that variant from one without a payload.
 pub(super) const CONTENT: &str = "content";
@@ -42,12 +43,13 @@ pub(super) const SKIPPED: &str = "skipped";
 ///
 /// The schema builder finds this out by generating test values of the type, and serializing them.
 pub(super) const UNWRITTEN: &str = "unwritten";
-/// Flag that gives the kind of value that `Serialize` writes, such as `string`, if `Deserialize` reads a different kind.
+/// In a schema file, `written=…` marks a type whose `Serialize` writes another kind of data than its `Deserialize` reads. For example,
+/// `written=string` on a type that is read as an integer.
 pub(super) const WRITTEN: &str = "written";
-/// On a struct, this flag names a field that is serialized but not deserialized. On a variant, it gives the serialized name if that
-/// differs from the deserialized name.
+/// In a schema file, `writes=…` on a struct names a field that is serialized but not deserialized. On a variant, it gives the serialized
+/// name if that differs from the deserialized name.
 pub(super) const WRITES: &str = "writes";
-/// Flag that gives a field's default value, unless the default is zero or empty.
+/// In a schema file, `preset=…` gives a field's default value, unless the default is zero or empty.
 ///
 /// A number or a bool is recorded as it is, any other value as a checksum, and a default that cannot be determined as `?`.
 pub(super) const PRESET: &str = "preset";
@@ -55,7 +57,8 @@ pub(super) const PRESET: &str = "preset";
 /// value of it.
 pub(super) const UNASKED: &str = "unasked";
 
-/// The header line of format 2, the current format, which supports all flags.
+/// The first line of a schema file in the current format, version 2. Unlike version 1, it also records what each type's `Serialize` writes
+/// and which values the type rejects.
 pub(super) const FORMAT_2: &str = "# format 2";
 
 /// The names of the built-in types, which need no definition in a schema. The numeric types are also built in, but are not listed.
@@ -96,8 +99,8 @@ const ROLES: [(Role, &str); 11] = [
 ];
 
 impl Role {
-    /// Returns the kind of definition that a line with this role belongs to, such as `Struct` for `Field`. Returns `None` if this role
-    /// is itself a definition.
+    /// Returns the keyword under which a line with this keyword is nested in a schema file, such as `Struct` for `Field`. Returns `None`
+    /// for the top-level keywords.
     fn parent(self) -> Option<Self> {
         match self {
             Self::Method | Self::Struct | Self::Enum => None,
@@ -166,7 +169,8 @@ impl Definition {
 }
 
 impl Member {
-    /// Returns the name that messages use for this member of `definition`, such as `Order.price` or `Shop.Price.reply`.
+    /// Returns the qualified name of this field, argument or reply for compatibility reports, such as `Order.price` or `Shop.Price.reply`.
+    /// `definition` is the name of its struct, enum or method.
     pub(super) fn place_in(&self, definition: &str) -> String {
         if self.role.has_name() { format!("{definition}.{}", self.name) } else { format!("{definition}.{}", self.role) }
     }
@@ -185,7 +189,8 @@ impl Member {
         self.ty.name != "unit" || self.has(CONTENT)
     }
 
-    /// Returns the member's type in human-readable encodings (JSON and the compact encoding).
+    /// Returns the type of this field, argument or reply in serde formats that are human-readable, such as JSON. For example, a UUID is a
+    /// string there, but bytes in MessagePack.
     pub fn json_type(&self) -> Type {
         let parsed = values(&self.flags, JSON).find_map(|text| parse_type(text, 0));
         parsed.map_or_else(|| self.ty.clone(), |(ty, _)| ty)
@@ -248,7 +253,8 @@ impl Display for Type {
     }
 }
 
-/// The punctuation that is escaped in a name.
+/// The punctuation that is percent-encoded in the names of methods, types and fields in a schema file, because it is part of the file's
+/// syntax.
 const IN_NAMES: &str = "%<>,";
 
 /// Displays the first field with percent-encoding for whitespace, non-printable characters, and the punctuation in the second field. An

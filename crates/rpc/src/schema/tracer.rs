@@ -1,8 +1,9 @@
-//! Describes methods and their types, by [probing](super::probe) every part of each type.
+//! Builds the schema of a service's methods. It discovers each type by running its `Deserialize` against [a deserializer that records what
+//! the type asks for](super::probe).
 //!
-//! A type may have two representations. For example, a UUID is bytes in MessagePack, but a string in JSON and in the compact encoding.
-//! So each type is traced twice. The first trace, with `is_human_readable` false, produces the definitions. The second, with it true,
-//! adds flags to them.
+//! A type may have two representations. For example, a UUID is bytes in MessagePack, but a string in JSON and in the compact encoding. So
+//! each type is examined twice. The first run, with `is_human_readable` false, produces the definitions of the structs and enums. The
+//! second, with it true, annotates them with differences and restrictions, such as `json=string`.
 use std::collections::BTreeMap;
 
 use super::{
@@ -45,8 +46,8 @@ pub(super) fn describe(signatures: &[Signature]) -> (Vec<Definition>, bool) {
     (definitions, has_dialect)
 }
 
-/// Merges a definition from the human-readable trace, `second`, into the same definition from the binary trace, `first`. A field is
-/// optional only if it is optional in both.
+/// Merges two descriptions of the same method or type: `first` was discovered with serde's `is_human_readable` false, and `second` with it
+/// true. A field is optional only if it is optional in both.
 fn merge(first: &mut Definition, second: Definition) {
     first.flags = second.flags;
     for member in &mut first.members {
@@ -117,8 +118,10 @@ impl Tracer {
         Member { role, name: name.to_owned(), ty, flags: [flags([(is_optional, DEFAULT)]), found].concat() }
     }
 
-    /// Returns the schema type of the value at `place`. Adds flags to `found` for each part that rejects some values or cannot be
-    /// checked.
+    /// Returns the schema type of the nested Rust type that the path `place` leads to.
+    ///
+    /// It adds an annotation to `found`, such as `accepts=non-empty`, for each part that rejects some values or whose structure serde does
+    /// not reveal.
     ///
     /// `variant` is the name to use for the fields of a struct variant, which have no type name. `outer` lists the containers that were
     /// entered since the nearest struct or enum. A container that contains itself has no name by which the schema could refer to it, so
@@ -209,7 +212,7 @@ impl Tracer {
     fn structure(&mut self, place: &Place, name: String, fields: &[&'static str]) -> Definition {
         let given = |fields: &Sample| place.then(Step::GiveFields(fields.clone())).probe();
         // `fields` includes aliases, which must be filtered out. To detect an alias, supply the field twice: serde's "duplicate field"
-        // error uses the field's primary name. That works only for a field whose sample serde accepts.
+        // error uses the field's primary name. That works only for a field for which a valid test value (`sample`) was found.
         let mut samples = BTreeMap::new();
         let mut own_names = Vec::new();
         for &field in fields {
@@ -220,9 +223,9 @@ impl Tracer {
                 samples.extend(sample.map(|sample| (field, sample)));
             }
         }
-        // Find the required fields by adding each field that serde reports as missing. serde reports only the first missing field, so
-        // the search stops at a required field that has no sample. From that position on, a field counts as optional only if its type
-        // is an `Option`.
+        // Find the required fields by adding each field that serde reports as missing. serde reports only the first missing field, so the
+        // search stops at a required field for which no valid test value was found. From that position on, a field counts as optional only
+        // if its type is an `Option`.
         let mut required = Sample::Map(Vec::new());
         let unknown_from = loop {
             match given(&required) {
@@ -236,8 +239,8 @@ impl Tracer {
         };
         let member = |(position, &field): (usize, &&'static str)| {
             let place = place.then(Step::Field(field));
-            // An `Option` with `deserialize_with` does not count: the probe sees serde's wrapper type, and serde does require such a
-            // field.
+            // Test whether the field's type is `Option`, which makes the field optional. With `deserialize_with`, this sees serde's wrapper
+            // type and returns false. That is right, because serde does require such a field.
             let is_option = || matches!(place.then(Step::TypeName).probe(), Finding::TypeName(it) if it.starts_with("core::option::"));
             let has_default = required.field(field).is_none() && (position < unknown_from || is_option());
             self.member(Role::Field, field, &place, "", has_default)

@@ -9,7 +9,8 @@ use super::{
     text::{Definition, PRESET, SKIPPED, UNASKED, UNWRITTEN, WRITES, WRITTEN},
 };
 
-/// Round-trips a value of the root type that has `sample` at `place`, and returns what `Serialize` writes at `place`.
+/// Builds a whole message with the test value `sample` at the path `place`, deserializes it and serializes it again. Returns what the
+/// output has at that path.
 ///
 /// Returns `Some(None)` if `Serialize` fails. Returns `None` if the sample is rejected, or if the output has nothing at `place`.
 fn rewritten(sampler: &mut Sampler, place: &Place, sample: Sample) -> Option<Option<Sample>> {
@@ -26,8 +27,8 @@ fn rewritten(sampler: &mut Sampler, place: &Place, sample: Sample) -> Option<Opt
     part.map(|part| Some(part.clone()))
 }
 
-/// Returns a `written=…` flag if a value was deserialized from one kind of data and serialized as another, such as an integer that
-/// became a string.
+/// Returns a schema annotation such as `written=string` if a value was deserialized from one kind of data (`given`) and serialized as
+/// another (`written`), such as an integer that became a string.
 pub(super) fn other_kind(given: &Sample, written: &Sample) -> Option<String> {
     let differs = match (given, written) {
         (Sample::List(given), Sample::List(written)) => {
@@ -43,8 +44,8 @@ pub(super) fn other_kind(given: &Sample, written: &Sample) -> Option<String> {
     differs.then(|| format!("{WRITTEN}={}", written.kind()))
 }
 
-/// Round-trips a sample of an argument or a reply, and returns the flag from [`other_kind`] if it is serialized as a different kind of
-/// value.
+/// Deserializes a test value as an argument or a reply, and serializes it again. Returns a schema annotation such as `written=string` if
+/// the output is another kind of data than the input.
 pub(super) fn of_root(sampler: &mut Sampler, place: &Place) -> Option<String> {
     let given = sampler.filled(place)?;
     other_kind(&given, &rewritten(sampler, place, given.clone())??)
@@ -69,7 +70,8 @@ pub(super) fn merges_texts(sampler: &mut Sampler, place: &Place) -> bool {
 /// `definition.members`.
 pub(super) fn of_struct(sampler: &mut Sampler, place: &Place, names: &[&'static str], definition: &mut Definition) {
     let Some(least) = sampler.least(place) else { return definition.flags.push(UNASKED.to_owned()) };
-    // Prefer a sample with non-empty fields, because an enclosing struct may skip this struct entirely if all its fields are empty.
+    // Prefer a test value of the struct whose fields are non-empty, because an enclosing struct may skip this struct entirely if all its
+    // fields are empty.
     let filled = names.iter().fold(least.clone(), |fields, name| {
         let more = fields.with_field(name, sampler.filled(&place.then(Step::Field(name))));
         if place.accepts(&more) { more } else { fields }
@@ -88,10 +90,10 @@ pub(super) fn of_struct(sampler: &mut Sampler, place: &Place, names: &[&'static 
 
 struct Field<'a> {
     sampler: &'a mut Sampler,
-    /// The position of the struct that contains this field.
+    /// The path from the message's outermost type to the struct that contains this field.
     place: &'a Place,
     name: &'static str,
-    /// Valid samples of the whole struct, into which test values for this field are substituted.
+    /// Values of the whole struct that its `Deserialize` accepts. The field is tested by replacing it in these values.
     bases: &'a [Sample],
 }
 
@@ -130,15 +132,17 @@ impl Field<'_> {
         }
         let default = match of_default {
             None => {
-                // The round trip without this field gave no output for the struct, which an enclosing struct may have skipped. If the
-                // same happens with the field's minimal value, that value is taken to be the default. Otherwise the default is unknown.
+                // Deserializing the struct without this field and serializing it again gave no output, perhaps because an enclosing struct
+                // skips it. If the same happens with the field's zero or empty value (`least`), that value is taken to be the default.
+                // Otherwise the default is unknown.
                 let is_accepted = |base: &Sample| self.place.accepts(&base.with_field(self.name, None));
                 if is_optional && of_least.is_some() && self.bases.iter().any(is_accepted) {
                     flags.push(UNKNOWN_DEFAULT.to_owned());
                 }
                 return flags;
             }
-            // Deserialize the default a second time. A default that changes, such as the current time, cannot be recorded.
+            // Deserialize the default a second time. A default that changes, such as the current time, is written to the schema as unknown
+            // (`?`).
             Some(Some(written)) => Some(written).filter(|first| self.written(None).flatten().as_ref() == Some(first)),
             Some(None) => self.skipped_value(&place, least),
         };
@@ -151,7 +155,8 @@ impl Field<'_> {
         flags
     }
 
-    /// Returns true if `Serialize` writes the field when it holds the last of its test values, such as the maximum of an integer type.
+    /// Returns true if `Serialize` writes this scalar field when it holds an extreme value, such as the maximum of an integer type or a
+    /// very long string.
     fn writes_greatest(&mut self, place: &Place) -> bool {
         let Finding::Scalar(name) = place.probe() else { return false };
         scalars::values(name).pop().is_some_and(|(_, value)| matches!(self.written(Some(&value)), Some(Some(_))))
@@ -180,8 +185,8 @@ fn checksum(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, |sum, byte| (sum ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
-/// Returns a flag if a variant does not round-trip: it fails to serialize, or is serialized under another name or as another kind of
-/// value.
+/// Returns a schema annotation, such as `writes=OtherName`, if an enum variant does not round-trip: it fails to serialize, or is serialized
+/// under another name or as another kind of value.
 pub(super) fn of_variant(sampler: &mut Sampler, place: &Place, variant: &'static str) -> Option<String> {
     let given = sampler.variant(place, variant)?;
     let Some(written) = rewritten(sampler, place, given.clone())? else { return Some(UNWRITTEN.to_owned()) };

@@ -23,8 +23,8 @@ pub(crate) struct ConnectionFacts {
     origin: Option<Box<Origin>>,
 }
 
-/// Information about a peer that a registry entry does not provide: the address of a connection that has no entry, and the credentials of a
-/// Unix socket's peer.
+/// Information about a peer that the server's table of accepted connections lacks: the address of a connection that did not come from a
+/// listener, and the credentials of a Unix socket's peer.
 pub(super) struct Origin {
     pub(super) address: Option<SocketAddr>,
     pub(super) unix_peer: Option<UnixPeer>,

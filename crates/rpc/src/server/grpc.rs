@@ -70,8 +70,9 @@ pub(super) struct Services {
     pub(super) http1_idle_timeout: Option<Duration>,
     /// Gets the calls of unknown services.
     pub(super) fallback: Option<Arc<dyn Handler>>,
-    /// True if `fallback` was set by `grpc_routes`. It then also replaces the built-in health and reflection services, and gets plain HTTP
-    /// requests unless `plain_http` is set.
+    /// True if `fallback`, the handler for unknown services, is a complete tonic router from `ServerBuilder::grpc_routes`.
+    ///
+    /// It then also replaces the built-in health and reflection services, and gets plain HTTP requests unless `plain_http` is set.
     pub(super) is_fallback_for_all: bool,
     pub(super) lacks_reflection: bool,
     #[cfg(feature = "tls")]
@@ -81,7 +82,7 @@ pub(super) struct Services {
 }
 
 impl Services {
-    /// Returns the names of the user's services, on both listeners.
+    /// Returns the names of the user's gRPC services, on the server's main listener and on its listener for external clients.
     pub(super) fn names(&self) -> Vec<&'static str> {
         self.internal.iter().chain(&self.external).map(|(name, _)| *name).collect()
     }
@@ -100,7 +101,8 @@ pub(crate) struct Grpc {
     has_peer_certs: bool,
 }
 
-/// The inputs that are needed to build the service stacks of both the main and the external listener.
+/// The settings and tower layers from which the gRPC request handlers are built for each of a server's two listeners: the main one, and the
+/// optional one for external clients.
 struct Shared<'b> {
     services: &'b Services,
     health: &'b HealthReporter,
@@ -112,8 +114,9 @@ struct Shared<'b> {
 }
 
 impl Grpc {
-    /// Builds the gRPC service stacks of both listeners. `common` provides the settings that gRPC shares with net/rpc: the inline methods
-    /// and the memory limit.
+    /// Builds the gRPC request handlers for the server's main listener and for its listener for external clients.
+    ///
+    /// `common` provides the settings that gRPC shares with net/rpc: the memory limit, and which methods run in their connection's task.
     pub(super) async fn new(
         mut services: Services,
         health: &HealthReporter,
@@ -141,7 +144,10 @@ impl Grpc {
 }
 
 impl Shared<'_> {
-    /// Builds the service stack of one listener: the guards, then the layers, then the listener's services.
+    /// Builds the request handlers of one listener.
+    ///
+    /// A call passes authorization by client certificate (`Guard`), then the user's tower layers, and then reaches its service. The
+    /// built-in health service and public paths skip the layers.
     fn application(&self, listener: GrpcListener) -> Result<Application, BuildError> {
         let all = self.services;
         let is_port = listener == GrpcListener::Internal;

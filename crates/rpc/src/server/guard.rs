@@ -115,12 +115,13 @@ impl ConnectionGuard {
         self.0.iter().try_for_each(|(guard, service)| guard.check(service.as_deref().ok_or_else(unidentified)?, call))
     }
 
-    /// Subscribes to the changes of each guard.
+    /// Returns one receiver for each of the server's authorization policies (`Guard`s), which is notified when that policy's rules change.
     fn changes(&self) -> Vec<watch::Receiver<()>> {
         self.0.iter().map(|(guard, _)| guard.changes()).collect()
     }
 
-    /// Waits until [`check`](Self::check) fails.
+    /// Waits until one of the server's authorization policies denies `call`, and returns the denial. It checks at once, and again whenever
+    /// a policy's rules change.
     pub(super) async fn revoked(&self, call: Option<&dyn CallHead>) -> Denied {
         // Subscribe before the first check, so that a change between the check and the subscription cannot be missed.
         let mut changes = self.changes();
@@ -157,12 +158,15 @@ impl Context {
         self.caller.guard()?.service()
     }
 
-    /// Checks this net/rpc call against the server's guards. It succeeds if the server has no guard.
+    /// Checks this net/rpc call against the server's authorization policies (`Guard`s). It succeeds if the server has none.
     pub(super) fn authorize(&self) -> Result<(), Denied> {
         self.caller.guard().map_or(Ok(()), |guard| guard.check(Some(&NetRpcHead(self))))
     }
 
-    /// Returns a future that is ready once [`authorize`](Self::authorize) fails.
+    /// Returns a future that completes when the caller loses its permission for this call, because the rules of an authorization policy
+    /// (`Guard`) have changed.
+    ///
+    /// It never completes on a server without such a policy.
     pub(super) fn revoked(&self) -> impl Future<Output = Denied> + Send + Unpin + use<> {
         let Some(guard) = self.caller.guard().cloned() else { return pending().left_future() };
         let context = self.clone();

@@ -15,7 +15,7 @@ use crate::{
 /// A plain HTTP request appears as a gRPC call, with its headers as the metadata.
 pub struct Incoming(pub(super) Request);
 
-/// Each layer moves the call, so all of it is in one box.
+/// A net/rpc or gRPC call on its way to its handler. It is boxed, because each tower layer moves it by value.
 pub(super) enum Request {
     NetRpc(Box<Invocation<NetRpcRequest>>),
     #[cfg(feature = "grpc")]
@@ -92,7 +92,8 @@ impl Incoming {
         }
     }
 
-    /// Sends the call through the layers, if there are any, to its handler. [`may_have_run`] judges an error.
+    /// Sends the call through the user's tower layers, if there are any, to its handler. If the result is an error, pass it to
+    /// [`may_have_run`] to learn whether a handler may have run.
     pub(super) fn run(self, layers: Option<&Next<Self>>) -> Passing {
         let passes = self.passes().clone();
         match layers {
@@ -122,8 +123,10 @@ pub(super) fn may_have_run(stopped: &Stopped, passes: &Passes) -> bool {
     stopped.passes > 0 || may_be_forwarded(&*stopped.error, passes.is_read() && passes.has_waited())
 }
 
-/// Returns true if the layer that has failed with `error` may have sent its call to another server: the error comes from a call that may
-/// have run, or the layer has read the argument and has waited, and its error is no plain refusal.
+/// Returns true if a tower layer that has failed with `error` may have forwarded its call to another server.
+///
+/// That is so if `error` comes from an outgoing call that may have run. It is also assumed if a layer has decoded the argument and the
+/// layers have returned `Pending` (`has_read_and_waited`), unless `error` is an explicit rejection such as `Denied` or `RateLimited`.
 fn may_be_forwarded(error: &(dyn Error + 'static), has_read_and_waited: bool) -> bool {
     let is_refusal = error.is::<Denied>() || error.is::<RateLimited>() || is_not_leader(error);
     #[cfg(feature = "grpc")]
@@ -136,7 +139,8 @@ fn may_be_forwarded(error: &(dyn Error + 'static), has_read_and_waited: bool) ->
 fn outcome_of_call(error: &(dyn Error + 'static)) -> Option<bool> {
     #[cfg(feature = "grpc")]
     if let Some(status) = error.downcast_ref::<tonic::Status>() {
-        // A `Channel` marks each status that it makes. A handler's status has no such mark, but keeps the headers of its response.
+        // A status that this crate's `Channel` has created itself records whether the call may have run. A status from a remote handler
+        // does not, but is recognized by the response header `content-type` in its metadata.
         let is_of_handler = status.metadata().contains_key("content-type");
         return proconsul_router::internal::may_have_run(status).or(is_of_handler.then_some(true));
     }

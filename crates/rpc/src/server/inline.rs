@@ -4,7 +4,8 @@ use crate::BuildError;
 /// The name that stands for all services.
 const ALL: &str = "*";
 
-/// The arguments of [`ServerBuilder::inline`](crate::ServerBuilder::inline).
+/// The names of the services and methods whose calls run in their connection's task instead of a spawned task, as passed to
+/// [`ServerBuilder::inline`](crate::ServerBuilder::inline).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InlineNames(Vec<&'static str>);
 

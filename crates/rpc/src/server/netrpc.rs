@@ -1,14 +1,14 @@
-//! net/rpc calls, from their connection through the user's layers to their handlers.
+//! Serves net/rpc calls: takes each from its connection, through authorization (the guard) and the user's tower layers, to its handler.
 //!
 //! ```text
 //! the connection's task:  header ─▶ metrics, span, panic, deadline  ─▶ guard ─┐                      ┌─▶ one write for many replies
 //! the call's task:                                                            └▶ layers ─▶ decode ─▶ handler ─▶ encode
 //! ```
 //!
-//! Everything on the second line is a single future. For an inline method, the connection's task polls that future. For every other method,
-//! the future is spawned as a task. The deadline and the caller's cancellation are enforced in the connection's task, so they take effect
-//! even while a spawned handler is busy computing. If a connection has only one call in flight, the call's task also polls the connection
-//! once when it has finished, and so writes the reply itself.
+//! The steps from `layers` to `encode` are a single future. It is spawned as a task, unless the user has marked the method as inline, in
+//! which case the connection's task polls it. The deadline and the caller's cancellation are enforced in the connection's task, so they
+//! take effect even while a spawned handler is busy computing. If a connection has only one call in flight, the call's task also polls the
+//! connection once when it has finished, and so writes the reply itself.
 mod measured; // metrics by method and status
 mod memory; // counts requests against the server's memory limit
 mod request; // a request on its way through the layers
@@ -68,7 +68,7 @@ pub(super) struct Settings {
     pub(super) message_bytes_max: usize,
     pub(super) streams_max: usize,
     pub(super) has_schema: bool,
-    /// The methods that run in their connection's task. This setting applies to gRPC too.
+    /// The net/rpc and gRPC methods whose calls run in their connection's task instead of a spawned task.
     pub(super) inline: super::inline::InlineNames,
     /// The server-wide budget for the memory of requests. gRPC uses the same budget.
     pub(super) memory: Arc<proconsul_layers::internal::RequestMemory>,
@@ -86,7 +86,7 @@ impl Default for Settings {
     }
 }
 
-/// The net/rpc side of a server.
+/// What all net/rpc connections of a server share: the protocol's server, the built-in middleware and the methods with their handlers.
 pub(super) struct NetRpc {
     server: Server<()>,
     stack: StackLayer,
@@ -94,10 +94,10 @@ pub(super) struct NetRpc {
 }
 
 struct Methods {
-    /// The methods, in the order of the method table that `rows` builds.
+    /// The methods with their handlers, indexed by the `method_index` of an incoming call.
     ///
-    /// The built-in ping has the index after the last handler. It bypasses the layers, because a client would consider the server down if a
-    /// layer rejected the ping.
+    /// The built-in ping has the index after the last handler. It bypasses the user's tower layers, because a client would consider the
+    /// server down if a layer rejected the ping.
     handlers: Vec<Arc<Method>>,
     settings: Settings,
     /// Returns whether the named service is serving, where the empty name stands for the whole server.
@@ -359,7 +359,8 @@ impl Methods {
     /// Serves one long poll of a watch. It runs the layers and the handler, waits for a change if the client is up to date, and then runs
     /// them again for the reply.
     async fn watch(&self, mut request: NetRpcRequest, context: Context) -> Result<Reply, Failure> {
-        // Only the first run counts against the request memory limit, so that a query does not count while it waits for a change.
+        // The handler may run twice, before and after the wait for a change. Only the run before the wait counts against the request memory
+        // limit, so that a long poll does not count while it waits.
         let charge = request.charge.take();
         let run =
             |charge| outcome(NetRpcRequest { charge, ..request.again() }.run(self.layers.as_ref(), context.clone()));
@@ -367,8 +368,9 @@ impl Methods {
             Reply::Watched(subscription) if !subscription.has_news() => subscription,
             reply => return Ok(reply),
         };
-        // Wait outside the layers, so that a long poll neither runs into their timeouts nor holds their concurrency permits. `permitted` is
-        // the unchanged value, which the caller has already been authorized to see.
+        // Wait for a change after the user's tower layers have returned, so that a long poll neither triggers a timeout layer nor occupies
+        // a slot of a concurrency limit. `permitted` is the value from before the wait, which the caller has already been authorized to
+        // see.
         let permitted = subscription.reply();
         let mut stop = self.stop.clone();
         tokio::select! {
@@ -376,8 +378,8 @@ impl Methods {
             _ = stop.wait_for(|stop| *stop != Stop::No) => {}
             _ = context.revoked() => {}
         }
-        // The caller may have lost its permission during the wait. Rejecting this query would wrongly claim that the handler has not run.
-        // So reply with the unchanged value instead, and let the caller's next query be rejected.
+        // The caller may have lost its permission while this long poll waited for a change. A rejection would wrongly claim that the
+        // handler has not run. So reply with the value from before the wait (`permitted`), and let the caller's next poll be rejected.
         if context.authorize().is_err() {
             return Ok(Reply::NetRpc(permitted?));
         }
@@ -420,8 +422,8 @@ fn answer(result: Result<Reply, Failure>) -> Result<Answer, Fault> {
 
 /// A typed error: the error's text together with its encoded value.
 ///
-/// A [`Fault`] can carry only text. To send the value too, the call is *parked*, which is the mechanism for deferred responses, and then
-/// responds immediately.
+/// An immediate error response, a [`Fault`], can carry only text. The interface for deferred responses (`Park`) can also send a body, so
+/// this type uses that interface, but responds without delay.
 struct TypedFailure(Fault, Bytes);
 
 impl Park for TypedFailure {

@@ -42,7 +42,7 @@ impl OwnConnection {
         self.caller.guard()?.service()
     }
 
-    /// Fails if a guard denies this connection.
+    /// Fails if one of the server's authorization policies (`Guard`s) denies this connection.
     ///
     /// Every read and write checks this. A denial also cancels the handler, but that is not enough, because the handler may have moved the
     /// connection to another task.

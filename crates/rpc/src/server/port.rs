@@ -46,7 +46,8 @@ pub(super) type ServerTls = std::convert::Infallible;
 /// The buffer size of an in-memory connection, in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
 
-/// The index that stands for HTTP/1 in `serve_own`. The user's custom protocols have indices from 0, so they cannot collide with it.
+/// A sentinel that stands for HTTP/1 where an index into the server's list of custom protocols is expected. No real index can collide with
+/// it.
 const HTTP1: usize = usize::MAX;
 
 /// The response to any HTTP/1 request if the server was compiled without the feature `grpc`.
@@ -73,8 +74,8 @@ pub(super) fn posture(has_tls: bool) -> Posture {
     Posture { inside_tls: false, native_tls: has_tls, require_tls: has_tls, http2_preface: true }
 }
 
-/// Returns true for the routes of Consul's port that a server has. [`Route::RpcInsecure`] is not among them, because its callers have no
-/// certificate.
+/// Returns true if this crate's server supports `route`, one of the protocols that Consul multiplexes on its RPC port.
+/// [`Route::RpcInsecure`] is not supported, because its callers have no certificate.
 pub(super) fn serves(route: Route) -> bool {
     matches!(route, Route::RpcSingle | Route::RpcMulti)
         || (cfg!(feature = "grpc") && matches!(route, Route::InternalGrpc | Route::ExternalGrpc))

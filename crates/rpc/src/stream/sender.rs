@@ -18,8 +18,8 @@ pub(super) enum Pace {
     AfterBuffering,
     /// `send` returns only after the stream has yielded the item.
     ///
-    /// This is for `Streaming::produce`, where the stream itself polls the producer. If that producer continued right after buffering, a
-    /// long computation would delay the item, and a panic would lose it.
+    /// This is for `Streaming::produce`, where the closure that sends the items runs inside the stream's `poll_next`. If the closure
+    /// continued right after queueing an item, a long computation would delay that item, and a panic would lose it.
     AfterYield,
 }
 
@@ -112,7 +112,7 @@ pub trait Producer<'s, T: 's, E: 's> {
     /// The closure's future.
     type Future: Future<Output = Result<(), E>> + Send;
 
-    /// Calls the closure.
+    /// Calls the user's async closure, which produces a stream's items by passing them to `sender`, and returns its future.
     fn start(self, sender: &'s ItemSender<T, E>) -> Self::Future;
 }
 

@@ -3,7 +3,8 @@
 //! Handing an item to the connection wakes the connection's task, which usually has to wait for the same worker thread. If the producer's
 //! next poll computes for a long time, the item is delayed. Yielding after every item prevents that, but costs one system call for each
 //! item. So the stream yields after its first items and after each pause of the producer, and otherwise only at intervals. It yields least
-//! often if the standby thread is running, because that thread can move a waiting connection to another worker.
+//! often if this library's watchdog for blocked worker threads (the standby thread) is running, because that thread can move a waiting
+//! connection to another worker.
 use std::time::Duration;
 
 use proconsul_budget::standby;
@@ -16,14 +17,16 @@ const TURN_TIME: Duration = Duration::from_micros(200);
 /// (standby) thread is not running.
 const PROMPT_ITEMS: usize = 8;
 
-/// Once a stream has produced this many items without yielding, it reads the clock only once for every this many items. This applies only
-/// if the watchdog (standby) thread is running.
+/// Once a stream has produced this many items without yielding, it reads the clock only once for every this many items.
+///
+/// This applies only if the watchdog thread is running, which moves a connection off a worker that a slow producer blocks.
 const ITEMS_PER_CLOCK_READ: usize = 16;
 
 /// Tracks when a stream should yield, and so give other tasks a *turn* on its thread.
 pub(crate) struct Turns {
     has_standby: bool,
-    /// How many of the next items are each followed by a yield, regardless of the elapsed time.
+    /// A countdown of items after which the stream yields to the scheduler at once, so that they are sent promptly. At zero, the stream
+    /// yields only when its time slice is used up.
     prompt_items: usize,
     /// The number of items since the stream last yielded. `began` is the time of that yield.
     burst_items: usize,
@@ -62,8 +65,8 @@ impl Turns {
 
     /// Records that the stream had to wait for the connection to accept the rest of an item.
     ///
-    /// For a fast producer, that wait counts as a yield. For a slow producer it does not, so that the stream still yields to let the
-    /// connection write the rest of the item.
+    /// That wait has let other tasks run, so a fast producer starts a new time slice as if it had yielded. A slow producer does not, so
+    /// that the stream still yields to let the connection write the rest of the item.
     pub(crate) fn waited_for_room(&mut self) {
         if self.is_fast() {
             (self.burst_items, self.began) = (0, Instant::now());

@@ -106,8 +106,9 @@ impl ClientBuilder {
 }
 
 impl Servers {
-    /// Fails if the client was built by `build_on` and its connection has closed. Without this check, the router would wait for its
-    /// reconnect backoff before it failed the call.
+    /// Fails if the client runs on a single connection that the user has supplied (`build_on`), and that connection has closed.
+    ///
+    /// Without this check, the router would wait for its reconnect backoff before it failed the call.
     #[inline]
     pub(in crate::client) fn check_given(&self) -> Result<(), CallError> {
         match &self.given {

@@ -31,12 +31,15 @@ use super::{ABORTED_KEY, Channel};
 
 /// The buffer size of the in-memory pipe, in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
-/// The flow-control window of each call on the pipe, in each direction. A call can buffer this much in addition to the windows of the real
-/// connection.
+/// The flow-control window of each call, in each direction, on the in-memory HTTP/2 connection from tonic's channel to this crate's.
+///
+/// A call can buffer this much in addition to the windows of the network connection.
 const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
-/// The connection's flow-control window on the pipe. It is the HTTP/2 maximum, so that an unread stream cannot block other streams.
+/// The connection-level flow-control window of the in-memory HTTP/2 connection from tonic's channel to this crate's. It is the HTTP/2
+/// maximum, so that an unread stream cannot block other streams.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
-/// The limit on the size of headers on the pipe. It is high on purpose, so that the limits of the real client and server apply first.
+/// The limit on the size of headers on the in-memory HTTP/2 connection from tonic's channel to this crate's. It is high on purpose, so that
+/// the limits of the network connection apply first.
 const HEADER_LIST_BYTES_MAX: u32 = 16 << 20;
 
 impl Channel {
@@ -56,7 +59,8 @@ impl Channel {
     /// ```
     pub fn into_tonic(self) -> tonic::transport::Channel {
         let router = self.client.0.servers.router.clone();
-        // Enter the client's runtime, because tonic spawns its tasks on the current runtime, and those tasks spawn the bridge's tasks.
+        // Enter the client's runtime, because tonic spawns its tasks on the current runtime, and those tasks spawn the in-memory HTTP/2
+        // server below.
         let _entered = router.enter_runtime();
         let connect = tower::service_fn(move |_: Uri| {
             let (near, far) = duplex(PIPE_BYTES);
@@ -101,15 +105,16 @@ async fn serve(channel: Channel, pipe: DuplexStream) -> Result<(), h2::Error> {
     Ok(())
 }
 
-/// Forwards one call from the pipe to `channel`, and cancels the call if the caller resets the stream.
+/// Forwards one call that tonic's channel has sent over the in-memory HTTP/2 connection to `channel`, and relays the response. Cancels the
+/// call if the caller resets the stream.
 async fn forward(
     mut channel: Channel,
     request: Request<RecvStream>,
     mut respond: SendResponse<Bytes>,
 ) -> Result<(), h2::Error> {
     let mut request = request.map(|stream| Body::new(RequestBody(stream)));
-    // Remove the authority and the user agent that tonic's channel has set, so that the real channel sets its own. Servers mark rejected
-    // calls as `NotRun` only for this crate's user agent.
+    // Remove the authority and the user agent that tonic's channel has set, so that `channel` sets its own. A server reports that it has
+    // rejected a call before the handler (`NotRun`) only to callers with this crate's user agent.
     *request.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
     request.headers_mut().remove(header::USER_AGENT);
     let response = tokio::select! {
@@ -142,8 +147,8 @@ async fn forward(
     }
 }
 
-/// Waits until the stream's flow-control window is open, and then sends `data`. This propagates backpressure from a slow reader to the real
-/// server.
+/// Waits until the stream's flow-control window is open, and then sends `data`. This propagates backpressure from a slow reader to the
+/// remote server that produces the data.
 async fn send_data(stream: &mut SendStream<Bytes>, data: Bytes) -> Result<(), h2::Error> {
     stream.reserve_capacity(1);
     while stream.capacity() == 0 {
@@ -152,8 +157,10 @@ async fn send_data(stream: &mut SendStream<Bytes>, data: Bytes) -> Result<(), h2
     stream.send_data(data, false)
 }
 
-/// Adds the metadata `proconsul-aborted` to a status that did not come from a handler. Only metadata crosses the pipe, so without it
-/// `CallError::from` would take the status for a handler's error.
+/// Adds the metadata `proconsul-aborted` to a status that did not come from a handler.
+///
+/// The status loses its source on the in-memory HTTP/2 connection to tonic's channel, so without this metadata `CallError::from` would take
+/// the status for a handler's error.
 fn marked(mut status: Status) -> Status {
     if may_have_run(&status).is_some() {
         status.metadata_mut().insert(ABORTED_KEY, 1.into());
@@ -161,8 +168,8 @@ fn marked(mut status: Status) -> Status {
     status
 }
 
-/// The body of a request from the pipe. A stream reset becomes an error, so that the server does not mistake a truncated request for a
-/// complete one.
+/// The body of a request that tonic's channel sends over the in-memory HTTP/2 connection. A stream reset becomes an error, so that the
+/// server does not mistake a truncated request for a complete one.
 struct RequestBody(RecvStream);
 
 impl http_body::Body for RequestBody {

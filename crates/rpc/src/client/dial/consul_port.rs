@@ -122,8 +122,8 @@ impl AsyncWrite for ConsulFallback {
         ready!(self.poll_redial(cx));
         let result = ready!(Pin::new(&mut self.io).poll_write(cx, bytes));
         let State::Silent { written, .. } = &mut self.state else { return Poll::Ready(result) };
-        // Treat a failed write as successful, and record the bytes for the replay. The next read detects that the server has closed the
-        // connection, and starts the fallback.
+        // Treat a failed write as successful, and record the bytes. The next read detects that the server has closed the connection. If the
+        // server is Consul, that read reconnects with Consul's protocol type byte, and sends the recorded bytes again.
         let count = result.unwrap_or(bytes.len());
         written.extend_from_slice(&bytes[..count]);
         Poll::Ready(Ok(count))

@@ -41,8 +41,9 @@ impl Dialler {
                 let cause = in_words(&error);
                 tracing::info!(server = %server.name, cause, "draining a connection whose certificate is no longer accepted");
                 router.retire_connections(server);
-                // A new connection enters the router's pool only when the server's first frame arrives, so the call above may have missed
-                // it. Keep the entry until the connect timeout has passed, so that the next check drains the connection.
+                // A new connection enters the router's pool only when the server's first frame arrives, so `retire_connections` may have
+                // missed it. Keep the connection in `open` until the connect timeout has passed, so that the next periodic certificate
+                // check drains it.
                 since.elapsed() < self.timeout
             });
             self.verified.0.lock().append(&mut open);

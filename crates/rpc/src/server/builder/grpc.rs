@@ -183,8 +183,10 @@ impl ServerBuilder {
         self
     }
 
-    /// Serves exactly these `paths` of plain HTTP with `service`, **without the layers**. Use it for metrics and probes, whose callers
-    /// have no token. The server's TLS settings and guards still apply.
+    /// Serves exactly these `paths` of plain HTTP with `service`, **bypassing the server's tower layers**, such as a token check.
+    ///
+    /// Use it for metrics and probes, whose callers have no token. The server's TLS settings still apply, and so does authorization by
+    /// client certificate with a [`Guard`](crate::guard::Guard).
     ///
     /// A path must match exactly, and cannot have wildcards. The HTTP method and the query are ignored. Other paths go to
     /// [`http`](Self::http), even if `service` has routes for them. To serve public paths with several services, call this method once for

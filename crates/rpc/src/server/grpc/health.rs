@@ -70,8 +70,8 @@ impl ListenerHealth {
 pub(super) struct ListingHealth {
     server: HealthServer<ListenerHealth>,
     health: ListenerHealth,
-    /// The names that `List` reports: the empty name for the whole server, and this listener's services. They are stored here because the
-    /// reporter cannot list its names.
+    /// The service names that the health RPC `List` reports: the empty name for the whole server, and this listener's services. They are
+    /// stored here because tonic's `HealthReporter` cannot list its names.
     names: Arc<[&'static str]>,
 }
 

@@ -16,15 +16,16 @@ fn call_directly(service: &(dyn Handler + 'static), mut request: Request<Body>) 
     service.call_when_ready(request)
 }
 
-/// Serves the public paths, and passes every other request to the layers.
+/// Serves the paths from `ServerBuilder::public_http` directly, and passes every other plain HTTP request to the user's tower layers.
 pub(super) struct PublicPaths {
     public: BTreeMap<String, Arc<dyn Handler>>,
-    /// Handles all other paths, through the layers. If it is `None`, those paths get a 404.
+    /// The handler for paths that are not in `public`, which runs the user's tower layers first. If it is `None`, those paths get a 404.
     layered: Option<Arc<dyn Handler>>,
 }
 
 impl PublicPaths {
-    /// Returns the handler of all plain HTTP requests, or `None` if the server has no service for them.
+    /// Puts a router for the unauthenticated `paths` in front of `layered`, the handler for all other plain HTTP requests. Returns
+    /// `layered` itself if there are no such paths.
     pub(super) fn before(
         layered: Option<Arc<dyn Handler>>,
         paths: &[(String, Arc<dyn Handler>)],

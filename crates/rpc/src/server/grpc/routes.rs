@@ -108,8 +108,8 @@ impl Routed {
         let passes = Passes::default();
         request.extensions_mut().insert(Destination { services: Arc::clone(&self.services), passes: passes.clone() });
         if self.services.is_plain_http {
-            // Do not track whether a plain HTTP request is read. Its response needs no `NotRun` mark, and the tracking wrapper would hide
-            // from a forwarding handler that the body is empty.
+            // Do not wrap a plain HTTP request's body to track whether it is read. Only gRPC responses report that the handler has not run
+            // (`NotRun`), and the wrapper would hide from a forwarding handler that the body is empty.
             return layers.call_when_ready(request).left_future().right_future();
         }
         let (request, unread) = Unread::observe(request);
@@ -118,13 +118,16 @@ impl Routed {
             // Mark an error response with whether a handler may have run. That depends on how often the request has passed through the
             // layers to a service.
             match is_error.then(|| passes.so_far()) {
-                // The request was dropped unread and never reached a service, so a layer has rejected it. Only this case closes the
-                // counter: a layer that still holds the request may legitimately forward it after responding.
+                // The request was dropped unread and never reached a service, so a layer has rejected it: report that it has not run. Only
+                // this case calls `close`, which bars the request from reaching a service later. A layer that still holds the request may
+                // legitimately forward it after responding.
                 Some(0) if unread.take().is_some() && passes.close() == 0 => response = Mark::NotRun.on(response),
-                // A layer that has read the request, or still holds it, may have forwarded it to another server.
+                // A layer that has read the request, or still holds it, may have forwarded it to another server. So tell the caller that
+                // the call may have run (`Aborted`).
                 Some(0) => response = Mark::Aborted.on(response),
                 Some(1) => {}
-                // A layer has retried the call. Even if the last attempt was rejected, an earlier attempt may have run.
+                // A tower layer has sent the call to a service more than once. Even if the last attempt was rejected, an earlier one may
+                // have run, so tell the caller that the call may have run (`Aborted`).
                 Some(_) if response.extensions().get::<Mark>().is_some() => response = Mark::Aborted.on(response),
                 _ => _ = response.extensions_mut().remove::<Mark>(),
             }

@@ -42,8 +42,8 @@ impl ListenerServices {
         let is_web_over_http1 = request.version() < Version::HTTP_2 && is_grpc_web(request.headers());
         let responding: Responding = match (service, &self.router) {
             (_, Some(router)) if self.is_plain_http => router.call_when_ready(request),
-            // This is a gRPC-Web call that no layer has translated to gRPC. Try the router first, because it may have the same service
-            // behind its own gRPC-Web layer.
+            // This is a gRPC-Web call that no tower layer has translated to gRPC. Try the user's plain HTTP service (`router`) before the
+            // gRPC `service`, because it may contain the same service behind its own gRPC-Web layer.
             (Some(service), Some(router)) if is_web_over_http1 => {
                 call_router(&**router, request, Some(Arc::clone(service)))
             }
@@ -119,15 +119,16 @@ fn call_router(
     })
 }
 
-/// Marks the response as a refusal if its handler has returned [`NotLeader`].
+/// If the handler has returned [`NotLeader`], marks the response as `NotRun`, so that the client may try another server.
 ///
-/// tonic puts the status that a handler returns into the response's extensions, with its source. A source never crosses the network, so
-/// the status of a backend that the handler has called is not mistaken for the handler's own refusal.
+/// tonic puts the handler's `Status` into the response's extensions, and `NotLeader` is recognized by its `Error::source`. That source is
+/// not sent over the network, so a status that the handler merely relays from a backend is not marked.
 fn mark_not_leader(mut response: Response<Body>) -> Response<Body> {
     if !response.extensions().get::<Status>().is_some_and(|status| is_not_leader(status)) {
         return response;
     }
-    // `Status::from_error` chooses another code. Only invalid details could make this fail, and there are none.
+    // Overwrite the status with `UNAVAILABLE`, because a handler that used `Status::from_error` has produced another code. `add_header`
+    // fails only for malformed status details, and this status has none.
     let _ = Status::from(NotLeader).add_header(response.headers_mut());
     Mark::NotRun.on(response)
 }

@@ -1,4 +1,5 @@
-//! Finds out whether a request was dropped unread, which shows that it has neither run nor been forwarded.
+//! Finds out whether a tower layer or a gRPC service has dropped a request without reading its body. That shows that the call has neither
+//! run nor been forwarded.
 use std::{
     pin::Pin,
     sync::Arc,

@@ -50,7 +50,7 @@ impl Handler for GuardedHandler {
             Ok(permit) => permit,
             Err(denied) => return ready(Ok(refusal(&denied, is_grpc, Mark::NotRun))).boxed(),
         };
-        // Prevent upgrades such as WebSocket, because the guard could not revoke access to an upgraded connection.
+        // Prevent upgrades such as WebSocket, because an upgraded connection could not be cut off if the caller later lost its permission.
         request.extensions_mut().remove::<hyper::upgrade::OnUpgrade>();
         // Remove any client identity that the caller claims in this header. A sidecar proxy would remove it too, so handlers that were
         // written to run behind a sidecar trust the header.
@@ -109,10 +109,11 @@ impl CallHead for KeptHead {
 /// response body.
 struct Permit {
     head: Arc<KeptHead>,
-    /// One receiver for each guard. An unseen change means that the guard's rules have changed since the last check.
+    /// One receiver for each of the server's authorization policies (`Guard`s). An unseen change means that the policy's rules have changed
+    /// since the call was last checked.
     changes: Vec<watch::Receiver<()>>,
-    /// Completes when the call is denied. It is created only when the guarded part first returns `Pending`, because only a waiting part
-    /// needs to be woken by a denial.
+    /// Completes when the caller loses its permission for the call. It is created only when the body or future that this permit protects
+    /// first returns `Pending`, because only then must a denial wake the task.
     revoked: Option<BoxFuture<'static, Denied>>,
 }
 
@@ -130,7 +131,8 @@ impl Permit {
         Ok(Self { head: Arc::new(head), changes, revoked: None })
     }
 
-    /// Polls `part` unless the call is denied. It must not be called again after a denial.
+    /// Polls `part`, which is the call's request body, handler or response body, unless the caller has lost its permission. It must not be
+    /// called again after a denial.
     fn poll<T>(
         &mut self,
         cx: &mut Context<'_>,

@@ -127,7 +127,8 @@ impl<F: Future<Output = Result<Answer, Fault>> + Unpin> Future for MeasuredFutur
                     result
                 });
             }
-            // A unary call defers its response only in order to send a typed error.
+            // For a unary call, `Answer::Later` always means that the handler has returned an error with an encoded value, because only a
+            // deferred response can carry that value.
             Ok(Answer::Later(_)) => (Code::FailedPrecondition, false),
             Err(fault) => (status_of_fault(fault), fault.is_refusal()),
         };

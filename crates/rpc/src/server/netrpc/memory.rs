@@ -52,10 +52,10 @@ impl MemoryAccount for Account {
         bytes > RequestMemory::CONNECTION_ALLOWANCE_BYTES && self.charge.connection().server().is_full()
     }
 
-    /// Returns true if the server has enough spare memory to promise `bytes` to a sender in advance.
+    /// Returns true if the server has enough spare memory to grant a sender `bytes` of extra flow-control window.
     ///
-    /// Promises are made only up to a quarter of the limit. Backpressure begins at half of the limit, so promises alone never slow any
-    /// sender down.
+    /// Such grants are made only up to a quarter of the memory limit. Backpressure begins at half of the limit, so grants alone never slow
+    /// any sender down.
     fn can_promise(&self, bytes: usize) -> bool {
         let server = self.charge.connection().server();
         server.charged() + bytes <= server.bytes_max() / 4

@@ -30,8 +30,8 @@ pub(crate) struct NetRpcRequest {
 }
 
 impl NetRpcRequest {
-    /// Returns a copy of the request for one run of a watch's handler. The copy shares the body, so it does not count against the memory
-    /// limit again.
+    /// Returns a copy of the request, for a long poll that runs its handler both before and after it waits for a change. The copy shares
+    /// the body, so it does not count against the memory limit again.
     pub(super) fn again(&self) -> Self {
         Self {
             method: Arc::clone(&self.method),
@@ -91,10 +91,10 @@ impl NetRpcRequest {
     }
 }
 
-/// Waits for the layers to return the result of a request, and converts an error to the failure that the caller gets.
+/// Waits for the user's tower layers to return the result of a request, and converts an error to the failure that the caller gets.
 ///
-/// A layer's error is reported as `NotRun` only if the request has not reached the handler, and cannot have been forwarded to another
-/// server. A layer cannot obtain `NotRun` merely by the text or the type of its error.
+/// A layer's error is reported as `NotRun`, which tells the caller that a retry is safe, only if the request has not reached the handler,
+/// and cannot have been forwarded to another server. A layer cannot obtain `NotRun` merely by the text or the type of its error.
 pub(super) fn outcome(mut passing: Passing) -> impl Future<Output = Result<Reply, Failure>> {
     poll_fn(move |cx| {
         let stopped = match ready!(passing.poll_unpin(cx)) {

@@ -70,7 +70,8 @@ struct Link {
     allowance: Arc<Allowance>,
     /// Holds the call's byte stream once the stream has opened. The channel closes when the call ends.
     duplex: watch::Receiver<Option<Duplex>>,
-    /// Notified when the handler first tries to read a request, which makes the call open its stream.
+    /// Notified when the handler first tries to read from the request stream. The server then sends its initial response, which tells the
+    /// client to start sending requests.
     wanted: Notify,
     /// The error of the request stream, if that stream has failed. It fails the whole call, even if the handler ignores the error.
     failure: OnceLock<String>,
@@ -301,8 +302,10 @@ impl Writing {
     }
 }
 
-/// Returns the failure of a handler that has begun to read its stream of requests. It is too late for a refusal then, because the client
-/// could not send those requests again. The only refusal that a running handler can produce is [`NotLeader`].
+/// Converts a [`NotLeader`] rejection into an ordinary error, for a handler that has begun to read its stream of requests. Other failures
+/// are returned unchanged.
+///
+/// A rejection tells the client to try another server, but the client could not send those requests again.
 fn after_opening(failure: Failure) -> Failure {
     if failure.fault.is_refusal() { Fault::answer(NotLeader.to_string()).into() } else { failure }
 }

@@ -42,7 +42,8 @@ struct Shared {
 }
 
 pin_project! {
-    /// Wraps the future of a spawned call. Each poll enters the call's span, and tells the standby thread that a handler is running.
+    /// Wraps the future of a spawned call. Each poll enters the call's span, and tells the watchdog thread, which looks for blocked worker
+    /// threads, that a handler is running.
     struct Running<F> {
         #[pin]
         call: F,
@@ -67,9 +68,9 @@ impl<F: Future> Future for Running<F> {
 pin_project! {
     /// The task of a unary call.
     ///
-    /// The task sends the response to the connection through a channel. If the connection [allows it](HeldTurn), the task then polls the
-    /// connection instead of waking the connection's task, and so writes the response itself. None of the user's code runs between those
-    /// two steps.
+    /// The task sends the response to the connection through a channel. If the connection's task has offered that (see [`HeldTurn`]), this
+    /// task then polls the connection instead of waking it, and so writes the response itself. None of the user's code runs between the
+    /// send and that poll.
     struct Responding<F> {
         #[pin]
         running: Option<Running<F>>,

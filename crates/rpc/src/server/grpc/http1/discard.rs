@@ -47,7 +47,8 @@ pub(super) async fn discarding_unread<F: Future<Output = Response<Body>>>(
         // request is not mistaken for that body.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    // The closure keeps the channel open for as long as the response's body lives.
+    // Move the sender `has_begun` into the response's body. It is then dropped with the body, which tells the task that discards the
+    // request that the response has ended.
     response.map(|body| {
         Body::new(body.map_err(move |status| {
             let _kept = &has_begun;

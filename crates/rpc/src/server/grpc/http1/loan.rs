@@ -27,13 +27,15 @@ enum Direction {
     Write,
 }
 
-/// The server's handle to a lent socket. Dropping it closes the socket, even while the borrower is using it.
+/// The server's handle to a socket that it has lent to hyper. Dropping it closes the socket, even while hyper or a WebSocket handler is
+/// using it.
 pub(super) struct Loan {
     socket: Arc<Mutex<Option<Socket>>>,
     returned: oneshot::Sender<()>,
 }
 
-/// The borrower's handle to a lent socket. Its reads and writes fail once the `Loan` has been dropped.
+/// The handle through which hyper, or a handler after an HTTP upgrade, uses a socket that the server still owns. Its reads and writes fail
+/// once the server has dropped its own handle, the `Loan`.
 pub(super) struct LentSocket {
     socket: Arc<Mutex<Option<Socket>>>,
     _held: oneshot::Receiver<()>,
@@ -46,12 +48,12 @@ impl Loan {
         (Self { socket: Arc::clone(&socket), returned }, LentSocket { socket, _held: held })
     }
 
-    /// Waits until the borrower has dropped the socket.
+    /// Waits until hyper, or the handler that took over after an HTTP upgrade, has dropped its handle to the socket.
     pub(super) async fn returned(&mut self) {
         self.returned.closed().await;
     }
 
-    /// Takes the socket, once it has been [returned](Self::returned).
+    /// Takes the socket back for the server. Call it once hyper has [dropped its handle](Self::returned).
     pub(super) fn take_back(&mut self) -> Option<Stream> {
         self.socket.lock().take().map(|socket| socket.io)
     }
