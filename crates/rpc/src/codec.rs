@@ -33,7 +33,8 @@ const USE_COMPACT_PEER: &str = "connect directly to a peer that is built with pr
 
 /// [`proconsul_compact::offers_to`], instantiated for a handler's argument type.
 ///
-/// It records how that type reads an encoded request, so that a tower layer that decodes the request as another type gets the same values.
+/// It returns how the byte strings and map keys of a request are presented to that type, so that a tower layer that decodes the request as
+/// another type gets the same values.
 pub(crate) type OffersTo = fn(&[u8], Budget) -> Offers;
 
 /// The wire encoding of a net/rpc service's arguments and replies: a dialect of MessagePack, or this library's compact encoding.
