@@ -6,11 +6,12 @@ use serde::de::{Expected, Unexpected};
 
 use crate::compare::hash;
 
-/// What serde says when its buffer is given, or asked for, a 128-bit number.
+/// Fragments of serde's error messages for a 128-bit number under `tag`, `untagged` or `flatten`, where serde's buffering supports none.
 const WIDE_IN_BUFFER: [&str; 2] = ["128 is not supported", "128, expected any value"];
 
-/// The texts with which `String`, `&str`, the keys of `serde_json` and `Vec` describe what they expect. JSON has strings for numeric keys,
-/// and lists for bytes.
+/// The `expecting` texts of the visitors of `String`, `&str`, `serde_json`'s object keys and `Vec`.
+///
+/// An error with such a text comes from a type that may want JSON's form of a value: a string for a numeric map key, or a list for bytes.
 const JSON_FORMS: [&str; 4] = ["a string", "a borrowed string", "a string key", "a sequence"];
 
 /// An [`EncodeError`] within the encoder. It is one pointer, so that the result of each field stays in a register.
@@ -45,7 +46,7 @@ pub struct DecodeError(Box<Located>);
 #[derive(Debug)]
 struct Located {
     cause: Cause,
-    /// See [`DecodeError::path`].
+    /// Where in the decoded value the error has occurred, such as `.items[3].count`.
     path: String,
 }
 
@@ -104,7 +105,7 @@ pub(crate) enum Cause {
 }
 
 impl DecodeError {
-    /// Returns true if the value would exceed its [`Budget`](crate::Budget).
+    /// Returns true if decoding has failed because the value would exceed its [memory limit](crate::Budget).
     pub fn is_too_large(&self) -> bool {
         matches!(self.0.cause, Cause::TooLarge)
     }
@@ -127,8 +128,8 @@ impl DecodeError {
         self
     }
 
-    /// Adds a remedy to the error of a pass in which numeric keys were strings. `with_numbers` is the error of the earlier pass, in which
-    /// they were numbers.
+    /// Adds advice to the error from retrying a message with its numeric map keys as strings. `with_numbers` is the error from the earlier
+    /// attempt, in which the keys were numbers.
     pub(crate) fn with_keys_as_text(mut self, with_numbers: Option<String>) -> Self {
         let earlier = match with_numbers {
             _ if self.is_too_large() => return self,
@@ -142,28 +143,39 @@ impl DecodeError {
     }
 }
 
-/// A placeholder that no number, string, list or byte string accepts from serde's buffer. The resulting error says what the type expects.
+/// A `char` that the decoder passes in place of a map key or a byte string, to learn what the receiving type expects.
+///
+/// Numbers, strings, lists and byte strings all reject a `char` that serde has buffered, and their error names the expected type.
 pub(crate) const UNFIT: char = char::MAX;
 
-/// The errors that types have created during a pass. An untagged enum and a flattened `Option` discard their errors, so the errors are
-/// recorded when serde creates them.
+/// A summary of the errors that `Deserialize` implementations have created during one attempt to decode a message.
+///
+/// An untagged enum and a flattened `Option` discard their errors, so the errors are recorded when serde creates them.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Refusals {
-    /// The number of all errors.
+    /// The number of errors that serde has created during the decoding attempt, including discarded ones.
     pub(crate) count: usize,
-    /// The hash of their texts. Two passes with the same trace have rejected the same variants.
+    /// A hash of the texts of all errors, in order. Two decoding attempts with the same hash have rejected the same variants of untagged
+    /// enums.
     pub(crate) trace: u64,
-    /// The number of byte strings that were refused for their type.
+    /// The number of `invalid_type` errors in which a visitor got a byte string but expected something else.
     pub(crate) bytes: usize,
-    /// The number of byte strings that a string has refused, because they are not UTF-8.
+    /// The number of errors in which a visitor for a string, such as `String`'s, has rejected a byte string that is not UTF-8.
     pub(crate) not_utf8: usize,
-    /// The [kinds](scalar_kind) of numbers and bools that were refused by a type that wants a string or a list.
+    /// A [bit set](scalar_kind) of the scalar types (unsigned, float, bool and so on) that visitors have rejected because they wanted a
+    /// string or a list.
+    ///
+    /// It shows that numeric map keys may have to be passed as strings.
     pub(crate) scalar_kinds: u8,
-    /// A type has refused a number that was passed as signed, but is not negative.
+    /// A visitor has rejected a non-negative number that it got as a signed integer. It may implement only `visit_u64`, which is what
+    /// `serde_json` would call.
     pub(crate) signed: bool,
     /// A struct has refused a second value for a field, or an enum has refused a second variant.
     pub(crate) repeated_key: bool,
-    /// A type that wants neither a string nor a list has refused [`UNFIT`].
+    /// A visitor that expects neither a string nor a list has rejected [`UNFIT`], the placeholder by which the decoder tests what a type
+    /// expects.
+    ///
+    /// So JSON's form of the replaced value would not suit that visitor.
     pub(crate) unfit_for_other: bool,
 }
 
@@ -172,13 +184,13 @@ thread_local! {
 }
 
 impl Refusals {
-    /// Takes the refusals that this thread has noted, if there are any.
+    /// Removes and returns the thread-local summary of the deserialization errors that were created since the last call, if there were any.
     #[inline]
     pub(crate) fn take() -> Option<Self> {
         REFUSALS.with(|noted| noted.get().inspect(|_| noted.set(None)))
     }
 
-    /// Makes these the refusals that this thread has noted.
+    /// Stores this summary of deserialization errors in the thread-local variable, replacing the previous one.
     pub(crate) fn store(self) {
         REFUSALS.set(Some(self));
     }

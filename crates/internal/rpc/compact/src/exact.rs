@@ -28,20 +28,24 @@ use crate::{
     survey::{hash_parts, null_some_count},
 };
 
-/// The compact form is assumed to be at most this many times as long as MessagePack. So [`check_fallback`] can skip shorter requests.
+/// A value in this crate's encoding is assumed to be at most this many times as long as in MessagePack.
+///
+/// So [`check_fallback`] need not re-encode a request that is too short to exceed the size limit even then.
 const GROWTH_MAX: usize = 16;
 
-/// The budget for a message of this process.
+/// No limit on memory, for decoding a message that this process has just encoded and therefore trusts.
 const UNLIMITED: Budget = Budget::of_reply(usize::MAX);
 
 const LOST_SOME: &str = "a `Some` whose content is null, such as `Some(None)` or `Some(())`, would arrive as `None`: use an enum, or \
                          build the peer with proconsul-rpc 0.2 or later and send no type of proconsul-msgpack in the same message";
 
-/// Appends the message of `value`, with only the binary representations and the marks that a `T` needs to arrive unchanged. `T` is the
-/// type of the value, or its owned form. After an error `out` is as long as before.
+/// Encodes `value` and appends the message to `out`, with only the extra data that a `T` needs to arrive unchanged.
 ///
-/// If `gaps` is given, it must be empty. Large byte strings that the value [lends](crate::lending) are then put there, and not copied into
-/// `out`.
+/// The extra data is the binary representation of a value whose human-readable one loses information, and the marker that distinguishes
+/// `Some(None)` from `None`. `T` is the type of the value, or its owned form. After an error `out` is as long as before.
+///
+/// If `gaps` is given, it must be empty. Large byte strings that the value serializes within [`lending`](crate::lending) may then be put
+/// there by reference, and not copied into `out`.
 ///
 /// # Errors
 /// As [`encode_into`](crate::encode_into).
@@ -80,8 +84,9 @@ fn resolve<T: Serialize + DeserializeOwned>(
     Ok(())
 }
 
-/// Fails if a `Some` of nil would become `None` in a form without marks. `read_back` decodes the value's encoding in that form, and is
-/// called only if the value has such a `Some`.
+/// Fails if a value such as `Some(None)` would arrive as `None` in a format that writes both as nil, such as MessagePack.
+///
+/// `read_back` decodes the value's encoding in that format, and is called only if the value has such a `Some`.
 ///
 /// # Errors
 /// The decoded value has fewer values such as `Some(None)` than the sent one.
@@ -97,7 +102,10 @@ pub fn check_some_is_kept<T: Serialize>(
     Ok(())
 }
 
-/// As [`check_some_is_kept`], for a sender that cannot read its value back. It cannot see whether a `Deserialize` restores the `Some`.
+/// Fails if `value` contains `Some(None)`, `Some(())` or another `Some` that MessagePack would turn into `None`.
+///
+/// This is for a sender that cannot decode its own value, and so cannot see whether a `Deserialize` restores the `Some`. Other senders use
+/// [`check_some_is_kept`].
 ///
 /// # Errors
 /// The value has a `Some` of nil.
@@ -111,13 +119,16 @@ pub fn check_no_null_some(value: &(impl Serialize + ?Sized)) -> Result<(), Encod
     }
 }
 
-/// Runs a trial decode at the sender, and returns `None` if it panics. A type that is only ever sent may have a `Deserialize` that panics.
+/// Runs `trial`, in which a sender decodes its own message to check it, and returns `None` if that panics. A type that is only ever sent
+/// may have a `Deserialize` that panics.
 fn by_sender<R>(trial: impl FnOnce() -> R) -> Option<R> {
     catch_unwind(AssertUnwindSafe(trial)).ok()
 }
 
-/// Returns true if the readable representations lose nothing: a `T` that is decoded from them has each part with the same binary
-/// representation. The message's [outline](crate::outline) is tried before the whole message.
+/// Returns true if the message loses nothing by carrying only the human-readable form of values that also have a binary form.
+///
+/// It decodes a `T`, and compares hashes of the binary forms in the result with the sender's hashes. To save time, it decodes a [shortened
+/// copy](crate::outline) of the message if it can.
 fn survives_as_text<T: Serialize + DeserializeOwned>(
     message: &[u8],
     HashedParts { places, hashes: mut sent }: HashedParts,
@@ -127,8 +138,8 @@ fn survives_as_text<T: Serialize + DeserializeOwned>(
         let (message, mut found) =
             (Opened { value, alternatives: Vec::new(), ..message }, Vec::with_capacity(sent.len()));
         by_sender(|| hash_parts(&read_plain::<T>(&message, UNLIMITED, &by_result()).ok()?, &mut found).ok())??;
-        // Compare as a subsequence, because the result also has the parts that need no trial. Sort if that fails, because a `HashMap` in
-        // the result has another order.
+        // Look for the sent hashes as a subsequence, because the result also has hashes of values that the sender did not need to check,
+        // such as IP addresses. Sort if that fails, because a `HashMap` in the result has another order.
         Some(
             is_subsequence(&sent, &found) || {
                 sent.sort_unstable();
@@ -146,8 +157,9 @@ fn is_subsequence(part: &[u64], whole: &[u64]) -> bool {
     part.iter().all(|hash| rest.any(|it| it == hash))
 }
 
-/// Removes the marks whose `Some` a `T` restores by itself. A mark within a part that has an alternative stays, so that the part keeps its
-/// length.
+/// Removes from the message each `Some` marker (as in `Some(None)`) that is unnecessary because `T`'s `Deserialize` adds the `Some` itself.
+///
+/// A marker stays if it is within a value whose binary representation is also sent, so that this value keeps its length.
 fn keep_needed_marks<T: Serialize + DeserializeOwned>(out: &mut Vec<u8>, start: usize) -> Result<(), EncodeError> {
     let Ok(message) = Opened::of(&out[start..]) else { return Ok(()) };
     let mut redundant = by_sender(|| redundant_marks::<T>(&message, &by_result())).unwrap_or_default();
@@ -170,7 +182,9 @@ fn keep_needed_marks<T: Serialize + DeserializeOwned>(out: &mut Vec<u8>, start: 
     Ok(())
 }
 
-/// Removes the alternatives that `T` does not need. A type that cannot read its own message leaves the choice to the receiver.
+/// Removes from the message the binary representations that `T` does not need, because the human-readable ones suffice.
+///
+/// If `T` cannot decode its own message, all of them stay, and the receiver chooses which to use.
 fn keep_needed_alternatives<T: Serialize + DeserializeOwned>(
     out: &mut Vec<u8>,
     start: usize,
@@ -194,8 +208,10 @@ fn keep_needed_alternatives<T: Serialize + DeserializeOwned>(
     appendix::seal(out, start, value_bytes)
 }
 
-/// Returns the alternatives that `T` needs, if a trial of the outline is conclusive. It is not conclusive for a part in serde's buffer,
-/// because the omitted values could select another variant of an untagged enum.
+/// Returns the binary representations that `T` needs, found by decoding a copy of the message without its large unrelated values.
+///
+/// Returns `None` if that is not conclusive. It is not for a value that serde buffers, because the omitted values could select another
+/// variant of an untagged enum.
 fn choose_by_outline<'m, T: Serialize + DeserializeOwned>(
     message: &Opened<'m>,
     omitted: Omitted,
@@ -212,7 +228,9 @@ fn choose_by_outline<'m, T: Serialize + DeserializeOwned>(
     is_conclusive.then(|| chosen.iter().map(|part| Alternative { is_direct: true, ..original(part) }).collect())
 }
 
-/// Decodes a message so that each field is exact, or is what `serde_json` would give. It may serialize the result.
+/// Decodes a message so that each field has exactly the sent value, or else the value that a trip through `serde_json` would give.
+///
+/// To verify that, it may serialize the decoded value and compare it with the message.
 ///
 /// # Errors
 /// The message is malformed, is no `T`, or exceeds `budget`.
@@ -236,10 +254,11 @@ fn decode_with_alternatives<T: DeserializeOwned + Serialize>(
     choose(message, budget).decoded.result
 }
 
-/// Checks an argument that was decoded from `bytes` bytes of MessagePack, where the limit is `bytes_max`.
+/// Checks that a request's argument was not altered by being sent as MessagePack. It took `bytes` bytes, and the size limit is `bytes_max`.
 ///
-/// A call by name from release 0.2.0 falls back to MessagePack if the compact form exceeds the limit, without checking the result.
-/// A value that has arrived exactly also survives a second trip, so this check refuses no such value.
+/// A client of release 0.2.0 that calls a method by its name, without a generated client, falls back to MessagePack if the compact form
+/// exceeds the limit, and does not check what that loses. So this encodes and decodes the received value once more. A value that
+/// MessagePack has carried unchanged stays unchanged again, and is never refused.
 ///
 /// # Errors
 /// The compact form of the value exceeds the limit, and MessagePack changes the value.
@@ -257,7 +276,9 @@ pub fn check_fallback<T: Serialize + DeserializeOwned>(
     if is_changed { Err(Cause::ChangedByMessagePack.into()) } else { Ok(()) }
 }
 
-/// Returns how [`decode_verified`] presents the byte strings and keys of a [settled](settle) message to a `T`.
+/// Returns which byte strings and numeric map keys [`decode_verified`] passes to a `T` as they were sent, and not as lists and strings.
+///
+/// The choice between the message's human-readable and binary representations must already be fixed by [`settle`].
 pub fn offers_to<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -> Offers {
     let Ok(message) = Opened::of(message) else { return Offers::default() };
     let Decoded { mut offers, asked_at, .. } = read::<T>(&message, &message.alternatives, budget, &by_result());
@@ -265,12 +286,14 @@ pub fn offers_to<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget
     offers
 }
 
-/// Returns the message with only the alternatives that a `T` uses, and with a status that makes every other type use the same ones.
+/// Fixes, for each value that the message has in both a human-readable and a binary representation, which of the two is decoded.
+///
+/// The returned copy has only the binary representations that a `T` uses, and a flag that makes every other type use the same ones.
 ///
 /// Returns `None` if the message leaves no choice between representations.
 ///
-/// A sender can put anything into an alternative. Without this step, it could show one value to a reader that authorizes a request, and
-/// another to the handler.
+/// A sender can make the two representations disagree. Without this step, it could show one value to a reader that authorizes a request,
+/// and another to the handler.
 ///
 /// # Errors
 /// [`EncodeError::TooLong`], or the message has no readable form and does not round-trip.
@@ -292,9 +315,10 @@ pub fn settle<T: DeserializeOwned + Serialize>(message: &[u8], budget: Budget) -
     Ok(Some(settled))
 }
 
-/// Returns true if two values have the same contents in both representations, in any order. Two equal `HashMap`s do.
+/// Returns true if two values serialize the same contents, both to human-readable and to binary formats. The order of entries may differ,
+/// as it does for two equal `HashMap`s.
 pub fn have_same_contents<T: Serialize>(one: &T, other: &T) -> bool {
-    // The digest also covers the types of Consul's dialect, which have no compact form.
+    // Compare hashes first. They also work for the types of `proconsul-msgpack`, such as a Go string, which `reencode` cannot encode.
     let compared = || compare(&Opened::of(&other.reencode(Tuples::Plain)?).ok()?, one, None, &[]);
     crate::digest(one) == crate::digest(other)
         || null_some_count(one, true) == null_some_count(other, true) && compared().is_some_and(|it| it.round_trips())
@@ -308,12 +332,13 @@ pub(crate) fn lacks_readable(parts: &[Alternative<'_>]) -> bool {
     parts.iter().any(|part| part.lacks_readable)
 }
 
-/// The result of decoding a message with one choice of alternatives.
+/// The result of decoding a message with a chosen set of its values in their binary representation, and the rest in the human-readable one.
 struct Trial<'m, T> {
     decoded: Decoded<T>,
-    /// The alternatives that have taken the place of readable representations.
+    /// The binary representations that were decoded in place of the human-readable representations of the same values.
     chosen: Vec<Alternative<'m>>,
-    /// Some part has lost information in this result, but no other choice of alternatives has round-tripped.
+    /// This result comes from the human-readable representations and has lost information. It is used only because no choice of binary
+    /// representations has reproduced the sent value.
     is_last_resort: bool,
 }
 
@@ -326,11 +351,14 @@ impl<'m, T: Serialize + DeserializeOwned> Trial<'m, T> {
         Some(self.decoded.result.as_ref().ok()?)
     }
 
-    /// Returns the chosen alternatives that are known to be read correctly, or `None` if the message has not round-tripped. Fields that the
-    /// type also adds or drops in the `readable` trial do not count against the round trip.
+    /// Returns those binary representations of this attempt that are known to be decoded correctly, or `None` if the result differs from
+    /// the message.
     ///
-    /// A part that the result lacks is usually in a field that this version does not have. But the field may also have
-    /// another name, or `skip_serializing`, and then nothing shows what it has made of a binary representation.
+    /// `readable` is the attempt with only human-readable representations. Fields that the type adds or drops there too do not count as a
+    /// difference.
+    ///
+    /// A value that the result lacks is usually in a field that the receiver's version of the struct does not have. But the field may also
+    /// have another name, or `skip_serializing`, and then nothing shows whether the value was decoded correctly.
     fn verified(&self, message: &Opened<'m>, readable: &Self) -> Option<Vec<Alternative<'m>>> {
         let comparison = compare(message, self.value()?, readable.value(), &[]).filter(|it| it.is_consistent)?;
         let mut chosen = self.chosen.iter().zip(&self.decoded.asked_at).peekable();
@@ -350,9 +378,11 @@ impl<'m, T: Serialize + DeserializeOwned> Trial<'m, T> {
     }
 }
 
-/// Tries these choices in order, and returns the first with which the message round-trips: the sender's alternatives, no alternatives,
-/// alternatives for the parts that the readable form changes, and all alternatives. If none round-trips, returns the result of the readable
-/// form.
+/// Decodes a message that has some values in both a human-readable and a binary representation, and chooses which to use.
+///
+/// It returns the first choice whose result, serialized again, matches the message: the binary representations that the sender has
+/// verified, none, those whose text loses information, and all. If no choice matches, it returns the result of the human-readable ones, or
+/// an error if a value has only a binary one.
 #[inline(never)]
 fn choose<'m, T: Serialize + DeserializeOwned>(message: &Opened<'m>, budget: Budget) -> Trial<'m, T> {
     let (all, run) = (&message.alternatives, |chosen| Trial::<T>::run(message, chosen, budget));
@@ -386,8 +416,9 @@ fn choose<'m, T: Serialize + DeserializeOwned>(message: &Opened<'m>, budget: Bud
     Trial { is_last_resort: true, ..readable }
 }
 
-/// Returns the parts of `sent` that occur nowhere in `result`. Paths do not count here, because a rounded key changes
-/// the path of a value that is intact.
+/// Returns the binary representations in `sent` whose values occur nowhere in `result`, and so were changed or dropped by decoding.
+///
+/// A value counts wherever it is in `result`, because a map key that was rounded moves an intact value to another key.
 fn changed_parts<'m>(sent: &Opened<'m>, result: Option<&dyn Reencode>) -> Vec<Alternative<'m>> {
     fn parts<'a>(message: &'a Opened<'_>) -> impl Iterator<Item = [&'a [u8]; 2]> {
         message.alternatives.iter().map(|part| [&message.value[part.place.clone()], part.binary])
@@ -397,7 +428,7 @@ fn changed_parts<'m>(sent: &Opened<'m>, result: Option<&dyn Reencode>) -> Vec<Al
     }
     let again = result.and_then(|result| result.reencode(Tuples::Plain));
     let again = again.as_ref().and_then(|again| Opened::of(again).ok());
-    // The sender may have left alternatives out.
+    // Match as a subsequence, because `result` has every binary representation, and the sender may have omitted unneeded ones.
     let mut in_order = again.iter().flat_map(parts);
     if parts(sent).all(|part| in_order.any(|it| it == part)) {
         return Vec::new();

@@ -13,9 +13,9 @@ pub(crate) const TRUE: u8 = 0xc3;
 pub(crate) const BYTES8: u8 = 0xc4;
 pub(crate) const BYTES16: u8 = 0xc5;
 pub(crate) const BYTES32: u8 = 0xc6;
-/// A [packed list](crate::packed) follows.
+/// The first byte of a [packed list](crate::packed), which stores numbers of one type without a type byte each.
 pub(crate) const PACKED: u8 = 0xc7;
-/// A *mark*: `Some` of the nil, or of the marked nil, that follows.
+/// Stands before a nil to make it `Some(None)` or `Some(())` instead of `None`. It is repeated for each further `Some`.
 pub(crate) const SOME: u8 = 0xc8;
 pub(crate) const F32: u8 = 0xca;
 pub(crate) const F64: u8 = 0xcb;
@@ -27,7 +27,7 @@ pub(crate) const I8: u8 = 0xd0;
 pub(crate) const I16: u8 = 0xd1;
 pub(crate) const I32: u8 = 0xd2;
 pub(crate) const I64: u8 = 0xd3;
-/// The number of a shape follows, and then one value for each of the shape's names.
+/// The first byte of a struct. A one-byte index into the message's table of field-name lists follows, and then one value for each name.
 pub(crate) const RECORD8: u8 = 0xd4;
 pub(crate) const RECORD16: u8 = 0xd5;
 pub(crate) const RECORD32: u8 = 0xd6;

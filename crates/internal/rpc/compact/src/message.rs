@@ -17,21 +17,22 @@ use crate::{
 
 const EXTENSION32: u8 = 0xc9;
 
-/// The position of the extension's type, which is the version.
+/// The offset of the format version in a message. A message is a MessagePack `ext 32` value, and the version is its type byte.
 const VERSION_AT: usize = 5;
 
-/// The type of the envelope that `proconsul rpc call` of release 0.2.0 sends. Its content is valid in [`Version::V2`] too.
+/// The version byte in the header of the messages that `proconsul rpc call` of release 0.2.0 sends. Their content is valid in
+/// [`Version::V2`] too.
 const FIRST_VERSION: u8 = 0x50;
 
-/// The version of the compact form on which two peers have agreed.
+/// The version of this crate's wire format, the compact form, on which a client and a server have agreed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
-    /// The only version that is written. Its discriminant is the type of the envelope.
+    /// The only version that is written. Its discriminant is the version byte in a message's header.
     V2 = 0x51,
 }
 
 impl Version {
-    /// The version that a client offers, and that a server accepts.
+    /// The newest version of this crate's wire format. A client proposes it, and a server accepts it.
     pub const LATEST: Self = Self::V2;
 
     /// Returns the version with this [`number`](Self::number), if it is supported.
@@ -47,10 +48,10 @@ impl Version {
     }
 }
 
-/// The length of the envelope, which precedes the value.
+/// The length of a message's header, which has the format's version and the lengths of the message and of its value.
 pub const ENVELOPE_BYTES: usize = 10;
 
-/// Length of the part of the envelope that the extension's length does not count.
+/// The length of a MessagePack `ext 32` header (marker, length and type), with which a message begins. The length field does not count it.
 const EXTENSION_HEAD_BYTES: usize = 6;
 
 /// Returns true if `bytes` begin as a message in the compact form.
@@ -59,13 +60,13 @@ pub fn is_compact(bytes: &[u8]) -> bool {
     matches!(*bytes, [EXTENSION32, _, _, _, _, version, ..] if version == Version::V2 as u8 || version == FIRST_VERSION)
 }
 
-/// Returns the length of the message in the compact form with which `bytes` begin, if all of it is there.
+/// Returns the length of the message with which `bytes` begin, or `None` if it is incomplete or not in this crate's format.
 #[inline]
 pub fn whole_length(bytes: &[u8]) -> Option<usize> {
     declared_length(bytes).filter(|length| *length <= bytes.len())
 }
 
-/// Returns the length that the envelope at the start of `bytes` declares. The rest of the message may not have arrived.
+/// Returns the total message length that the header at the start of `bytes` declares. The rest of the message may not have arrived.
 #[inline]
 pub fn declared_length(bytes: &[u8]) -> Option<usize> {
     let [_, a, b, c, d, ..] = *bytes else { return None };
@@ -74,7 +75,8 @@ pub fn declared_length(bytes: &[u8]) -> Option<usize> {
 
 /// Returns the size of a message for the purpose of a size limit. The message has `length` bytes and begins with `start`.
 ///
-/// The envelope is not counted, so that a value which just fits the limit as MessagePack also fits in the compact form.
+/// The 10-byte header of this crate's format is not counted, so that a value which just fits the limit as MessagePack also fits in this
+/// format.
 #[inline]
 pub fn counted_bytes(start: &[u8], length: usize) -> usize {
     if is_compact(start) { length.saturating_sub(ENVELOPE_BYTES) } else { length }
@@ -86,7 +88,7 @@ pub fn number_field(message: &[u8], name: &str) -> Option<u64> {
     if let Head::Uint(number) = Head::read(&mut field).ok()? { Some(number) } else { None }
 }
 
-/// Overwrites the first [`ENVELOPE_BYTES`] of `message` with its envelope.
+/// Overwrites the first [`ENVELOPE_BYTES`] of `message` with its header: the format's version and the lengths.
 #[inline]
 pub(crate) fn write_envelope(message: &mut [u8], value_bytes: usize, table_bytes: usize) -> Result<(), EncodeError> {
     let envelope = &mut message[..ENVELOPE_BYTES];
@@ -101,7 +103,7 @@ pub(crate) fn be_length(length: usize) -> Result<[u8; 4], EncodeError> {
     u32::try_from(length).map(u32::to_be_bytes).map_err(|_| EncodeError::TooLong(length))
 }
 
-/// Returns the value and the table of a message.
+/// Checks a message's header, and splits the rest into the encoded value and what follows it, which begins with the table of field names.
 #[inline]
 pub(crate) fn open(message: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
     let opened = message.split_first_chunk::<ENVELOPE_BYTES>().and_then(|(envelope, rest)| {
@@ -112,8 +114,10 @@ pub(crate) fn open(message: &[u8]) -> Result<(&[u8], &[u8]), DecodeError> {
     opened.ok_or_else(|| Cause::Envelope.into())
 }
 
-/// A message whose value can be split and reassembled without being decoded. An encoded value refers only to the table of shapes, so it can
-/// be dropped or moved.
+/// A message whose encoded value can be split and reassembled without being decoded.
+///
+/// A nested value refers only to the message's table of field names, and never to another value. So an argument or a field can be removed
+/// or moved without breaking the others.
 #[derive(Debug)]
 pub struct Parts<'m> {
     message: Opened<'m>,
@@ -121,13 +125,13 @@ pub struct Parts<'m> {
 }
 
 impl<'m> Parts<'m> {
-    /// Returns the encoded value of a message, without reading its table.
+    /// Returns the encoded value of a message, without parsing the table of struct field names that follows it.
     #[inline]
     pub fn value_of(message: &[u8]) -> Option<&[u8]> {
         is_compact(message).then(|| open(message).ok()).flatten().map(|(value, _)| value)
     }
 
-    /// Reads the envelope and the table.
+    /// Parses a message's header and its table of struct field names, and leaves its value encoded.
     ///
     /// # Errors
     /// The envelope or the table is malformed, or the table exceeds `budget`.
@@ -168,7 +172,8 @@ impl<'m> Parts<'m> {
 
     /// Returns a copy of the message whose value is the concatenation of `pieces`.
     ///
-    /// A piece that is a slice of [`value`](Self::value) keeps the binary representations that the appendix has for it.
+    /// A message may carry binary representations of some values beside their human-readable ones. They are copied too, for the values in
+    /// each piece that is a slice of [`value`](Self::value).
     ///
     /// # Errors
     /// [`EncodeError::TooLong`].

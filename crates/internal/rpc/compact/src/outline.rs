@@ -1,8 +1,9 @@
-//! Shortens a message for the sender's trial decode. What remains is the parts with two representations, and the structure around them.
+//! Makes a shortened copy of a message, an *outline*, which the sender can decode cheaply to check that the message loses no information.
 //!
-//! Only a type's `Deserialize` shows whether a part survives as text, and serde reaches it only through the whole message. So the sender
-//! tries an *outline* first, in which long lists, maps and strings without such a part are empty. A type may refuse that, as an array or
-//! a validated string does. The sender then tries the message itself.
+//! Some values have both a human-readable and a binary representation, and only decoding shows whether the human-readable one is exact.
+//! serde reaches such a value only through the whole message. So the outline keeps these values and the structure around them, and empties
+//! the other long lists, maps and strings. A type may refuse that, as an array or a validated string does. The sender then decodes the
+//! message itself.
 use std::ops::Range;
 
 use crate::{
@@ -12,14 +13,16 @@ use crate::{
     reader::{Head, Reader},
 };
 
-/// Size up to which a value stays as it is.
+/// The encoded size up to which a string or a short list or map is copied into the shortened message. A larger one may be emptied.
 const KEPT_BYTES_MAX: usize = 256;
 
-/// The most elements that serde supports in an array. A longer list or map is not a tuple, so its type probably accepts a shorter one too.
+/// The most elements that serde supports in an array. A longer list or map is assumed to belong to a type of variable length, such as a
+/// `Vec`, which also decodes if elements are removed.
 pub(crate) const FIXED_ELEMENTS_MAX: usize = 32;
 
-/// Which large values an outline replaces by empty ones. Every outline drops the unneeded elements of lists and maps that are too long for
-/// a tuple.
+/// Which large values are emptied in the shortened copy of a message that a sender decodes as a check.
+///
+/// In both modes, the copy drops the unneeded elements of lists and maps that are too long for a tuple.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Omitted {
     AllLargeValues,
@@ -27,15 +30,15 @@ pub(crate) enum Omitted {
 }
 
 impl Omitted {
-    /// In the order in which a sender tries them.
+    /// Both ways to shorten a message, in the order in which a sender tries them: the one that omits more comes first.
     pub(crate) const ALL: [Self; 2] = [Self::AllLargeValues, Self::NothingElse];
 }
 
 pub(crate) struct Outline<'m> {
     pub(crate) value: Vec<u8>,
-    /// The places of the parts in `value`.
+    /// The byte ranges in `value` of the values under test: those with both a human-readable and a binary representation.
     pub(crate) places: Vec<Range<usize>>,
-    /// The value of the message, and the places of the parts there.
+    /// The encoded value of the original message. `parts` has the byte ranges in it of the values that must be kept.
     whole: &'m [u8],
     parts: &'m [Range<usize>],
     reader: Reader<'m>,
@@ -43,7 +46,10 @@ pub(crate) struct Outline<'m> {
 }
 
 impl<'m> Outline<'m> {
-    /// Returns the outline of a message that this process has encoded, unless it would save little.
+    /// Returns a shortened copy of the message's value that keeps the byte ranges `parts`, or `None` if the value is small or would not
+    /// shrink to less than half.
+    ///
+    /// This process must have encoded the message.
     pub(crate) fn of(message: &Opened<'m>, parts: &'m [Range<usize>], omitted: Omitted) -> Option<Self> {
         let whole = message.value;
         if whole.len() <= KEPT_BYTES_MAX * (parts.len() + 1) {
@@ -98,11 +104,13 @@ impl<'m> Outline<'m> {
         Some(())
     }
 
-    /// Adds a list or a map with only the elements that contain a part with two representations. `values` is 1 for a list and 2 for a map.
+    /// Copies a long list or map with only the elements that contain a value under test (one with both a human-readable and a binary
+    /// representation). `values` is 1 for a list and 2 for a map.
     fn add_some(&mut self, marker: u8, count: usize, values: usize) -> Option<()> {
         let (start, mut kept) = (self.value.len(), 0_u32);
         self.value.extend_from_slice(&[marker, 0, 0, 0, 0]);
-        // The position is a local variable, because this loop is most of the work.
+        // Skipping elements here is most of the work of shortening a message, so keep the read position in a local variable and not in
+        // `self`.
         let (mut rest, mut next_part) = (self.reader.rest, self.next_part());
         for _ in 0..count {
             let element = rest;

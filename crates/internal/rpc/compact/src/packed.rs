@@ -15,7 +15,8 @@ pub(crate) struct Kind(pub(crate) u16);
 impl Kind {
     const SIGNED: u16 = 0x10;
     const FLOAT: u16 = 0x20;
-    /// A flag in the kind's first byte on the wire. It says that a byte with the number of columns follows.
+    /// A flag in the byte that gives a packed list's numeric type. It says that each element is a tuple of numbers, and that a byte with
+    /// the tuple's length follows.
     const ROWS: u8 = 0x40;
 
     pub(crate) const U8: Self = Self(1);
@@ -29,7 +30,7 @@ impl Kind {
     pub(crate) const F32: Self = Self(Self::FLOAT | 4);
     pub(crate) const F64: Self = Self(Self::FLOAT | 8);
 
-    /// Reads a kind from the front of `rest`. An integer may have any width from 1 to 8.
+    /// Reads the element type of a packed list of numbers from the front of `rest`. An integer may have any width from 1 to 8 bytes.
     #[inline]
     pub(crate) fn read(rest: &mut &[u8]) -> Option<Self> {
         let &byte = rest.split_off_first()?;
@@ -38,13 +39,14 @@ impl Kind {
         if byte & Self::ROWS == 0 { Some(number) } else { number.in_rows(*rest.split_off_first()?) }
     }
 
-    /// Returns the first byte of the kind in a message.
+    /// Returns the byte that encodes this element type in a message: the numbers' class and width, and a flag if the elements are tuples.
     #[inline]
     pub(crate) fn to_byte(self) -> u8 {
         self.0 as u8 | if self.columns() > 0 { Self::ROWS } else { 0 }
     }
 
-    /// Returns the kind of rows that have `columns` of these numbers.
+    /// Returns the element type for tuples of `columns` numbers of this type, as `[f32; 3]` is for `f32`. Returns `None` for fewer than 2
+    /// columns, or if this is a tuple type already.
     #[inline]
     pub(crate) fn in_rows(self, columns: u8) -> Option<Self> {
         (columns >= 2 && self.columns() == 0).then_some(Self(self.0 | u16::from(columns) << 8))
@@ -55,7 +57,7 @@ impl Kind {
         usize::from(self.0 >> 8)
     }
 
-    /// Returns the kind of the numbers, whether they are in rows or not.
+    /// Returns the type of a single number: `f32` both for elements of `f32` and for elements of `[f32; 3]`.
     #[inline]
     pub(crate) fn number(self) -> Self {
         Self(self.0 & 0xff)
@@ -67,7 +69,7 @@ impl Kind {
         self.width() * self.columns().max(1)
     }
 
-    /// Returns the length of a number.
+    /// Returns the size in bytes of a single number, also if each element is a tuple of several.
     #[inline]
     pub(crate) fn width(self) -> usize {
         usize::from(self.0 & 0x0f)
@@ -89,7 +91,7 @@ impl Kind {
     }
 }
 
-/// The elements of a packed list. The length of `bytes` is a multiple of the stride.
+/// The elements of a packed list: little-endian numbers of one type, without a type byte each. `bytes` has a whole number of elements.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Packed<'de> {
     pub(crate) kind: Kind,
@@ -108,7 +110,7 @@ impl<'de> Packed<'de> {
         if self.kind == Kind::U8 { self.bytes.len() } else { self.bytes.len() / self.kind.stride() }
     }
 
-    /// Returns the bits of the first number. A signed one is extended to 64 bits.
+    /// Returns the bits of the first number in this list. A signed integer is sign-extended to 64 bits.
     #[inline]
     pub(crate) fn first_bits(self) -> u64 {
         let window = match self.bytes.first_chunk() {
@@ -120,14 +122,14 @@ impl<'de> Packed<'de> {
         if self.kind.is_signed() { (high.cast_signed() >> unused).cast_unsigned() } else { high >> unused }
     }
 
-    /// Returns the first element if it is a row.
+    /// Returns the numbers of the first element, if the list's elements are tuples of numbers.
     #[inline]
     pub(crate) fn first_row(self) -> Option<Self> {
         let bytes = self.bytes.get(..self.kind.stride()).filter(|_| self.kind.columns() > 0)?;
         Some(Self { kind: self.kind.number(), bytes })
     }
 
-    /// Returns the first element as the head that it would have in a plain list.
+    /// Decodes the list's first element, to the same [`Head`] that reading it from an ordinary, unpacked list of numbers would give.
     #[inline]
     pub(crate) fn first(self) -> Head<'de> {
         if let Some(row) = self.first_row() {
@@ -142,7 +144,7 @@ impl<'de> Packed<'de> {
         }
     }
 
-    /// Returns the length that the first number has in a plain list.
+    /// Returns how many bytes the list's first number would take in MessagePack's ordinary encoding, including its type byte.
     #[inline]
     pub(crate) fn first_plain_bytes(self) -> usize {
         if self.kind.is_float() {

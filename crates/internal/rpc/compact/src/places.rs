@@ -1,6 +1,7 @@
-//! Finds the path and the field of a value from its offset in a message.
+//! Maps a value's byte offset in a message to its path, such as `.items[3].count`, and to an ID of the struct field that holds it.
 //!
-//! Serde's buffer hides where a type has refused a value, so an error about such a value gets its path here.
+//! Under `tag`, `untagged` and `flatten`, serde buffers its input, and its errors do not say which value has failed. Such an error gets its
+//! path here.
 use proconsul_msgpack::{DEPTH_MAX, internal::PathStep};
 
 use crate::{
@@ -15,9 +16,11 @@ use crate::{
 /// The most fields that one error lists.
 const LISTED_FIELDS_MAX: usize = 4;
 
-/// Returns an ID of the field for each of these ascending offsets. Values with equal IDs are assumed to be read by the same type.
+/// Returns, for the value at each of these ascending offsets, a hash that identifies the field which holds it. Values with equal hashes are
+/// assumed to be read by the same Rust type.
 ///
-/// The elements of a list or a map that is too long for a tuple share their fields, unless they are structs with different names of fields.
+/// In a list or a map of more than 32 elements, which cannot be a tuple, the index or key is not hashed. So `[0].id` and `[1].id` get the
+/// same hash, unless the two structs have different sets of fields.
 pub(crate) fn fields(message: &Opened<'_>, offsets: &[usize]) -> Vec<u64> {
     let mut fields = Vec::with_capacity(offsets.len());
     visit(message, offsets, &mut |_, field| fields.push(field));
@@ -26,9 +29,10 @@ pub(crate) fn fields(message: &Opened<'_>, offsets: &[usize]) -> Vec<u64> {
     fields
 }
 
-/// Returns an error for a cause that applies to at least one of the values at these offsets.
+/// Returns an error for a cause that applies to at least one of the values at these offsets in the message.
 ///
-/// Its path is the last of their fields, because a decoder that fails has just read the refused value. Its text lists some of the others.
+/// The error's path points to the last of these values, because a decoder that fails has just read the refused value. The error's text
+/// names up to three earlier fields as other candidates.
 #[cold]
 pub(crate) fn error(cause: Cause, message: &Opened<'_>, mut offsets: Vec<usize>) -> DecodeError {
     offsets.sort_unstable();
@@ -53,7 +57,8 @@ pub(crate) fn error(cause: Cause, message: &Opened<'_>, mut offsets: Vec<usize>)
     )
 }
 
-/// Calls `found` with the path and the field's ID of the value at each of these ascending offsets.
+/// Walks the message, and calls `found` for the value at each of these ascending offsets. The arguments are the value's path, such as
+/// `.items[3].count`, and a hash that identifies its field.
 fn visit(message: &Opened<'_>, wanted: &[usize], found: &mut dyn FnMut(&[PathStep<'_>], u64)) {
     if let Ok(reader) = Reader::new(message.value, message.table, &mut Budget::of_reply(usize::MAX)) {
         Walk { reader, value_bytes: message.value.len(), wanted, steps: Vec::new(), found }.value(0);
@@ -63,14 +68,16 @@ fn visit(message: &Opened<'_>, wanted: &[usize], found: &mut dyn FnMut(&[PathSte
 struct Walk<'a> {
     reader: Reader<'a>,
     value_bytes: usize,
-    /// The offsets that have not been reached yet.
+    /// The ascending offsets, in the encoded value, of the values whose paths are still to be reported.
     wanted: &'a [usize],
     steps: Vec<PathStep<'a>>,
     found: &'a mut dyn FnMut(&[PathStep<'_>], u64),
 }
 
 impl Walk<'_> {
-    /// Reads one value, which belongs to `field`. Returns `None` to end the walk, after the last offset or at a malformed value.
+    /// Reads one value and its children, and reports those at wanted offsets. `field` is the hash that identifies the value's field.
+    ///
+    /// Returns `None` to stop the traversal, when no wanted offset is left or a value is malformed.
     fn value(&mut self, field: u64) -> Option<()> {
         if *self.wanted.first()? == self.value_bytes - self.reader.rest.len() {
             (self.found)(&self.steps, field);

@@ -1,4 +1,4 @@
-//! Finds out whether a value is written as a number, as a row of numbers, as a byte string or as nil, without encoding it.
+//! Finds out whether a value is written as a number, as a tuple of numbers, as a byte string or as nil, without encoding it.
 //!
 //! The probe is a serializer that returns at the first call that a `Serialize` makes. Once it is inlined, its result is a constant for most
 //! types.
@@ -15,12 +15,15 @@ use crate::packed::Kind;
 #[derive(Clone, Copy)]
 pub(crate) struct Number {
     pub(crate) kind: Kind,
-    /// Little-endian. Only the width of `kind` counts.
+    /// The number in little-endian order. Only the first `kind.width()` bytes are meaningful.
     bytes: [u8; 8],
 }
 
 impl Number {
-    /// Returns `None` for any other value, and for a number that has two representations.
+    /// Returns the number that `value` serializes as.
+    ///
+    /// Returns `None` if it is not a number of at most 64 bits, or if its `Serialize` calls `is_human_readable`, and so may write something
+    /// else to other formats.
     #[inline]
     pub(crate) fn of<T: Serialize + ?Sized>(value: &T) -> Option<Self> {
         Self::probed(value, None)
@@ -38,8 +41,8 @@ impl Number {
     }
 }
 
-/// Writes a number, or a tuple or an array of one kind of number, to the start of `slot`, and returns its kind as an element of a packed
-/// list. Returns `None` for any other value, and if it does not fit.
+/// Writes a number, or a tuple or an array of numbers of one type, to the start of `slot` as little-endian bytes, and returns its type.
+/// Returns `None` for any other value, and if it does not fit.
 #[inline]
 pub(crate) fn write_element<T: Serialize + ?Sized>(value: &T, slot: &mut [u8]) -> Option<Kind> {
     let element = Number::probed(value, Some(slot))?;
@@ -60,7 +63,8 @@ pub(crate) fn is_null<T: Serialize + ?Sized>(value: &T) -> bool {
 pub(crate) fn is_byte_string<T: Serialize + ?Sized>(value: &T, test: impl Fn(&[u8]) -> bool) -> bool {
     let is_passed = Cell::new(false);
     let on_bytes = |bytes: &[u8]| is_passed.set(test(bytes));
-    // The probe reports a byte string through `on_bytes`, and then returns an error because it is not a number.
+    // The `Probe` serializer reports a byte string through `on_bytes`. Its result only says whether the value is a number, so it is
+    // ignored.
     let _ = value.serialize(Probe { on_bytes: Some(&on_bytes), ..Probe::new(&Cell::new(false)) });
     is_passed.get()
 }
@@ -69,9 +73,10 @@ type OnBytes<'a> = &'a dyn Fn(&[u8]);
 
 struct Probe<'a> {
     is_asked: &'a Cell<bool>,
-    /// The place for the numbers of a row. Without it, a tuple is refused.
+    /// The buffer that receives the numbers if the value is a tuple of numbers. Without a buffer, a tuple is refused.
     row: Option<&'a mut [u8]>,
-    /// Receives the value's byte string. If it is set, the probe reports that it is not human-readable.
+    /// Is called with the bytes if the value serializes as a byte string. If it is set, `is_human_readable` returns false, so that the
+    /// value writes its binary representation.
     on_bytes: Option<OnBytes<'a>>,
 }
 
@@ -82,7 +87,9 @@ impl<'a> Probe<'a> {
     }
 }
 
-/// Writes the numbers of a tuple into `slot`. The resulting [`Number`] has only the row's kind, and no bytes.
+/// A serializer that writes a tuple's numbers, which must have one type, into the buffer `slot`.
+///
+/// The [`Number`] that it returns only describes the tuple's numeric type and length, and its bytes are zero.
 struct Row<'a> {
     slot: &'a mut [u8],
     kind: Option<Kind>,

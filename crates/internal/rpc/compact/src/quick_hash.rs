@@ -1,4 +1,4 @@
-//! The hasher for the binary representations of a sender's parts.
+//! A fast hasher, with which a sender checks that values are unchanged after it has encoded and decoded its own message.
 use std::hash::Hasher;
 
 /// A fast hasher that needs one multiplication for each number. It only hashes this process's own values, so it needs no secret key.

@@ -1,4 +1,4 @@
-//! Reads the heads of values.
+//! Reads an encoded value token by token. A token, called a *head*, is a whole scalar or the header of a list, map or struct.
 use proconsul_msgpack::DEPTH_MAX;
 
 use crate::{
@@ -20,7 +20,7 @@ pub(crate) const RAW_JSON: &str = "$serde_json::private::RawValue";
 /// A whole scalar, or the beginning of a container.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Head<'de> {
-    /// Nil, including any `Some` marks before it.
+    /// Nil. This also stands for `Some(None)` and the like, whose `Some` markers before the nil are consumed with it.
     Nil,
     UnitStruct,
     Bool(bool),
@@ -33,16 +33,16 @@ pub(crate) enum Head<'de> {
     Str(&'de [u8]),
     Bytes(&'de [u8]),
     List(usize),
-    /// A packed list with all its elements.
+    /// A whole list of numbers of one type that are stored without a type byte each.
     Packed(Packed<'de>),
     Map(usize),
-    /// The beginning of a record, with the number of its shape in the table.
+    /// The header of a struct, with the index of its list of field names in the message's table. The field values follow.
     Record(usize),
 }
 
 impl<'de> Head<'de> {
-    /// Reads a head from the front of `rest`. When it is inlined into a caller that wants one kind of value, the compiler removes the other
-    /// arms.
+    /// Reads a scalar, or the header of a container, from the front of `rest`. When this is inlined into a caller that wants one kind of
+    /// value, the compiler removes the other arms.
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn read(rest: &mut &'de [u8]) -> Result<Self> {
         let &[byte] = take(rest)?;
@@ -124,7 +124,7 @@ fn content<'de>(length: usize, rest: &mut &'de [u8]) -> Result<&'de [u8]> {
     Ok(content)
 }
 
-/// Reads what follows the marker of a packed list.
+/// Reads a packed list of numbers whose first byte is already consumed: the element type, the count, and the numbers' bytes.
 #[inline(never)]
 pub(crate) fn packed<'de>(rest: &mut &'de [u8]) -> Result<Packed<'de>> {
     let &[first] = take(&mut { *rest })?;
@@ -139,7 +139,7 @@ pub(crate) fn packed<'de>(rest: &mut &'de [u8]) -> Result<Packed<'de>> {
     Ok(Packed { kind, bytes: content(count.saturating_mul(kind.stride()), rest)? })
 }
 
-/// Reads what follows a mark: further marks, and nil.
+/// Reads the rest of a value such as `Some(None)` after its first `Some` marker: any further such markers, and then nil.
 #[inline]
 fn marked_nil(rest: &mut &[u8]) -> Result<()> {
     for _ in 0..DEPTH_MAX {
@@ -152,12 +152,12 @@ fn marked_nil(rest: &mut &[u8]) -> Result<()> {
     Err(Cause::TooDeep.into())
 }
 
-/// Returns the number of marks with which `value` begins.
+/// Returns the number of `Some` markers with which the encoded `value` begins: 1 for `Some(None)`, 2 for `Some(Some(None))`.
 pub(crate) fn marks(value: &[u8]) -> usize {
     value.iter().take_while(|byte| **byte == m::SOME).count()
 }
 
-/// Reads one name of a shape.
+/// Reads the next field name from a struct's encoded list of field names.
 #[inline]
 pub(crate) fn name<'de>(names: &mut &'de [u8]) -> Result<&'de [u8]> {
     match Head::read(names)? {
@@ -168,7 +168,7 @@ pub(crate) fn name<'de>(names: &mut &'de [u8]) -> Result<&'de [u8]> {
 
 const BLOCKS_BYTES: usize = 32;
 
-/// Room for the copy of [a short string](Reader::short_text).
+/// An aligned buffer into which [`Reader::short_text`] copies a string of up to 31 bytes, because UTF-8 validation is faster there.
 #[derive(Default)]
 #[repr(align(16))]
 pub(crate) struct Blocks([u8; BLOCKS_BYTES]);
@@ -186,7 +186,7 @@ impl<'de> Reader<'de> {
         Ok(Self { rest: value, shapes: Table::read(table, budget)? })
     }
 
-    /// Reads the next head. It is not inlined, so that generic callers stay small.
+    /// Reads the next scalar, or the header of the next container. It is not inlined, so that generic callers stay small.
     #[inline(never)]
     pub(crate) fn head(&mut self) -> Result<Head<'de>> {
         Head::read(&mut self.rest)
@@ -215,7 +215,7 @@ impl<'de> Reader<'de> {
         self.shapes.get(number).ok_or_else(|| Cause::NoShape(number).into())
     }
 
-    /// Returns true for a record whose only field has this name.
+    /// Returns true if `head` begins a struct whose only field is named `field`.
     #[inline]
     pub(crate) fn is_record_of(&self, head: Head<'_>, field: &str) -> bool {
         let Head::Record(number) = head else { return false };

@@ -1,4 +1,4 @@
-//! Encodes a message.
+//! The serde `Serializer` of the compact form, a variant of MessagePack that writes a struct's field names only once in each message.
 mod containers; // lists, maps and records
 mod pack; // lists of one kind of number
 pub(crate) mod put; // scalars and the heads of containers
@@ -23,7 +23,7 @@ use crate::{
 
 type Result<T = (), E = BoxedError> = std::result::Result<T, E>;
 
-/// What [`encode_into`] has done.
+/// Whether [`encode_into`] has written the message, or the caller must encode the value as Consul's MessagePack instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum EncodeVerdict {
@@ -35,8 +35,9 @@ pub enum EncodeVerdict {
 
 /// Appends the message of `value` to `out`. After an error `out` is as long as before.
 ///
-/// A part with two representations is written in both, and each `Some` of nil is marked.
-/// Prefer [`encode_verified`](crate::encode_verified) for a type that has `Deserialize`.
+/// A value whose `Serialize` differs between human-readable and binary formats is written in both representations, unless the text only
+/// spells the bytes in hex. `Some(None)` gets a marker that distinguishes it from `None`. Prefer
+/// [`encode_verified`](crate::encode_verified) for a type that has `Deserialize`: it omits what the type does not need.
 ///
 /// # Errors
 /// The value is nested deeper than a decoder allows, is longer than 4 GiB, or its `Serialize` fails.
@@ -46,16 +47,18 @@ pub fn encode_into<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Resul
     Ok(encoder.finish(result)?)
 }
 
-/// What the encoder has found that only a trial decode by the sender can resolve.
+/// The values in an encoded message that the sender has to check by decoding the message itself: those whose human-readable representation
+/// may lose information, and those such as `Some(None)`.
 pub(crate) struct Doubts {
     pub(crate) parts: Option<HashedParts>,
     pub(crate) has_null_some: bool,
 }
 
-/// As [`encode_into`], for a sender that then checks the returned [`Doubts`]. No alternatives are written, so a message with doubtful parts
-/// must not be sent unchecked.
+/// As [`encode_into`], but a value with a human-readable and a binary representation is written only in the human-readable one.
 ///
-/// If `gaps` is given, it must be empty. A message without doubts then leaves its lent byte strings there.
+/// That may lose information. The returned [`Doubts`] list such values, and the caller must check them before it sends the message.
+///
+/// If `gaps` is given, it must be empty. If there is nothing to check, large shared byte strings are put there, and not copied into `out`.
 #[inline]
 pub(crate) fn encode<T: Serialize + ?Sized>(
     out: &mut Vec<u8>,
@@ -73,13 +76,15 @@ pub(crate) fn encode<T: Serialize + ?Sized>(
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tuples {
     Plain,
-    /// With a length of 32 bits, so that a comparison can tell a tuple, whose order matters, from a list that may be a set.
+    /// A tuple's header always has a 32-bit length, which sets it apart from a short list.
+    ///
+    /// The code that compares a decoded value with its message needs this, because a tuple's order matters, while a list may be a set.
     Marked,
 }
 
-/// A decoded value that can be compared with its message.
+/// A decoded value that can be encoded again, so that it can be compared with the message from which it was decoded.
 pub(crate) trait Reencode {
-    /// Returns the value's message, if it has one.
+    /// Encodes the value as a whole message. Returns `None` if that fails, or if the value has a type that needs Consul's MessagePack.
     fn reencode(&self, tuples: Tuples) -> Option<Vec<u8>>;
 
     /// Returns true if the value has a `Some` whose content is nil.
@@ -103,9 +108,9 @@ struct Encoder<'o> {
     /// The caller's buffer, moved here while encoding. Because the encoder owns it, the compiler knows that writing a byte cannot change
     /// its length.
     out: Vec<u8>,
-    /// Where `out` is moved back at the end. If a `Serialize` panics, the caller's buffer stays empty.
+    /// The caller's `Vec`, which gets its contents back from the field `out` when encoding ends. If a `Serialize` panics, it stays empty.
     target: &'o mut Vec<u8>,
-    /// The position of the envelope.
+    /// The offset in `out` at which this message's header begins.
     start: usize,
     shapes: Shapes,
     /// The nesting depth. It is a `usize`, because with a `u16` the compiler loads more bytes than it has stored, which stalls the
@@ -114,7 +119,8 @@ struct Encoder<'o> {
     /// The value contains a type of `proconsul-msgpack`.
     needs_dialect: bool,
     two_forms: TwoForms,
-    /// A `Some` has had nil as its content.
+    /// The message has a value such as `Some(None)`, for which a marker byte was written. The sender then checks whether its type needs
+    /// that marker.
     has_null_some: bool,
     gaps: Option<&'o mut Gaps>,
     tuples: Tuples,
@@ -161,7 +167,8 @@ impl<'o> Encoder<'o> {
         result.map(|()| EncodeVerdict::Written).inspect_err(|_| out.truncate(start))
     }
 
-    /// Copies the lent byte strings into the output, because a trial decode needs the whole message in one buffer.
+    /// Copies into the output the large byte strings that were so far only referenced. The sender needs the whole message in one buffer to
+    /// check it by decoding it.
     #[cold]
     fn fill_gaps(&mut self) {
         if let Some(gaps) = self.gaps.take() {
@@ -170,7 +177,7 @@ impl<'o> Encoder<'o> {
         }
     }
 
-    /// Writes a value, and writes it again if it has two representations.
+    /// Writes a value. If its `Serialize` has called `is_human_readable`, `end_part` then handles its binary representation.
     #[inline]
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result {
         let is_nested = self.two_forms.is_asked.get();
@@ -178,8 +185,10 @@ impl<'o> Encoder<'o> {
         if is_nested || !self.two_forms.is_asked.get() { result } else { self.end_part(value, result) }
     }
 
-    /// Ends a record on the slow path: its shape is new to the message, or the shape's number exceeds one byte, or the record is written as
-    /// a map.
+    /// Completes the header of the struct at `start` on the slow path.
+    ///
+    /// That is needed if its list of field names is new to the message, if that list's index exceeds one byte, or if the struct is written
+    /// as a map.
     #[inline(never)]
     fn end_other_record(&mut self, start: usize, node: Node, entries: usize) -> Result {
         if node == Node::ROOT {
@@ -193,7 +202,7 @@ impl<'o> Encoder<'o> {
         Ok(())
     }
 
-    /// Replaces the head of a container whose content is written.
+    /// Rewrites the header at `place` of a list, map or struct whose content is already written, and adjusts the recorded offsets after it.
     fn replace_head(&mut self, place: Range<usize>, kind: Counted, number: usize) -> Result {
         let before = self.out.len();
         put::replace_head(&mut self.out, place.clone(), kind, number)?;
@@ -211,13 +220,16 @@ impl<'o> Encoder<'o> {
         if self.depth > DEPTH_MAX.into() { Err(too_deep()) } else { Ok(()) }
     }
 
-    /// Returns the shape that consists of only this name, if the cache has it. Binary representations use no shapes.
+    /// Returns the cached node for the list of field names that consists of only `name`.
+    ///
+    /// Returns `None` on a cache miss, and while a value's binary representation is written, where structs are maps with inline names.
     #[inline]
     fn known_first(&self, name: &'static str) -> Option<Node> {
         self.shapes.known_first(name).filter(|_| !self.two_forms.is_binary)
     }
 
-    /// Adds a field to a record's shape. Within a binary representation, where a struct is a map, it writes the name as a key instead.
+    /// Appends `name` to `shape`, the list of the current struct's field names so far. While a value's binary representation is written,
+    /// structs are maps, so it writes the name as a key instead.
     #[inline(never)]
     fn other_field(&mut self, shape: Node, name: &'static str) -> Result<Node> {
         if self.two_forms.is_binary {
@@ -247,7 +259,7 @@ impl<'o> Encoder<'o> {
         put::head(&mut self.out, Counted::Record, self.shapes.number(shape)?)
     }
 
-    /// Marks the nil at `start` as the content of a `Some`.
+    /// Inserts a `Some` marker before the nil at `start`, so that a decoder can tell `Some(None)` from `None`.
     #[cold]
     fn mark(&mut self, start: usize) -> Result {
         self.has_null_some = true;
@@ -352,7 +364,8 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
     }
 
     fn serialize_bytes(self, bytes: &[u8]) -> Result {
-        // The output of a type with two representations is compared and moved, so it has no gaps.
+        // Reference a large byte string instead of copying it, except within a value that has called `is_human_readable`. That value's
+        // encoded bytes are compared and moved later, so they must be contiguous.
         if let Some(gaps) = &mut self.gaps
             && !self.two_forms.is_asked.get()
             && let Some(content) = shared(bytes)
@@ -396,10 +409,12 @@ impl<'a, 'o> Serializer for &'a mut Encoder<'o> {
 
     #[inline]
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &'static str, value: &T) -> Result {
-        // These types write their JSON form to a human-readable format, which replaces invalid UTF-8 and drops unknown fields.
+        // The types of `proconsul-msgpack`, such as a Go string, write their JSON form to a human-readable format like this one. That would
+        // replace invalid UTF-8 and drop unknown fields.
         if name == DIALECT_TYPE && !self.two_forms.is_binary {
             self.needs_dialect = true;
-            // The error only stops the encoding early. `finish` reports `NeedsDialect` in its place.
+            // The caller never sees this error, which only stops the encoding early. `finish` sees the flag, and returns the verdict
+            // `NeedsDialect`.
             return Err(Error::custom("only Consul's dialect carries this value"));
         }
         self.value(value)

@@ -22,7 +22,9 @@ pub fn lending<T>(buffer: &Bytes, work: impl FnOnce() -> T) -> T {
     work()
 }
 
-/// Returns a large slice of the buffer that is being [lent](lending), without a copy.
+/// Returns `slice` as [`Bytes`] without a copy, if it lies within the buffer of the enclosing [`lending`] call on this thread.
+///
+/// Returns `None` otherwise, and for a slice shorter than [`SHARED_BYTES_MIN`].
 #[inline]
 pub fn shared(slice: &[u8]) -> Option<Bytes> {
     if slice.len() < SHARED_BYTES_MIN {
@@ -41,31 +43,32 @@ pub fn recycled(message: Vec<u8>) -> Bytes {
     if message.len() < LARGE_REQUEST_BYTES { message.into() } else { Bytes::from_owner(Recycled::new(message)) }
 }
 
-/// The contents of the byte strings that an encoder has left out of its output. The envelope counts them.
+/// The large byte strings that an encoder has referenced instead of copying them into its output. They must be inserted when the message is
+/// sent, because the lengths in its header include them.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Gaps {
-    /// The offsets in the output at which the contents belong, in ascending order.
+    /// The offsets in the encoder's output at which the omitted byte strings must be inserted, in ascending order.
     pub places: Vec<usize>,
-    /// One for each place.
+    /// The omitted byte strings, one for each offset in `places`.
     pub contents: Vec<Bytes>,
 }
 
 impl Gaps {
-    /// Returns the number of bytes that are left out.
+    /// Returns the total length of the byte strings that were not copied into the encoder's output.
     #[inline]
     pub fn bytes(&self) -> usize {
         self.contents.iter().map(Bytes::len).sum()
     }
 
-    /// Adjusts the places after the output's bytes from `position` on have moved by `distance`.
+    /// Adjusts the offsets at which the omitted byte strings belong, after the output's bytes from `position` on have moved by `distance`.
     pub(crate) fn shift(&mut self, position: usize, distance: isize) {
         for place in self.places.iter_mut().rev().take_while(|place| **place >= position) {
             *place = place.wrapping_add_signed(distance);
         }
     }
 
-    /// Copies the contents into their places, and reports the position and the length of each insertion.
+    /// Inserts the omitted byte strings into `out` at their offsets, and calls `inserted` with the position and the length of each.
     pub(crate) fn fill(self, out: &mut Vec<u8>, mut inserted: impl FnMut(usize, usize)) {
         let Some(&first) = self.places.first() else { return };
         out.reserve(self.bytes());

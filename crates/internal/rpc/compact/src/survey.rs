@@ -1,4 +1,7 @@
-//! Walks a value without encoding it: for its digest, for its byte strings, for its parts with two representations, and for each `Some` of nil.
+//! A serializer that inspects a value without encoding it.
+//!
+//! It hashes the value, counts its byte strings and values such as `Some(None)`, and finds nested values whose `Serialize` calls
+//! `is_human_readable`.
 use std::{
     cell::Cell,
     hash::{DefaultHasher, Hash, Hasher},
@@ -11,13 +14,14 @@ use crate::{probe::is_null, quick_hash::QuickHash};
 
 type Result<T = ()> = std::result::Result<T, EncodeError>;
 
-/// Returns a hash of everything that a value serializes, in order and in both of its representations.
+/// Returns a hash of everything that a value serializes, in order. If its `Serialize` calls `is_human_readable`, the hash covers the output
+/// for both answers.
 ///
 /// The hash does not depend on the wire format. Two equal `HashMap`s hash differently, and so may programs that were built with different
 /// compilers.
 ///
 /// # Errors
-/// The value's `Serialize` fails for both kinds of formats.
+/// The value's `Serialize` fails both for human-readable and for binary formats.
 pub fn digest<T: Serialize + ?Sized>(value: &T) -> Result<u64> {
     let mut survey = Survey::<DefaultHasher>::new(true);
     let mut result = survey.value(value);
@@ -28,7 +32,7 @@ pub fn digest<T: Serialize + ?Sized>(value: &T) -> Result<u64> {
     result.map(|()| survey.hasher.finish())
 }
 
-/// The byte strings of a value.
+/// A summary of the byte strings (`serialize_bytes` calls) in a serialized value: how many there are, and whether any is UTF-8.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ByteStrings {
@@ -52,14 +56,16 @@ pub fn byte_strings<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -
     survey.byte_strings
 }
 
-/// Counts each `Some` whose content is written as nil, as [`byte_strings`] counts.
+/// Counts the values such as `Some(None)` and `Some(())` that `value` writes to a format that is human-readable, or is not. It stops where
+/// `Serialize` fails.
 pub(crate) fn null_some_count<T: Serialize + ?Sized>(value: &T, is_human_readable: bool) -> usize {
     let mut survey = Survey::<NoHash>::new(is_human_readable);
     survey.walk(value);
     survey.null_some_count
 }
 
-/// Appends a hash for each part of the value that has two representations. It covers the binary one.
+/// Appends a hash for each outermost value within `value` whose `Serialize` calls `is_human_readable`. The hash is of what that value
+/// writes to a binary format.
 #[inline]
 pub(crate) fn hash_parts<T: Serialize + ?Sized>(value: &T, hashes: &mut Vec<u64>) -> Result {
     Survey::<QuickHash> { only_parts: true, parts: Some(hashes), ..Survey::new(false) }.value(value)
@@ -99,15 +105,16 @@ enum Kind {
 
 struct Survey<'p, H> {
     hasher: H,
-    /// If true, each part with two representations gets a separate hash, and the rest of the value is not hashed.
+    /// If true, each outermost value whose `Serialize` calls `is_human_readable` gets a separate hash, and nothing else is hashed.
     only_parts: bool,
-    /// Receives the hash of each part, if `only_parts` is set.
+    /// Receives a separate hash for each outermost value that calls `is_human_readable`. `None` if the whole value gets a single hash.
     parts: Option<&'p mut Vec<u64>>,
     byte_strings: ByteStrings,
     null_some_count: usize,
     is_human_readable: bool,
     has_two_forms: Cell<bool>,
-    /// The value that is being written is a type of `proconsul-msgpack`, or is within such a type.
+    /// The current value is, or is within, a type of `proconsul-msgpack` that only Consul's MessagePack carries exactly, such as a Go
+    /// string.
     is_in_dialect_type: bool,
 }
 
@@ -152,7 +159,7 @@ impl<'p, H: Hasher + Default> Survey<'p, H> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn note(&mut self, kind: Kind, content: impl Hash) -> Result {
-        // What lies between the parts does not count.
+        // With `only_parts`, hash only what is inside a value that has called `is_human_readable`.
         if !self.only_parts || self.has_two_forms.get() {
             (kind, content).hash(&mut self.hasher);
         }
@@ -197,7 +204,8 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
     type SerializeStructVariant = Container<'s, 'p, H>;
 
     fn is_human_readable(&self) -> bool {
-        // A message with a type of the dialect has no compact form, so its parts are never hashed.
+        // A type of `proconsul-msgpack`, such as a Go string, does not count as having two representations. `only_parts` can ignore that
+        // rule, because a message with such a type is sent as MessagePack and never gets to that mode.
         let has_two_forms = self.only_parts || !self.is_in_dialect_type;
         self.has_two_forms.set(self.has_two_forms.get() || has_two_forms);
         self.is_human_readable && has_two_forms
@@ -223,7 +231,8 @@ impl<'s, 'p, H: Hasher + Default> Serializer for &'s mut Survey<'p, H> {
     }
 
     fn serialize_bytes(self, bytes: &[u8]) -> Result {
-        // A Go string is text to its readers, although it is written as bytes.
+        // Do not count the bytes within a type of `proconsul-msgpack`: a Go string uses `serialize_bytes`, but its receivers treat it as
+        // text.
         if !self.only_parts && !self.is_in_dialect_type {
             self.byte_strings.all += 1;
             self.byte_strings.has_text = self.byte_strings.has_text || str::from_utf8(bytes).is_ok();

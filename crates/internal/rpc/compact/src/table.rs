@@ -13,42 +13,43 @@ use crate::{
     reader::{Head, name},
 };
 
-/// The most tables that a thread caches. The least recently used one is evicted.
+/// The most parsed tables of struct field names that a thread caches. The least recently used one is evicted.
 const KEPT_TABLES_MAX: usize = 16;
 
-/// Limits on the encoded size and on the shapes of a table that is remembered.
+/// A message's table of field names is cached only up to this encoded size, and up to `KEPT_SHAPES_MAX` lists of names.
 const KEPT_BYTES_MAX: usize = 4096;
 const KEPT_SHAPES_MAX: usize = 64;
 
 thread_local! {
-    /// The most recently used table is the last. A table is not here while a decoder has it.
+    /// This thread's cache of parsed tables of field names, with the most recently used last. A decoder removes a table while it uses it.
     static KEPT: RefCell<Vec<Rows>> = const { RefCell::new(Vec::new()) };
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shape<'de> {
-    /// The encoded names.
+    /// The struct's field names, as consecutive MessagePack strings.
     pub(crate) names: &'de [u8],
     pub(crate) count: usize,
 }
 
 #[derive(Debug)]
 struct Row {
-    /// The place of the encoded names in the table.
+    /// The byte range of this struct's field names within the message's encoded table of names.
     names: Range<usize>,
     count: usize,
-    /// The address and the length of the slice of field names that this shape was last compared with.
+    /// The address and the length of the Rust struct's `fields` slice with which this list of names from the message was last compared.
     compared_with: (usize, usize),
-    /// The result of that comparison: the shape has exactly those names, in their order.
+    /// The cached result of the last comparison with a Rust struct's field names: the message has exactly the same names, in the same
+    /// order.
     is_equal: bool,
-    /// The shape's only name, once an enum has had a variant of that name.
+    /// An enum's variant is encoded as a struct with one field. This caches that field's name, once it has matched a variant of some enum.
     variant: Option<&'static str>,
 }
 
 #[derive(Debug, Default)]
 struct Rows {
     list: Vec<Row>,
-    /// A copy of the table, or nothing if the table is not worth remembering.
+    /// The cache key: a copy of the encoded table of field names. It is empty if the table is too large to cache.
     key: Box<[u8]>,
 }
 
@@ -59,7 +60,8 @@ pub(crate) struct Table<'de> {
 }
 
 impl<'de> Table<'de> {
-    /// Parses a table, or takes it from the thread's cache. Both ways charge `budget` the same amount.
+    /// Parses a message's table of struct field names, or takes it from the thread's cache. Both ways deduct the same amount from the
+    /// memory limit `budget`.
     #[inline]
     pub(crate) fn read(encoded: &'de [u8], budget: &mut Budget) -> Result<Self, DecodeError> {
         if encoded.is_empty() { Ok(Self { encoded, rows: Rows::default() }) } else { Self::with_rows(encoded, budget) }
@@ -91,7 +93,8 @@ impl<'de> Table<'de> {
         Some(Shape { names: self.encoded.get(row.names.clone())?, count: row.count })
     }
 
-    /// Returns true if a shape has exactly these names. serde lists aliases among them, so a name need not be at its field's position.
+    /// Returns true if the message's list of field names with index `number` equals `fields`. serde includes aliases in `fields`, so a name
+    /// need not be at its field's position.
     #[inline]
     pub(crate) fn has_names(&mut self, number: usize, fields: &'static [&'static str]) -> bool {
         let Some(row) = self.rows.list.get_mut(number) else { return false };
@@ -101,14 +104,17 @@ impl<'de> Table<'de> {
         row.is_equal
     }
 
-    /// Returns a shape's only name if it is known to be a variant's. Such a name needs no validation.
+    /// Returns the variant name that the message's list of field names with index `number` stands for, if it has one name that is known as
+    /// a variant's.
+    ///
+    /// The result is a `'static` string, so it needs no UTF-8 validation.
     #[inline]
     pub(crate) fn variant(&mut self, number: usize, variants: &'static [&'static str]) -> Option<&'static str> {
         let row = self.rows.list.get_mut(number)?;
         row.variant.or_else(|| row.find_variant(self.encoded, variants))
     }
 
-    /// Returns the table to the thread's cache.
+    /// Puts this parsed table of field names into the thread's cache for later messages, unless it is empty or too large to cache.
     #[inline]
     pub(crate) fn give_back(&mut self) {
         if !self.rows.key.is_empty() {

@@ -1,4 +1,4 @@
-//! The parts of lists, maps, records and enums, for serde's access traits.
+//! Implements serde's `SeqAccess`, `MapAccess` and `EnumAccess`, through which a visitor reads the contents of a list, map, struct or enum.
 use std::mem::needs_drop;
 
 use proconsul_msgpack::{EXPANSION_FREE, internal::PathStep};
@@ -13,11 +13,13 @@ use crate::{
     reader::{self, Head},
 };
 
-/// The length up to which a field's name does not count towards the budget. A message contains a name once, but a visitor may copy it for
-/// every record, so long names could take far more memory than the message.
+/// The length up to which a field's name does not count towards the decoder's memory limit.
+///
+/// A message contains a name once, but a visitor may copy it for every struct in a list, so long names could take far more memory than the
+/// message.
 const FREE_NAME_BYTES: usize = 64;
 
-/// The elements of a list, or the fields of a record by position.
+/// Gives a visitor the elements of a list, or the field values of a struct by position.
 pub(super) struct Elements<'a, 'de, const IS_OPEN: bool> {
     pub(super) decoder: &'a mut Decoder<'de>,
     pub(super) count: usize,
@@ -61,14 +63,15 @@ impl<'de, const IS_OPEN: bool> SeqAccess<'de> for Elements<'_, 'de, IS_OPEN> {
     }
 }
 
-/// Reads a record whose names are known to equal the struct's field names. The visitor gets the same as from [`Entries`], but the names are
-/// not read from the message or validated.
+/// Gives a visitor the fields of an encoded struct whose names are known to equal the Rust struct's field names.
+///
+/// The keys come from `names`, which saves reading them from the message and validating them, as [`Entries`] does.
 pub(super) struct KnownFields<'a, 'de> {
     pub(super) decoder: &'a mut Decoder<'de>,
     pub(super) names: &'static [&'static str],
     /// The name whose value comes next.
     pub(super) name: &'static str,
-    /// The number of values that are not read yet.
+    /// The number of field values that the visitor has not read yet.
     pub(super) left: usize,
 }
 
@@ -109,16 +112,17 @@ impl<'a, 'de> EnumAccess<'de> for KnownVariant<'a, 'de> {
     }
 }
 
-/// The entries of a map, or the fields of a record by name.
+/// Gives a visitor the entries of a map, or the fields of a struct by name.
 pub(super) struct Entries<'a, 'de> {
     decoder: &'a mut Decoder<'de>,
-    /// The remaining names of a record.
+    /// The encoded field names that are not read yet, if this reads a struct. `None` for a map, whose keys stand between its values.
     names: Option<&'de [u8]>,
     /// The number of values that are not read yet.
     pub(super) left: usize,
-    /// The visitor keeps every entry, so they count towards the budget.
+    /// The visitor may store any number of entries, as a `HashMap` does and a struct does not, so each counts towards the memory limit.
     is_open: bool,
-    /// The current entry is being read for the second time.
+    /// The current entry is being given to the visitor a second time. This tests whether the visitor takes a numeric key for the position
+    /// of a struct field: it then reports a duplicate field.
     is_repeating: bool,
     /// The key whose value comes next.
     key: PathStep<'de>,
@@ -138,7 +142,10 @@ impl<'a, 'de> Entries<'a, 'de> {
         if self.left == 1 { Ok(self) } else { Err(Error::invalid_length(self.left, &"a map of one variant")) }
     }
 
-    /// Rewinds to `start`, so that the current entry is read a second time. With `None`, ends that second reading.
+    /// Rewinds to `start`, so that the visitor gets the current map entry a second time. With `None`, ends that second reading.
+    ///
+    /// The repetition is a test: a map accepts it, but a struct that has taken a numeric key for a field's position reports a duplicate
+    /// field.
     ///
     /// Entries within a repeated entry are read only once, so that the work does not double with each level of nesting.
     #[cold]
@@ -204,7 +211,8 @@ impl<'de> MapAccess<'de> for Entries<'_, 'de> {
             self.decoder.budget.charge_element(size_of::<V::Value>(), before - self.decoder.reader.rest.len(), true)?;
         }
         if let Some(start) = repeat_from {
-            // The elements of a repeated entry are charged again, but its strings would be free.
+            // Reading this entry a second time copies its strings again. Strings do not otherwise count towards the memory limit, so count
+            // the entry's encoded length here.
             self.decoder.budget.charge(start.len() - self.decoder.reader.rest.len())?;
         }
         if repeat_from.is_some() || self.is_repeating {

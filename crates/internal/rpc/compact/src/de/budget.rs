@@ -6,14 +6,16 @@ use proconsul_msgpack::EXPANSION_FREE;
 
 use crate::{DecodeError, error::Cause, marker as m, packed::Packed};
 
-/// The minimum that is charged for an element of a request that may own an allocation. It stands for the element's slot, its container's
-/// spare capacity, and its allocation.
+/// The minimum number of bytes that counts towards a request's memory limit for each element that may own a heap allocation.
+///
+/// It covers the element's space in its `Vec` or map, that container's spare capacity, and the allocation.
 pub const ELEMENT_BYTES: usize = 128;
 
-/// The minimum memory that is assumed for a number in a type that may own an allocation, such as serde's buffer or a `Box`.
+/// The minimum memory that is assumed for a number that is decoded into a type with a destructor, such as `Box<u8>` or the enum in which
+/// serde buffers the input of an untagged enum.
 const BOXED_NUMBER_BYTES: usize = 32;
 
-/// A budget is this many times the limit on the size of a message.
+/// The ratio between the memory limit for decoding a message and the limit on the message's encoded size.
 const BUDGET_PER_MESSAGE: usize = 4;
 
 /// The memory that a value may take beyond 16 times its encoded size.
@@ -22,25 +24,30 @@ pub struct Budget {
     bytes_left: usize,
     is_exceeded: bool,
     element_bytes: usize,
-    /// The number of bytes by which the message could grow within its size limit. Until this is used up, a packed list is charged as if it
-    /// had the length of a plain list. So packing never makes a value exceed its budget, and never lets the largest message take more
-    /// memory.
+    /// The number of bytes by which the message could grow within its size limit.
+    ///
+    /// A packed list (numbers without a type byte each) is shorter than an ordinary list, and shorter input is allowed less memory. Until
+    /// these bytes are used up, each packed number counts with its unpacked length. So packing never makes a value exceed its memory limit,
+    /// and never lets the largest message take more memory.
     growth_left: usize,
 }
 
 impl Budget {
-    /// Returns a budget of `bytes` in which each entry of a map, and each element of a list that may own an allocation, counts at least
-    /// [`ELEMENT_BYTES`].
+    /// Returns a limit of `bytes` on the memory for decoding a request.
+    ///
+    /// Each map entry, and each list element that may own an allocation, uses up at least [`ELEMENT_BYTES`] of the limit, which also bounds
+    /// their number.
     pub const fn of_request(bytes: usize) -> Self {
         Self { element_bytes: ELEMENT_BYTES, ..Self::of_reply(bytes) }
     }
 
-    /// Returns a budget of `bytes` without a limit on the number of elements.
+    /// Returns a limit of `bytes` on the memory for decoding a reply. Unlike for a request, elements have no minimum cost.
     pub const fn of_reply(bytes: usize) -> Self {
         Self { bytes_left: bytes, is_exceeded: false, element_bytes: 0, growth_left: bytes / BUDGET_PER_MESSAGE }
     }
 
-    /// Returns the budget for a value of this encoded size.
+    /// Returns this memory limit, prepared for a value of `bytes` encoded bytes: those bytes are subtracted from the room that the message
+    /// has left below its size limit.
     #[inline]
     pub(crate) fn for_value(self, bytes: usize) -> Self {
         Self { growth_left: self.growth_left.saturating_sub(bytes), ..self }
@@ -60,17 +67,18 @@ impl Budget {
         Ok(())
     }
 
-    /// Charges the elements of a list that stands for a struct.
+    /// Deducts the minimum cost of `count` elements from the memory limit, for a struct that was sent as a list of its field values.
     pub(crate) fn charge_elements(&mut self, count: usize) -> Result<(), DecodeError> {
         self.charge(count.saturating_mul(self.element_bytes))
     }
 
-    /// Charges an element of a list whose type may own an allocation, and which was read from `encoded`. A number or a bool allocates
-    /// nothing, even in serde's buffer, so it is not charged the minimum of [`ELEMENT_BYTES`].
+    /// Deducts from the memory limit the cost of one list element that was read from `encoded` into a type with a destructor.
+    ///
+    /// A number or a bool is assumed to need no allocation of its own, so it is exempt from the minimum cost of [`ELEMENT_BYTES`].
     #[inline]
     pub(crate) fn charge_owning(&mut self, memory_bytes: usize, encoded: &[u8]) -> Result<(), DecodeError> {
         match encoded {
-            // An encoding of this length cannot be a number of up to 64 bits.
+            // A number of up to 64 bits takes at most 9 bytes. So a longer element gets the minimum cost without a look at its type.
             _ if encoded.len() > 1 + size_of::<u64>() => self.charge_element(memory_bytes, encoded.len(), true),
             [..=m::FIXINT_MAX | m::FALSE | m::TRUE | m::F32..=m::I64 | m::NEGATIVE_FIXINT.., ..] => {
                 self.charge_element(memory_bytes.max(BOXED_NUMBER_BYTES), encoded.len(), false)
@@ -79,7 +87,9 @@ impl Budget {
         }
     }
 
-    /// Charges the first element of a packed list, as [`charge_owning`](Self::charge_owning) charges a number or a list.
+    /// Deducts from the memory limit the cost of the first element of `list`, whose numbers are stored without a type byte each.
+    ///
+    /// The cost follows the rules of [`charge_owning`](Self::charge_owning) for an element of an ordinary list.
     #[inline]
     pub(crate) fn charge_packed(
         &mut self,
@@ -96,12 +106,15 @@ impl Budget {
         self.charge_element(memory_bytes.max(if is_owning { BOXED_NUMBER_BYTES } else { 0 }), width + growth, false)
     }
 
-    /// Charges a mark, for which serde's buffer allocates.
+    /// Deducts from the memory limit the cost of the `Some` in a value such as `Some(None)`. serde allocates a `Box` for it when it buffers
+    /// input, as for an untagged enum.
     pub(crate) fn charge_mark(&mut self) -> Result<(), DecodeError> {
         self.charge_element(BOXED_NUMBER_BYTES, 1, false)
     }
 
-    /// Charges an element that takes `memory_bytes`, and was read from `encoded_bytes`.
+    /// Deducts one element from the memory limit: the amount by which `memory_bytes` exceeds 16 times `encoded_bytes`.
+    ///
+    /// If the element `may_allocate`, the cost is at least the limit's minimum for each element.
     #[inline]
     pub(crate) fn charge_element(
         &mut self,

@@ -1,4 +1,5 @@
-//! Reads the elements of a packed list or of a byte string. A type gets each element exactly as it would get it from a plain list.
+//! Decodes the elements of a byte string or of a packed list, which stores numbers of one type without a type byte each. The receiving type
+//! sees the same elements as it would in an ordinary list.
 use std::mem::needs_drop;
 
 use proconsul_msgpack::{EXPANSION_FREE, internal::PathStep};
@@ -17,17 +18,18 @@ use crate::{
     reader::{self, Head},
 };
 
-/// How elements count towards the budget.
+/// How the elements of a list count towards the limit on the memory of a decoded value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Counting {
-    /// The elements are not charged, because the type fixes their number, as a tuple does.
+    /// The elements do not count towards the memory limit, because the type fixes their number, as a tuple does.
     Free,
     AsList,
     AsByteString,
 }
 
 impl<'de> Decoder<'de> {
-    /// As [`list`](Self::list). It is not inlined, so that plain lists do not pay for it.
+    /// Gives `visitor` the elements of a packed list (numbers without a type byte each) as a sequence. This function is not inlined, so
+    /// that the callers' code for ordinary lists stays small.
     #[inline(never)]
     pub(super) fn packed<V: Visitor<'de>>(
         &mut self,
@@ -38,12 +40,13 @@ impl<'de> Decoder<'de> {
         PackedElements::<ANY_KIND>::visit(self, list, counting, visitor)
     }
 
-    /// Visits a packed list as the fields of a struct, by position.
+    /// Gives a struct's visitor the elements of a packed list (numbers without a type byte each) as its field values, in order.
     pub(super) fn packed_struct<V: Visitor<'de>>(&mut self, list: Packed<'de>, visitor: V) -> Result<V::Value> {
         self.budget.charge_elements(list.len()).and_then(|()| self.packed(list, Counting::Free, visitor))
     }
 
-    /// Reads a packed list or a byte string for a type that has asked for a list. `length` is set if the type has asked for a tuple.
+    /// Reads a byte string or a packed list (numbers without a type byte each) for a type that has asked for a sequence. `length` is set if
+    /// the type has asked for a tuple.
     #[inline(never)]
     pub(super) fn other_list<V: Visitor<'de>>(&mut self, length: Option<usize>, visitor: V) -> Result<V::Value> {
         let (kind, bytes, counting) = if let [m::PACKED, rest @ ..] = self.reader.rest {
@@ -64,8 +67,10 @@ impl<'de> Decoder<'de> {
         }
     }
 
-    /// As [`packed`](Self::packed), with a specialized loop for lists of bytes. `kind` and `bytes` are separate arguments so that they are
-    /// passed in registers: copying a `Packed` that was just written to memory would stall the processor.
+    /// Gives `visitor` the numbers in `bytes` as a sequence, with a specialized loop for `u8`.
+    ///
+    /// `kind` and `bytes` are separate arguments so that they are passed in registers: copying a `Packed` that was just written to memory
+    /// would stall the processor.
     #[inline(never)]
     fn typed_packed<V: Visitor<'de>>(
         &mut self,
@@ -81,7 +86,7 @@ impl<'de> Decoder<'de> {
     }
 }
 
-/// The value of `KIND` for a list whose kind is known only at run time.
+/// The const parameter of `PackedElements` that says that the numeric type of the elements is known only at run time.
 const ANY_KIND: u16 = 0;
 
 /// Reads the elements of a packed list in order. Unless `KIND` is [`ANY_KIND`], the width of the elements is a compile-time constant.
@@ -89,9 +94,10 @@ struct PackedElements<'a, 'de, const KIND: u16> {
     decoder: &'a mut Decoder<'de>,
     list: Packed<'de>,
     counting: Counting,
-    /// The number of bytes that are read.
+    /// The number of bytes of `list` that have been consumed so far.
     read: usize,
-    /// Receives `read` when this struct is dropped. The visitor owns the struct, so its loop can keep `read` in a register.
+    /// The caller's variable, into which the count of consumed bytes is written when this struct is dropped. The visitor owns the struct,
+    /// so its loop can keep the running count in a register.
     read_at_end: &'a mut usize,
 }
 
@@ -119,7 +125,7 @@ impl<'de, const KIND: u16> PackedElements<'_, 'de, KIND> {
         result
     }
 
-    /// Returns the next element, and charges it as a `T`.
+    /// Returns the list's next element, and deducts the memory of a `T` from the decoder's memory limit as `counting` says.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn next<T>(&mut self) -> Result<Option<Element<'_, 'de>>> {
         let Some(list) = self.rest() else { return Ok(None) };
@@ -152,7 +158,8 @@ impl<'de, const KIND: u16> SeqAccess<'de> for PackedElements<'_, 'de, KIND> {
         value.map_err(|error| in_last_element(error, self.list.kind, self.read))
     }
 
-    /// Overrides serde's default, which goes through `next_element_seed`. That extra call is often not inlined for a row.
+    /// Overrides serde's default, which goes through `next_element_seed`. That extra call is often not inlined when the element is a tuple
+    /// of numbers, such as `[f32; 3]`.
     #[inline]
     fn next_element<T: Deserialize<'de>>(&mut self) -> Result<Option<T>> {
         let value = self.next::<T>()?.map(T::deserialize).transpose();
@@ -165,28 +172,30 @@ impl<'de, const KIND: u16> SeqAccess<'de> for PackedElements<'_, 'de, KIND> {
     }
 }
 
-/// Adds an element's index to the path of its error. The element ends after `read` bytes of a list of this kind.
+/// Adds the index of the list element that has failed to the error's location, as in `.items[3]`.
+///
+/// The index is computed from `read`, the offset at which the element ends, and the element size that `kind` gives.
 #[cold]
 #[inline(never)]
 fn in_last_element(error: DecodeError, kind: Kind, read: usize) -> DecodeError {
     error.at(PathStep::Index(read / kind.stride() - 1))
 }
 
-/// The first element of `list`.
+/// A deserializer for one number, or one tuple of numbers: the first element of `list`.
 struct Element<'a, 'de> {
     decoder: &'a mut Decoder<'de>,
     list: Packed<'de>,
 }
 
 impl<'de> Element<'_, 'de> {
-    /// Returns the element's numbers if it is a row. Otherwise fails with `expected` as the wanted type.
+    /// Returns the element's numbers if the element is a tuple of numbers. For a single number, fails with `expected` as the wanted type.
     #[inline]
     fn row(&self, expected: &str) -> Result<Packed<'de>> {
         let Packed { kind, bytes } = self.list;
         self.list.first_row().ok_or_else(|| first(kind, bytes).unexpected(expected))
     }
 
-    /// Visits a row as a tuple, with a fast path for a row that has exactly `length` numbers of the kind `KIND`.
+    /// Visits an element that is a tuple of numbers, with a fast path if it has exactly `length` numbers of the numeric type `KIND`.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn exact_row<V: Visitor<'de>, const KIND: u16>(self, length: usize, visitor: V) -> Result<V::Value> {
         let (Packed { kind, bytes }, number) = (self.list, Kind(KIND));
@@ -199,7 +208,7 @@ impl<'de> Element<'_, 'de> {
         }
     }
 
-    /// Returns the element's bytes if it is of this kind.
+    /// Returns the little-endian bytes of this list element, if the list's numeric type is exactly `kind`.
     #[inline]
     fn bytes<const WIDTH: usize>(&self, kind: Kind) -> Option<[u8; WIDTH]> {
         self.list.bytes.first_chunk().copied().filter(|_| self.list.kind == kind)
@@ -209,7 +218,8 @@ impl<'de> Element<'_, 'de> {
     #[inline]
     fn integer<T: Integer>(&self) -> Result<T> {
         let Packed { kind, bytes } = self.list;
-        // A `u8` or an `i8` gets here only if the sender's type differs, so it skips this fast path.
+        // A list of the receiver's own integer type was handled by the caller. Wider integers often get here because the sender has
+        // narrowed them. A `u8` or an `i8` cannot be narrowed, so it rarely gets here, and skips this fast path.
         if size_of::<T>() > 1 && !kind.is_float() && kind.columns() == 0 {
             let bits = self.list.first_bits();
             let number = if kind.is_signed() { T::try_from(bits.cast_signed()).ok() } else { T::try_from(bits).ok() };
@@ -221,7 +231,9 @@ impl<'de> Element<'_, 'de> {
     }
 }
 
-/// Visits the first element of a list as a tuple of this length.
+/// Gives `visitor` the numbers of the first tuple in `bytes`, a list of numeric tuples. This is the slow path, for any numeric type.
+///
+/// It fails if the elements are single numbers, or have more than `length` numbers.
 #[inline(never)]
 fn other_row<'de, V: Visitor<'de>>(
     decoder: &mut Decoder<'de>,
@@ -243,7 +255,9 @@ fn other_integer<T: Integer>(kind: Kind, bytes: &[u8]) -> Result<T> {
     integer(Packed { kind, bytes }.first())
 }
 
-/// As [`Packed::first`], for a type that wants another kind. It takes no reference, so that a list's state can stay in registers.
+/// Decodes the first element in `bytes`, on the slow path where the receiver wants another type than the list has.
+///
+/// It takes no reference to the list's reader, so that the reader's state can stay in registers.
 #[cold]
 #[inline(never)]
 fn first(kind: Kind, bytes: &[u8]) -> Head<'_> {
@@ -327,8 +341,9 @@ impl<'de> Deserializer<'de> for Element<'_, 'de> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value> {
-        // Guess the kind of the numbers from the size of the tuple. If the guess is right, all widths are constants, and the code for a row
-        // is small enough to be inlined into the list's loop. Returning the row through memory would stall the processor.
+        // Guess the numeric type from the size of the Rust tuple: `[f32; 3]` has 4 bytes for each element. If the guess is right, all sizes
+        // are constants, and the code for one tuple is small enough to be inlined into the list's loop. Returning the tuple through memory
+        // would stall the processor.
         match size_of::<V::Value>().checked_div(length) {
             Some(1) => self.exact_row::<V, { Kind::U8.0 }>(length, visitor),
             Some(4) => self.exact_row::<V, { Kind::F32.0 }>(length, visitor),

@@ -7,13 +7,13 @@ use crate::{
     reader::Head,
 };
 
-/// The form in which a key is passed to a visitor that has not asked for a type, such as serde's buffer.
+/// How a numeric or boolean map key is passed to a visitor that has called `deserialize_any`, as serde does for `flatten` and `untagged`.
 pub(super) enum Key {
     Text(String),
     U32(u32),
     Signed(i64),
     Unfit,
-    /// The key is read as any other value is.
+    /// The map key needs no conversion and has not been consumed, so the caller decodes it like any other value.
     Unread,
 }
 
@@ -29,7 +29,10 @@ impl Decoder<'_> {
         self.is_at_key() && is_scalar(self.reader.rest)
     }
 
-    /// Reads the key for a type that has asked for a string. It fails for a binary representation that the type does not expect.
+    /// Reads a numeric or boolean map key as text, for a type that has asked for a string.
+    ///
+    /// It fails if the key is the binary representation of a value, and the type has not called `is_human_readable` there. Such a type
+    /// would take the key for the human-readable representation.
     #[cold]
     pub(super) fn key_as_string(&mut self) -> Result<String> {
         if self.binary_part().is_some_and(|part| !part.is_asked.get()) {
@@ -38,7 +41,8 @@ impl Decoder<'_> {
         self.key_as_text()
     }
 
-    /// Reads the key as the string that JSON has for it.
+    /// Reads a numeric or boolean map key, and spells it as `serde_json` spells object keys: `7` becomes `"7"`. Any other key fails, as
+    /// does a float that may need an exponent.
     #[cold]
     pub(super) fn key_as_text(&mut self) -> Result<String> {
         Ok(match self.reader.head()? {
@@ -60,8 +64,10 @@ impl Decoder<'_> {
         variants.iter().copied().find(|variant| *variant == name).ok_or_else(|| Error::unknown_variant(&name, variants))
     }
 
-    /// Chooses the form of a numeric or boolean key for a visitor that has not asked for a type. The key stays as it was sent, unless an
-    /// earlier pass has shown that the type needs JSON's string, or this pass is a probe.
+    /// Chooses how a numeric or boolean map key is passed to a visitor that has called `deserialize_any`.
+    ///
+    /// The first attempt to decode a message passes the key as it was sent. A later attempt may pass it as a string, as JSON would, or in
+    /// an altered form that tests how the receiving type uses the key.
     pub(super) fn untyped_key(&mut self) -> Result<Key> {
         if !is_scalar(self.reader.rest) {
             return Ok(Key::Unread);

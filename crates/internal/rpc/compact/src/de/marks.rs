@@ -1,10 +1,11 @@
-//! Gives a type the `Some` around a nil, or fails.
+//! Decodes `Some(None)` and similar values so that the receiving type gets the `Some`, or fails.
 //!
-//! `Some` is written as its content, so `Some(None)` needs a *mark* before its nil. The first pass ignores all marks, as JSON would. A
-//! mark stays ignored if that result has its `Some` anyway, as with JSON's idiom of a `deserialize_with` that adds the `Some`.
+//! `Some` is written as its content, so `Some(None)` needs an extra byte, a *mark*, before its nil. The first attempt to decode a message
+//! ignores all marks, and reads plain nil as JSON would. A mark stays ignored if that result has its `Some` anyway, as with JSON's idiom of
+//! a `deserialize_with` that adds the `Some`.
 //!
-//! The type must take every other mark. In a patch, `Some(None)` erases a field and `None` leaves it unchanged, so a type such as
-//! `Option<u32>` gets an error and not `None`.
+//! For the remaining marks the message is decoded again, and the type must accept the `Some`. In a partial update, `Some(None)` erases a
+//! field and `None` leaves it unchanged, so a type such as `Option<u32>` gets an error and not `None`.
 use serde::de::{DeserializeOwned, Visitor};
 
 use super::{
@@ -14,11 +15,14 @@ use super::{
 use crate::{compare::compare, error::Cause};
 
 impl<'de> Decoder<'de> {
-    /// Visits a marked nil. `is_untyped` says that the visitor has not asked for an `Option`, and so may be serde's buffer.
+    /// Visits a nil that is preceded by a `Some` marker, as in `Some(None)`. The visitor gets plain nil if this decoding attempt ignores
+    /// the marker.
+    ///
+    /// `is_untyped` says that the visitor has called `deserialize_any`, as serde does for `flatten` and `untagged`.
     #[cold]
     pub(super) fn marked<V: Visitor<'de>>(&mut self, is_untyped: bool, visitor: V) -> Result<V::Value> {
         let (offset, marked) = (self.offset_of(self.position()), self.reader.rest);
-        // This reads all marks and their nil.
+        // Consume all consecutive `Some` markers, and the nil after them.
         self.reader.head()?;
         self.seen().marks.push(offset);
         self.seen().untyped_marks.extend(is_untyped.then_some(offset));
@@ -32,13 +36,15 @@ impl<'de> Decoder<'de> {
 }
 
 impl<T: DeserializeOwned> Passes<'_, T> {
-    /// Decodes the message with the marks that the pass `plain` has ignored.
+    /// Decodes the message again if it has values such as `Some(None)` whose `Some` the attempt `plain` has lost. That attempt has read
+    /// each of them as plain nil.
     pub(super) fn with_marks(&self, mut plain: Pass<T>) -> Pass<T> {
         if plain.seen.marks.is_empty() || plain.is_too_large() {
             return plain;
         }
         if plain.result.is_err() {
-            // A type may validate its fields, and refuse a patch in which all of them are `None`.
+            // The failure may come from reading `Some(None)` as `None`: a type may refuse a partial update in which all fields are `None`.
+            // So try again with every `Some`.
             let marked = self.with_offers(self.run(Hints { ignored_marks: Some(Vec::new()), ..NO_HINTS.clone() }));
             let untyped = marked.seen.untyped_marks.clone();
             return if marked.result.is_ok() { self.unless_lost(marked, None, &untyped) } else { plain };
@@ -48,7 +54,8 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         let mut ignored = [&redundant[..], &untyped].concat();
         ignored.sort_unstable();
         plain.hints.ignored_marks = Some(ignored);
-        // First follow only the marks outside serde's buffer, whose refusal is an error with an exact path.
+        // First restore the `Some` only where the type has asked for an `Option` directly. If it is refused there, the error has an exact
+        // path, unlike under `flatten` or `untagged`, where serde buffers the input.
         let typed = if redundant.len() + untyped.len() < plain.seen.marks.len() {
             drop(plain.result);
             self.run(plain.hints)
@@ -62,20 +69,23 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         self.unless_lost(all, Some(&typed), &untyped)
     }
 
-    /// Fails a pass that may have lost one of the `untyped` marks. The `baseline` is a pass that has ignored them.
+    /// Turns a decoding attempt into an error if it may have lost the `Some` of a value such as `Some(None)`.
     ///
-    /// An untagged enum and a flattened `Option` discard a refusal, and give another variant or `None`. So an additional refusal counts
-    /// as a loss, unless the result shows every mark.
+    /// `untyped` has the offsets of the `Some` markers that were read by `deserialize_any`. `baseline` is an attempt that has ignored them.
+    ///
+    /// An untagged enum and a flattened `Option` discard an error, and give another variant or `None`. So an error that `baseline` did not
+    /// have counts as a loss, unless the serialized result has every `Some`.
     fn unless_lost(&self, pass: Pass<T>, baseline: Option<&Pass<T>>, untyped: &[usize]) -> Pass<T> {
         let harmless_refusals = baseline.map_or(0, |baseline| baseline.seen.refusals.count);
         let cleared = match (&pass.result, self.check) {
             (Err(error), _) if error.is_too_large() => return pass,
-            // The decoder has stopped before it reached these marks.
+            // Decoding has failed before it reached these `Some` markers, so they are not the cause.
             (Err(_), _) => without(untyped, &pass.seen.marks),
             _ if pass.seen.refusals.count <= harmless_refusals => return pass,
             (Ok(value), Check::Result(view)) => {
                 let baseline = baseline.and_then(|baseline| baseline.result.as_ref().ok()).map(view);
-                // A variant that has every mark but drops another field is no better than one that lacks a mark.
+                // An untagged enum's variant that keeps every `Some(None)` but drops another field has lost data too, so it is not
+                // accepted.
                 let comparison = compare(self.message, view(value), baseline, untyped);
                 comparison
                     .filter(|it| it.is_consistent || it.confirmed != untyped)
@@ -88,7 +98,9 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         if lost.is_empty() { pass } else { self.failed(Cause::RefusedSome, lost, pass) }
     }
 
-    /// Returns the ascending offsets of the marks whose `Some` the result has, although the pass has ignored them.
+    /// Returns the ascending offsets of the `Some` markers (as in `Some(None)`) that the type does not need.
+    ///
+    /// The attempt `plain` has read them as plain nil, and its result has the `Some` anyway, for example from a `deserialize_with`.
     pub(super) fn redundant_marks(&self, plain: &Pass<T>) -> Vec<usize> {
         match (self.check, &plain.result) {
             (Check::Result(view), Ok(value)) if view(value).has_null_some() => {

@@ -16,9 +16,10 @@ use crate::{DecodeError, appendix::Substitution};
 
 pub(super) struct Name<'a, 'de> {
     pub(super) text: &'de str,
-    /// The binary representation that the key is, or is a part of.
+    /// Set if this map key lies within a value that is decoded from its binary representation, so `is_human_readable` must return false.
     pub(super) binary: Option<&'de Substitution>,
-    /// Where the decoder notes that a type has asked for the kind of format. A field's name has no second form.
+    /// The decoder's flag that is set when a type calls `is_human_readable`. `None` for the known name of a field or a variant, which is
+    /// the same in human-readable and binary formats.
     pub(super) has_asked: Option<&'a Cell<bool>>,
 }
 

@@ -1,4 +1,7 @@
-//! Numbers whose type differs between the sender and the receiver. They arrive as they would through JSON's text.
+//! Converts numbers whose type differs between the sender and the receiver.
+//!
+//! The result is what writing the number as JSON and parsing it would give: `0.1_f32` becomes `0.1_f64`, and an integer that does not fit
+//! is an error.
 //!
 //! With its feature `arbitrary_precision`, `serde_json` writes a `Number` as a private struct with the digits as its only field. Any
 //! dependency can turn that feature on, so the receiver's build may not know the struct.
@@ -15,7 +18,8 @@ use crate::{DecodeError, reader::Head, reader::PRECISE_NUMBER};
 
 /// One of the ten integer types.
 pub(super) trait Integer: TryFrom<u64> + TryFrom<i64> + TryFrom<u128> + TryFrom<i128> {
-    /// Gives the number to a visitor that has asked for its type.
+    /// Calls the visitor's method for this integer type, such as `visit_i32`. If `hints` prefers unsigned numbers, a non-negative `i8` to
+    /// `i64` goes to `visit_u64` instead, as in `serde_json`.
     fn visit<'de, V: Visitor<'de>>(self, hints: &Hints, visitor: V) -> Result<V::Value>;
 }
 
@@ -118,15 +122,19 @@ fn parsed(digits: &str) -> Result<(Head<'static>, bool)> {
 }
 
 impl<'de> Decoder<'de> {
-    /// Reads a head for a type that wants a primitive number. A `serde_json` number of arbitrary precision is parsed into such a number.
+    /// Reads the next scalar, or the header of a container, for a type that wants a primitive number.
+    ///
+    /// A `serde_json` number of arbitrary precision, which is sent as a struct with its digits, is parsed into a primitive number.
     #[inline(never)]
     pub(super) fn plain_number(&mut self) -> Result<Head<'de>> {
         let head = Head::read(&mut self.reader.rest)?;
         if self.reader.is_record_of(head, PRECISE_NUMBER) { Ok(parsed(self.string()?)?.0) } else { Ok(head) }
     }
 
-    /// Visits a `serde_json` number of arbitrary precision, whose record head is already read. If no primitive number has the same digits,
-    /// the visitor first gets the private struct. A later pass rounds the number if the visitor has not recognized that struct.
+    /// Visits a `serde_json` number of arbitrary precision, which is sent as a struct whose only field has the digits.
+    ///
+    /// The struct's header is already read. If no primitive number has the same digits, the visitor gets that struct. If the visitor does
+    /// not recognize the struct as a number, the message is decoded again with the number rounded to an `f64`.
     #[cold]
     pub(super) fn precise_number<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
         let digits = self.string()?;
@@ -145,7 +153,7 @@ impl<'de> Decoder<'de> {
     }
 }
 
-/// Presents a number to a visitor as `serde_json`'s private struct.
+/// Presents a number as the one-entry map by which `serde_json`, with its feature `arbitrary_precision`, passes a number's digits.
 struct PreciseNumber<'a, 'de>(Option<Digits<'a, 'de>>);
 
 impl<'de> MapAccess<'de> for PreciseNumber<'_, 'de> {
@@ -160,8 +168,10 @@ impl<'de> MapAccess<'de> for PreciseNumber<'_, 'de> {
     }
 }
 
-/// The only field of `serde_json`'s private struct. A type that knows the struct asks for a string here, and a type that takes the struct
-/// for an ordinary object does not. `is_known` records the difference.
+/// The digits in the one-entry map by which `serde_json` passes a number of arbitrary precision.
+///
+/// A visitor that recognizes the map as a number calls `deserialize_str` here, which sets `is_known`. A visitor that takes the map for an
+/// ordinary JSON object calls `deserialize_any`.
 struct Digits<'a, 'de> {
     digits: &'de str,
     is_known: &'a Cell<bool>,

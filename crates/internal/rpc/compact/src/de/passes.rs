@@ -1,12 +1,13 @@
 //! Decodes a message again if the first attempt shows that its type expects some value in another form. Each attempt is a *pass*.
 //!
-//! A visitor is consumed by the first value that it is given, and serde's buffer for `tag`, `untagged` and `flatten` hides the type behind
-//! it. So the decoder cannot ask what a type expects. It first *offers* byte strings and numeric keys as they were sent, although JSON has
-//! lists and strings there: a list takes 32 times the memory, and the buffer cannot parse a string into a numeric key.
+//! A visitor is consumed by the first value that it is given, and for `tag`, `untagged` and `flatten` serde buffers the input before the
+//! real type sees it. So the decoder cannot ask what a type expects. JSON would turn byte strings into lists and numeric map keys into
+//! strings. The decoder first passes both as they were sent, which is called an *offer*: a list takes 32 times the memory, and serde's
+//! buffer cannot parse a string into a numeric key.
 //!
-//! A type can misread an offer. A `String` accepts bytes that are UTF-8, a struct takes a number for the position of a field, and a
-//! flattened `Option` turns an error into `None`. So an offer stands only if the result has the same value at the same path. Every other
-//! offer is *withdrawn*: the next pass gives the type what JSON has there.
+//! A type can misread such a value. A `String` accepts bytes that are UTF-8, a struct takes a number for the position of a field, and a
+//! flattened `Option` turns an error into `None`. So the decoded result is serialized again, and should have the offered value in the same
+//! field as the message. If it does not, the offer is *withdrawn*: the next pass gives the type a list or a string instead.
 use serde::de::DeserializeOwned;
 
 use super::{Budget, Decoder, Result};
@@ -20,60 +21,78 @@ use crate::{
     table::Table,
 };
 
-/// Length up to which a byte string that is no text may be taken for an ID or a hash.
+/// The length up to which a byte string that is not UTF-8 could be misread, for example by an untagged enum's variant that holds an ID or a
+/// hash.
+///
+/// The decoder checks how such a byte string was read, and normally trusts a longer one.
 const ID_BYTES_MAX: usize = 1024;
 
-/// How the decoder finds out whether a `T` has read the offered byte strings, keys and marks correctly.
+/// How the decoder finds out whether a `T` has misread a byte string, a numeric map key or a `Some(None)`, as can happen under `tag`,
+/// `untagged` and `flatten`.
 pub(crate) enum Check<'a, T> {
-    /// The result is serialized, and compared with the message.
+    /// The decoded `T` is serialized again, and the output is compared with the received message.
     Result(fn(&T) -> &dyn Reencode),
-    /// The type has no `Serialize`, so it gets the same offers as another reader of the message that has, such as a layer's handler.
+    /// `T` has no `Serialize`, so its result cannot be checked.
+    ///
+    /// It gets byte strings and map keys in the forms that were verified for another type that reads the same message, as when a middleware
+    /// layer follows the handler's argument type.
     Like(&'a dyn Fn() -> Offers),
-    /// The type has no `Serialize`.
+    /// `T` has no `Serialize`, so the only evidence of a misread value is the errors that are created while decoding.
     None,
 }
 
-/// The byte strings and keys of a message that serde's buffer gets as they were sent. It gets the others as lists and strings, as in JSON.
+/// Says which byte strings and numeric map keys of a message are passed unchanged to a type that calls `deserialize_any`. The others are
+/// passed as lists of numbers and as strings, as in JSON.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Offers {
-    /// Ascending offsets in the message's value. `None` stands for all.
+    /// The ascending offsets, in the encoded value, of the byte strings that are passed as bytes and not as lists. `None` stands for all.
     pub(super) bytes: Option<Vec<usize>>,
     pub(super) keys: Option<Vec<usize>>,
-    /// For each alternative, whether the type reads it without the buffer.
+    /// For each binary representation in the message, whether the type has called `is_human_readable` there.
+    ///
+    /// That shows that the type reads it directly, and not from the buffer that serde uses for `tag`, `untagged` and `flatten`.
     pub(crate) direct: Vec<bool>,
-    /// The ascending offsets of the marks whose `Some` the type adds by itself.
+    /// The ascending offsets of the values such as `Some(None)` that are passed as plain nil, because the type's `Deserialize` adds the
+    /// `Some`.
     pub(super) ignored_marks: Vec<usize>,
 }
 
 /// Identifies the visitor of a struct, by the address of its fields and by its type.
 pub(super) type StructVisitor = (usize, &'static str);
 
-/// The settings of one pass. They record what earlier passes have shown about the type.
+/// The settings of one attempt to decode a message. They record what earlier attempts have shown about the Rust type that is decoded.
 #[derive(Clone)]
 pub(super) struct Hints {
     pub(super) offers: Offers,
     pub(super) key_form: KeyForm,
-    /// The offers at these ascending offsets are replaced by [`UNFIT`](crate::error::UNFIT), so that each type's error says what it
-    /// expects.
+    /// The byte strings and map keys at these ascending offsets are replaced by [`UNFIT`](crate::error::UNFIT), a `char` that their readers
+    /// reject. The resulting errors say what each reader expects.
     pub(super) unfit: Vec<usize>,
-    /// Each offered byte string that is UTF-8 is replaced by invalid UTF-8, so that a `String` which would accept it reports an error.
+    /// A test for misreading: each byte string that is UTF-8, and would be passed to `deserialize_any` as bytes, is replaced by invalid
+    /// UTF-8.
+    ///
+    /// A `String` that would silently accept the original then reports an error.
     pub(super) spoils_utf8: bool,
-    /// Each offered byte string for which [`is_blob`] holds is an empty list.
+    /// A test for types that want a list: `deserialize_any` passes an empty list in place of each long byte string that is not UTF-8.
     pub(super) empties_blobs: bool,
-    /// A number of arbitrary precision becomes an `f64`.
+    /// `deserialize_any` rounds a `serde_json` number of arbitrary precision to an `f64`, because the type may not have recognized it as a
+    /// number in an earlier attempt.
     pub(super) rounds_numbers: bool,
     /// A number that is not negative goes to `visit_u64`, whichever type was asked for, as in JSON.
     pub(super) prefers_unsigned: bool,
-    /// The visitors that accept a struct only as a list. They were written for formats such as bincode.
+    /// The struct visitors that have refused a map in an earlier attempt, and so get their fields as a list. Such visitors were written for
+    /// formats such as bincode.
     pub(super) by_position: Vec<StructVisitor>,
-    /// Derived structs are matched by name even where the faster match by position is possible, so that an error reports its true cause.
+    /// Disables the fast path that gives a struct with derived `Deserialize` its fields as a list.
+    ///
+    /// With the fields as a map, an error says what is really wrong, such as a duplicate field, and not that a list has the wrong length.
     pub(super) names_fields: bool,
-    /// The ascending offsets of the [marks](super::marks) that are read as nil. `None` stands for all.
+    /// The ascending offsets of the values such as `Some(None)` that are read as plain nil, without their `Some`. `None` stands for all.
     pub(super) ignored_marks: Option<Vec<usize>>,
 }
 
-/// The hints of a first pass.
+/// The settings for the first attempt to decode a message, when nothing is known about the receiving type.
 pub(super) static NO_HINTS: Hints = Hints {
     offers: Offers { bytes: None, keys: None, direct: Vec::new(), ignored_marks: Vec::new() },
     key_form: KeyForm::AsSent,
@@ -87,44 +106,55 @@ pub(super) static NO_HINTS: Hints = Hints {
     ignored_marks: None,
 };
 
-/// How a key is offered. A *small* key is one that could be the position of a field or a variant.
+/// How a numeric map key is passed to `deserialize_any`. A *small* key fits a `u16`, so serde could take it for the position of a field or
+/// a variant.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyForm {
     AsSent,
-    /// The entry of a small key is passed twice. A map accepts that, but a struct or an enum that takes the key for a position reports an
-    /// error.
+    /// A test: a map entry whose key is a small number is passed twice. A map accepts that. A struct or an enum that has taken the number
+    /// for the index of a field or a variant reports an error.
     Twice,
-    /// A small key is a `u32`, which serde's buffer takes neither for a position nor for a key of a flattened map.
+    /// A small numeric key is passed by `visit_u32`. When serde replays buffered input, it rejects a `u32` as an identifier, so the key
+    /// cannot select a field or a variant by index.
+    ///
+    /// It cannot be the key of a flattened map either.
     U32,
-    /// An unsigned key is an `i64`, so that its refusal differs from the refusal of an unsigned value.
+    /// A test: an unsigned map key is passed as an `i64`. An error about a non-negative signed number then points to a key, because other
+    /// non-negative numbers are passed as `u64`.
     Signed,
 }
 
-/// What the decoder has passed to visitors during one pass, and what they have refused.
+/// What one attempt to decode a message has observed: the values that the type may have misread, and the errors that its visitors created.
 #[derive(Default)]
 pub(super) struct Seen {
-    /// The offsets of the offered byte strings.
+    /// The offsets of the byte strings that `deserialize_any` has passed as bytes, and not as lists of numbers.
     bytes: Vec<usize>,
-    /// The offsets of the offered byte strings for which [`is_blob`] holds.
+    /// The offsets of those byte strings passed to `deserialize_any` that are too long for an ID and are not UTF-8.
     blobs: Vec<usize>,
-    /// The offsets of the offered keys.
+    /// The offsets of the numeric and boolean map keys that `deserialize_any` has passed without turning them into strings.
     pub(super) keys: Vec<usize>,
-    /// The [kinds](crate::error::scalar_kind) that these keys have in the form [`KeyForm::Signed`].
+    /// A [bit set](crate::error::scalar_kind) of the types of the map keys that were not turned into strings: negative, float, bool and so
+    /// on.
+    ///
+    /// An unsigned key counts as signed if it fits an `i64`, because [`KeyForm::Signed`] passes it so.
     pub(super) key_kinds: u8,
     pub(super) has_small_key: bool,
-    /// A number of arbitrary precision has gone to a visitor that may have taken it for an object.
+    /// A `serde_json` number of arbitrary precision was passed as a map with its digits, and the visitor may have taken that for an
+    /// ordinary JSON object.
     pub(super) has_unknown_number: bool,
-    /// A visitor has refused a record with exactly its fields, without looking at any of them.
+    /// The struct visitor whose `visit_map` has failed before it read any key, although the message has exactly its fields. It probably
+    /// accepts only a list.
     pub(super) refuses_map: Option<StructVisitor>,
-    /// The offsets of the marks.
+    /// The offsets of the `Some` markers that the decoder has met. Such a marker distinguishes `Some(None)` from `None`.
     pub(super) marks: Vec<usize>,
-    /// The offsets of the marks that a visitor has read without asking for an `Option`, as serde's buffer does.
+    /// The offsets of the `Some` markers (as in `Some(None)`) that were read by `deserialize_any`, as under `flatten` and `untagged`.
     pub(super) untyped_marks: Vec<usize>,
     pub(super) refusals: Refusals,
     has_asked: bool,
 }
 
-/// Returns true for a byte string that no type can mistake, because it is neither UTF-8 nor as short as an ID.
+/// Returns true for a byte string that is assumed safe from misreading: a `String` rejects it because it is not UTF-8, and it is too long
+/// for a type that holds an ID or a hash.
 pub(super) fn is_blob(bytes: &[u8]) -> bool {
     bytes.len() > ID_BYTES_MAX && str::from_utf8(bytes).is_err()
 }
@@ -137,12 +167,15 @@ impl Seen {
         }
     }
 
-    /// Returns the offsets of the byte strings that need no check, because no type can misread them and no type has refused a byte string.
+    /// Returns the offsets of the byte strings that are trusted to have been decoded correctly: the long ones that are not UTF-8.
+    ///
+    /// Returns none if a visitor has rejected any byte string during this attempt.
     fn certain_bytes(&self) -> &[usize] {
         if self.refusals.bytes > 0 { &[] } else { &self.blobs }
     }
 
-    /// Returns true if a successful first pass may have given a wrong value.
+    /// Returns true if the first attempt to decode a message may have given a wrong value even though it succeeded, and so must be
+    /// verified.
     #[inline]
     fn needs_check(&self) -> bool {
         !self.is_certain() || self.has_unknown_number || !self.marks.is_empty()
@@ -154,12 +187,12 @@ impl Seen {
     }
 }
 
-/// What every pass reads.
+/// The message and its memory limit, which are the same for every attempt to decode it.
 #[derive(Clone, Copy)]
 pub(super) struct Input<'de> {
     pub(super) value: &'de [u8],
     pub(super) table: &'de [u8],
-    /// The parts of `value` that have their binary representation, in order.
+    /// The ranges of `value` in which a value's binary representation has replaced its human-readable one, in order.
     pub(super) binary: &'de [Substitution],
     pub(super) budget: Budget,
 }
@@ -168,15 +201,17 @@ pub(crate) struct Decoded<T> {
     pub(crate) result: Result<T>,
     /// The type has asked whether the format is human-readable.
     pub(crate) has_asked: bool,
-    /// For each chosen alternative, whether the type has asked there. serde's buffer does not ask.
+    /// For each binary representation that was decoded, whether the type has called `is_human_readable` there. serde does not call it while
+    /// it buffers input for `tag`, `untagged` or `flatten`.
     pub(crate) asked_at: Vec<bool>,
-    /// For each chosen alternative, whether serde's buffer may have got it.
+    /// For each binary representation that was decoded, whether serde may have buffered it, as for `flatten`: it was read without a type
+    /// hint and without a call of `is_human_readable`.
     pub(crate) buffered_at: Vec<bool>,
     pub(crate) refusals: Refusals,
     pub(crate) offers: Offers,
 }
 
-/// Decodes a message with these alternatives in their places.
+/// Decodes a message, with the binary representations in `chosen` substituted for the human-readable representations of the same values.
 #[inline]
 pub(crate) fn read<T: DeserializeOwned>(
     message: &Opened<'_>,
@@ -205,8 +240,8 @@ pub(crate) fn read<T: DeserializeOwned>(
     }
 }
 
-/// As [`read`] without alternatives, but returns only the result. Collecting the other findings would cost more than decoding a small
-/// value.
+/// Decodes a message without substituting any binary representations, and returns only the result. Collecting the observations that
+/// [`read`] also returns would cost more than decoding a small value.
 #[inline]
 pub(crate) fn read_plain<T: DeserializeOwned>(message: &Opened<'_>, budget: Budget, check: &Check<'_, T>) -> Result<T> {
     let input = Input { value: message.value, table: message.table, binary: &[], budget };
@@ -219,7 +254,8 @@ pub(crate) fn read_plain<T: DeserializeOwned>(message: &Opened<'_>, budget: Budg
     result
 }
 
-/// Returns the ascending offsets of the marks that a `T` does not need, because it reads the same value without them.
+/// Returns the ascending offsets of the `Some` markers (as in `Some(None)`) that a `T` does not need, because it reads the same value
+/// without them.
 pub(crate) fn redundant_marks<T: DeserializeOwned>(message: &Opened<'_>, check: &Check<'_, T>) -> Vec<usize> {
     let input = Input { value: message.value, table: message.table, binary: &[], budget: Budget::of_reply(usize::MAX) };
     let passes = Passes { message, input, check };
@@ -227,13 +263,14 @@ pub(crate) fn redundant_marks<T: DeserializeOwned>(message: &Opened<'_>, check: 
 }
 
 impl Decoder<'_> {
-    /// Reads the table, and decodes the whole value.
+    /// Makes one attempt to decode the message: reads its table of struct field names, and then its whole value.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn pass<T: DeserializeOwned>(&mut self) -> Result<T> {
         if !self.input.table.is_empty() {
             self.reader.shapes = Table::read(self.input.table, &mut self.budget)?;
         }
-        // A `Deserialize` may decode another message, whose refusals must not mix with these.
+        // Visitors' errors are recorded in a thread-local variable. This call may be nested in the `Deserialize` of another message, so set
+        // that message's record aside and restore it afterwards.
         let outer = Refusals::take();
         let result = T::deserialize(&mut *self);
         if let Some(refusals) = Refusals::take() {
@@ -243,7 +280,7 @@ impl Decoder<'_> {
             outer.store();
         }
         self.reader.shapes.give_back();
-        // A type may have turned the budget's error into a text, or into a default value.
+        // Check the memory limit again, because a `Deserialize` may have replaced the limit's error by its own, or by a default value.
         if self.budget.is_exceeded() {
             return Err(Cause::TooLarge.into());
         }
@@ -276,8 +313,10 @@ impl<T: DeserializeOwned> Pass<T> {
     }
 }
 
-/// Runs the passes after the first. Their number is limited: each pass adds a hint, a program has only so many visitors, and each kind of
-/// offer is withdrawn at most twice.
+/// Decodes a message again with adjusted settings, after a first attempt that has failed or needs checking.
+///
+/// The number of attempts is limited: each retry changes a setting for good, a program has only so many struct visitors, and the sets of
+/// byte strings and map keys that are passed unconverted shrink at most twice each.
 pub(super) struct Passes<'a, T> {
     pub(super) message: &'a Opened<'a>,
     input: Input<'a>,
@@ -290,7 +329,8 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         self.with_marks(self.with_offers(first))
     }
 
-    /// Decides which byte strings and keys the type gets as they are.
+    /// Decides, by decoding again as needed, which byte strings and numeric map keys the type gets as they were sent. It gets the others as
+    /// lists and strings, as in JSON.
     pub(super) fn with_offers(&self, first: Pass<T>) -> Pass<T> {
         let pass = self.until_decoded(first);
         if pass.result.is_err() {
@@ -310,7 +350,9 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         Pass::run(self.input, hints)
     }
 
-    /// Repeats a failed pass with one more hint each time, until the type decodes the message or no hint is left to try.
+    /// Repeats a failed attempt to decode the message, with one more setting changed each time, such as passing byte strings as lists.
+    ///
+    /// It stops at success, at the memory limit, or when no change is left to try.
     fn until_decoded(&self, mut pass: Pass<T>) -> Pass<T> {
         let mut with_numeric_keys = None;
         while !pass.is_too_large() {
@@ -348,7 +390,9 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         Opened::of(&message).is_ok_and(|message| message.table.windows(name.len()).any(|window| window == name))
     }
 
-    /// Withdraws offers and decodes again, until the result has every remaining offer at the same path as the message.
+    /// Checks that each byte string and numeric key that was passed unconverted is in the same field of the result as of the message.
+    ///
+    /// Any that is not is converted to a list or a string, as in JSON, and the message is decoded and checked again.
     fn until_confirmed(&self, mut pass: Pass<T>, view: fn(&T) -> &dyn Reencode) -> Pass<T> {
         while let Pass { result: Ok(value), hints, seen } = &mut pass
             && !seen.is_certain()
@@ -357,7 +401,8 @@ impl<T: DeserializeOwned> Passes<'_, T> {
             offered.sort_unstable();
             let comparison = compare(self.message, view(value), None, &offered);
             let (is_equal, confirmed) = comparison.map(|it| (it.is_equal, it.confirmed)).unwrap_or_default();
-            // Withdraw byte strings before keys. Most types also read bytes from a list, but a numeric key cannot be read from a string.
+            // Convert byte strings to lists first, and map keys to strings only if that is not enough. Most types also read bytes from a
+            // list, but a buffered numeric key cannot be read from a string.
             if withdraw(&mut hints.offers.bytes, &seen.bytes, &[&confirmed, seen.certain_bytes()])
                 || withdraw(&mut hints.offers.keys, &seen.keys, &[&confirmed])
             {
@@ -368,12 +413,13 @@ impl<T: DeserializeOwned> Passes<'_, T> {
             if seen.keys.is_empty() {
                 break;
             }
-            // The keys have arrived, but an untagged enum may have another variant that parses them from strings.
+            // The result has all numeric map keys. But with the keys as strings, as in JSON, an untagged enum might select another variant,
+            // so try that too.
             let offers = Offers { keys: Some(Vec::new()), ..hints.offers.clone() };
             let as_text = self.run(Hints { offers, ..hints.clone() });
             let baseline = as_text.result.as_ref().ok().map(view);
             let parsed = baseline.and_then(|baseline| compare(self.message, baseline, None, &seen.keys));
-            // JSON's reading wins if it has every key too, or if the variant that takes numbers lacks some other field.
+            // Prefer the result with string keys if it has every key too, or if the result with numeric keys lacks some other field.
             if parsed.as_ref().is_some_and(|it| it.confirmed == seen.keys && (it.is_equal || !is_equal))
                 || baseline.is_some()
                     && !is_equal
@@ -383,7 +429,8 @@ impl<T: DeserializeOwned> Passes<'_, T> {
                 continue;
             }
             drop(as_text);
-            // Another map needs its numbers, so that pass has not shown what the refusing type would make of strings.
+            // A visitor may have rejected a numeric key because it wants a string. If the attempt with string keys has failed, another map
+            // needs numbers, so no single form suits both: report an error.
             if parsed.is_none_or(|it| !it.confirmed.is_empty()) && self.has_refused_key(&pass) {
                 return self.failed(Cause::MixedKeys, pass.seen.keys.clone(), pass);
             }
@@ -392,21 +439,26 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         pass
     }
 
-    /// Checks the offers to a type without `Serialize`. The result cannot be compared with the message, so the only evidence is the errors
-    /// that types create, even if an untagged enum or a flattened `Option` then discards them.
+    /// Checks that a type without `Serialize` has not misread a byte string or a numeric map key, and decodes again or fails if it may
+    /// have.
+    ///
+    /// The result cannot be compared with the message, so the only evidence is the errors that visitors create, even if an untagged enum or
+    /// a flattened `Option` then discards them.
     fn unchecked(&self, pass: Pass<T>) -> Pass<T> {
         let pass = self.with_wanted_blobs(self.without_positions(self.with_wanted_keys(pass)));
         if pass.result.is_err() || pass.seen.blobs.len() == pass.seen.bytes.len() {
             return pass;
         }
-        // A byte string that could be mistaken becomes a list, provided that the type reads one.
+        // Some byte strings could have been taken for text or for an ID. Pass them as lists of numbers, as JSON does, and use that result
+        // if decoding succeeds.
         let offers = Offers { bytes: Some(pass.seen.certain_bytes().to_vec()), ..pass.hints.offers.clone() };
         let listed = self.run(Hints { offers, ..pass.hints.clone() });
         if listed.result.is_ok() {
             return self.without_positions(listed);
         }
-        // The type needs byte strings, so check that no `String` has accepted one. A `String` in a variant that is rejected anyway only
-        // changes which error occurs, and not the number of errors.
+        // The type cannot read lists here, so check that no `String` has taken a byte string for text: decode with invalid UTF-8 instead,
+        // and see if there are more errors. A `String` in an untagged variant that is rejected anyway only changes which error occurs, and
+        // not their number.
         let spoiled = self.run(Hints { spoils_utf8: true, ..pass.hints.clone() }).seen.refusals;
         if spoiled.not_utf8 > pass.seen.refusals.not_utf8 && spoiled.count > pass.seen.refusals.count {
             return self.failed(Cause::BytesAsText, without(&pass.seen.bytes, &pass.seen.blobs), pass);
@@ -414,34 +466,41 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         pass
     }
 
-    /// Returns true if a type that wants a string may have refused an offered key. An untagged enum then takes a later variant, and a
-    /// flattened `Option` becomes `None`.
+    /// Returns true if a type that wants a string may have rejected a map key that was passed as a number or a bool.
+    ///
+    /// That need not fail the decoding: an untagged enum then takes a later variant, and a flattened `Option` becomes `None`.
     fn has_refused_key(&self, pass: &Pass<T>) -> bool {
         if pass.seen.keys.is_empty() || pass.seen.refusals.scalar_kinds == 0 {
             return false;
         }
-        // The refused number may have been a value and not a key. In this pass, only keys are signed without being negative.
+        // Some visitor has rejected a number, but it may have been a value and not a map key. So decode again with unsigned keys as `i64`:
+        // an error about a non-negative signed number then points to a key.
         let probe = self.run(Hints { key_form: KeyForm::Signed, ..pass.hints.clone() });
         probe.result.is_err() || probe.seen.refusals.scalar_kinds & probe.seen.key_kinds != 0
     }
 
-    /// Returns true if a type that takes a list has refused a long byte string.
+    /// Returns true if a long byte string was rejected by a type that would accept a list of numbers, such as `Vec<u8>` in an untagged
+    /// enum.
     fn has_refused_blob(&self, pass: &Pass<T>) -> bool {
         if pass.seen.blobs.is_empty() || pass.seen.refusals.bytes == 0 {
             return false;
         }
-        // Empty lists stand in for the real lists, which could exceed the budget.
+        // Decode again with an empty list for each long byte string, and see if there are fewer errors. Lists of all the bytes could exceed
+        // the memory limit.
         let probe = self.run(Hints { empties_blobs: true, ..pass.hints.clone() });
         probe.seen.refusals.count < pass.seen.refusals.count
     }
 
-    /// Returns true if every type that gets one of these offers wants a string or a list in its place.
+    /// Returns true if the types that read the map keys or byte strings at the offsets `offers` all want JSON's form: a string or a list.
+    ///
+    /// It decodes with an unacceptable placeholder there, and looks at what the errors expected.
     fn wants_only_json(&self, hints: &Hints, offers: &[usize]) -> bool {
         let Pass { result, seen, .. } = self.run(Hints { unfit: offers.to_vec(), ..hints.clone() });
         result.is_ok() && !seen.refusals.unfit_for_other
     }
 
-    /// Withdraws all keys if a type has refused one, or fails if another type may need a key as it was sent.
+    /// Decodes again with all numeric map keys as strings, if a visitor has rejected such a key. Fails instead if another visitor may need
+    /// a key as a number.
     fn with_wanted_keys(&self, mut pass: Pass<T>) -> Pass<T> {
         if !self.has_refused_key(&pass) {
             return pass;
@@ -453,7 +512,8 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         self.until_decoded(self.run(pass.hints))
     }
 
-    /// Withdraws all long byte strings if a type has refused one, or fails if another type may need one as it was sent.
+    /// Decodes again with all long byte strings as lists of numbers, if a visitor that wants a list has rejected one. Fails instead if
+    /// another visitor may need one as bytes.
     fn with_wanted_blobs(&self, mut pass: Pass<T>) -> Pass<T> {
         if pass.result.is_err() || !self.has_refused_blob(&pass) {
             return pass;
@@ -465,12 +525,14 @@ impl<T: DeserializeOwned> Passes<'_, T> {
         self.without_positions(self.run(pass.hints))
     }
 
-    /// Replaces the result of a pass by an error about the values at these offsets.
+    /// Replaces the result of a decoding attempt by an error that names the fields at these offsets in the message.
     pub(super) fn failed(&self, cause: Cause, offsets: Vec<usize>, pass: Pass<T>) -> Pass<T> {
         Pass { result: Err(places::error(cause, self.message, offsets)), ..pass }
     }
 
-    /// Detects whether a numeric key has selected a field or a variant by its position. If so, decodes again with keys that cannot do that.
+    /// Detects whether serde has taken a numeric map key, such as 0, for the index of a struct field or an enum variant.
+    ///
+    /// If so, decodes again with small keys as `u32`, which serde does not accept as an index in buffered input.
     fn without_positions(&self, pass: Pass<T>) -> Pass<T> {
         let takes_positions = pass.seen.has_small_key && pass.result.is_ok() && {
             let probe = self.run(Hints { key_form: KeyForm::Twice, ..pass.hints.clone() });
@@ -487,8 +549,10 @@ pub(super) fn without(offered: &[usize], withdrawn: &[usize]) -> Vec<usize> {
     offered.iter().copied().filter(|offset| withdrawn.binary_search(offset).is_err()).collect()
 }
 
-/// Returns false if all that was `offered` is `confirmed`. Otherwise limits `offers` to the confirmed ones, or to none
-/// if they were limited before.
+/// Shrinks `offers`, the offsets of the byte strings or map keys that the next decoding attempt passes without converting them.
+///
+/// `offered` were passed so in the last attempt, and `confirmed` are known to have been read correctly. If all were, it changes nothing and
+/// returns false. Otherwise it limits `offers` to the confirmed ones, or to none if they were limited before.
 fn withdraw(offers: &mut Option<Vec<usize>>, offered: &[usize], confirmed: &[&[usize]]) -> bool {
     let is_confirmed = |offset: &usize| confirmed.iter().any(|list| list.binary_search(offset).is_ok());
     if offered.iter().all(is_confirmed) {

@@ -24,7 +24,8 @@ impl<'o> Encoder<'o> {
         let declared = length.unwrap_or(0);
         let start = self.out.len();
         put::head(&mut self.out, kind, declared)?;
-        // A part with two representations is compared byte by byte with other encodings, so it is never packed.
+        // Never use the packed encoding for numbers within a value that has called `is_human_readable`. Such a value's bytes are compared
+        // with other encodings of it.
         let may_pack = matches!(kind, Counted::List)
             && pack::is_worthwhile(declared, self.depth, || self.out.get(self.start + ENVELOPE_BYTES).copied())
             && !self.two_forms.is_asked.get();
@@ -51,7 +52,8 @@ impl<'o> Encoder<'o> {
     }
 }
 
-/// Replaces the list's head at `start` by one with a 32-bit length, which identifies a tuple. Returns the end of the new head.
+/// Replaces the MessagePack array header at `start` by one with a 32-bit length, by which a later comparison recognizes a tuple. Returns
+/// the end of the new header.
 #[cold]
 fn mark_as_tuple(out: &mut Vec<u8>, start: usize, length: usize) -> Result<usize> {
     out.truncate(start);
@@ -62,22 +64,24 @@ fn mark_as_tuple(out: &mut Vec<u8>, start: usize, length: usize) -> Result<usize
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Packing {
     Off,
-    /// The list is packed if its first element is a number or a row of numbers.
+    /// No element is written yet. If the first one is a number or a tuple of numbers, the list is packed: written without a type byte for
+    /// each number.
     Possible,
-    /// All elements so far are of this kind.
+    /// All elements so far have this numeric type, and are written without type bytes.
     Of(Kind),
 }
 
-/// Writes a list or a map. It corrects the head at the end if the length was unknown or wrong.
+/// Writes a list or a map. If the length that serde declared was unknown or wrong, it rewrites the length in the header after the last
+/// element.
 pub(super) struct Items<'a, 'o> {
     encoder: &'a mut Encoder<'o>,
     kind: Counted,
-    /// The positions of the head and of the first element.
+    /// The offset in the output of the container's header. `content` is the offset of its first element.
     start: usize,
     content: usize,
     declared: usize,
     count: usize,
-    /// The amount by which the depth is reduced at the container's end.
+    /// The number of nesting levels that end with this container: 1, or 2 if it is the content of an enum's variant.
     levels: usize,
     packing: Packing,
 }
@@ -87,7 +91,8 @@ impl Items<'_, '_> {
     #[inline]
     pub(super) fn collect<T: Serialize>(mut self, mut elements: impl Iterator<Item = T>) -> Result {
         let mut next = elements.next();
-        // Tuples are packed as rows only in `Tuples::Plain`, because `Tuples::Marked` needs a head for each tuple.
+        // If the first element is a number or a tuple of numbers, write the list packed, without type bytes. A list of tuples is not packed
+        // in the mode `Tuples::Marked`, where each tuple needs a header that identifies it.
         if self.packing == Packing::Possible
             && let first = &mut [0; pack::ROW_BYTES_MAX]
             && let Some(kind) = next.as_ref().and_then(|element| write_element(element, first))
@@ -218,11 +223,13 @@ impl ser::SerializeMap for Items<'_, '_> {
     }
 }
 
-/// Writes a record. Its shape is known only at its end, because fields may be skipped.
+/// Writes a struct as the index of its list of field names, followed by the field values. The index is filled in at the end, because fields
+/// may be skipped.
 pub(super) struct Fields<'a, 'o> {
     encoder: &'a mut Encoder<'o>,
     start: usize,
-    /// The list of the field names so far. Within a binary representation, where a struct is a map, it stays the root.
+    /// The list of the field names so far. It stays empty (`Node::ROOT`) while a value's binary representation is written, because structs
+    /// are maps with inline names there.
     node: Node,
     entries: usize,
     levels: usize,
@@ -249,7 +256,8 @@ macro_rules! records {
 
             #[cfg_attr(not(debug_assertions), inline(always))]
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result {
-                // Once this is inlined, the compiler knows the position of most fields.
+                // In a derived `Serialize`, `entries` is a constant for most fields once this method is inlined, so the `match` costs
+                // nothing.
                 let known = match self.entries {
                     0 => self.encoder.known_first(name),
                     _ => self.encoder.shapes.known_next(self.node, name),

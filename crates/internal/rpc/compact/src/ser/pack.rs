@@ -1,7 +1,7 @@
-//! Writes [packed lists](crate::packed).
+//! Writes [packed lists](crate::packed), which store numbers of one type back to back, without a type byte each.
 //!
-//! serde passes the elements one by one. So they are first written in the full width of their type, for as long as all are of one kind. At
-//! the end, the list is narrowed to the width that its integers need, or is rewritten as a plain list if that is shorter.
+//! serde passes the elements one by one. So they are first written in the full width of their type, for as long as all have the same type.
+//! At the end, the list is narrowed to the width that its integers need, or is rewritten as an ordinary list if that is shorter.
 use serde::Serialize;
 
 use super::{
@@ -14,24 +14,29 @@ use crate::{
     probe::write_element,
 };
 
-/// Fewest elements of a packed list. Shorter lists gain nothing, and are often tuples of several kinds.
+/// The minimum length at which a list of numbers is packed (written without a type byte for each). Shorter lists gain nothing, and are
+/// often tuples of mixed types.
 const ELEMENTS_MIN: usize = 8;
 
-/// The most arguments that a method can have. A server splits the list of arguments without decoding it, so that list is never packed.
+/// The most arguments that an RPC method can have. A server splits the list of arguments without decoding it, so a list that could be one
+/// keeps a type byte for each number, and is not packed.
 const ARGUMENTS_MAX: usize = 16;
 
-/// Length of the longest row: serde's longest array, of the widest numbers.
+/// The size in bytes of the largest tuple that can be an element of a packed list of numbers: `[u64; 32]`, since serde's arrays end at 32.
 pub(super) const ROW_BYTES_MAX: usize = 32 * size_of::<u64>();
 
-/// Returns true if a list of numbers at this depth is packed. `root` returns the first byte of the whole value.
+/// Returns true if a list of numbers of this length and nesting depth should be packed (written without a type byte for each number).
+/// `root` returns the first byte of the message's whole value.
 #[inline]
 pub(super) fn is_worthwhile(length: usize, depth: usize, root: impl FnOnce() -> Option<u8>) -> bool {
-    // A short list could be a method's arguments if it is the whole value, or a field of a watch's query.
+    // A server splits a method's argument list without decoding it, so that list must not be packed. A short list could be one if it is the
+    // whole value, or a field of a top-level struct, as in the request of a watch.
     let is_in_list = || matches!(root(), Some(m::FIXLIST..m::FIXSTR | m::LIST16 | m::LIST32));
     length >= ELEMENTS_MIN && (length > ARGUMENTS_MAX || depth > 2 || depth == 2 && is_in_list())
 }
 
-/// Replaces the head of a plain list, which is `out[start..]`, by the head of a packed list. Returns the position of the first element.
+/// Replaces the ordinary list header in `out[start..]` by the header of a packed list, which also gives the numeric type of all elements.
+/// Returns the position of the first element.
 #[inline]
 pub(super) fn begin(out: &mut Vec<u8>, start: usize, kind: Kind, length: usize) -> Result<usize> {
     out.truncate(start);
@@ -96,7 +101,8 @@ fn narrow_from<const WIDTH: usize>(out: &mut Vec<u8>, start: usize, kind: Kind) 
     for bytes in elements.as_chunks::<WIDTH>().0 {
         let element = Packed { kind, bytes };
         let bits = element.first_bits();
-        // The highest bit that differs from the next lower one is the sign.
+        // Collect the bits that the number needs. For a signed number, the bits above the sign only repeat it, and XOR with the shifted
+        // value clears them: -3 is `..11101`, and gives `111`, so it needs 3 bits.
         used_bits |= if kind.is_signed() { bits ^ bits << 1 } else { bits };
         plain_bytes += element.first_plain_bytes();
     }

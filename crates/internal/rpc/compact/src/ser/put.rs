@@ -1,4 +1,4 @@
-//! Writes scalars and the heads of containers.
+//! Appends scalars, and the headers of lists, maps and structs, to a buffer. The encodings are MessagePack's, with a few additions.
 use std::ops::Range;
 
 use super::Result;
@@ -8,7 +8,8 @@ use crate::{marker as m, message::be_length};
 /// copy it.
 const SPARE_BYTES: usize = 4096;
 
-/// The kinds of values whose head contains a number: a length, or for a record the number of its shape.
+/// The kinds of values whose header contains a number. That number is a length, or for a struct (`Record`) the index of its list of field
+/// names in the message's table.
 #[derive(Clone, Copy)]
 pub(crate) enum Counted {
     Str,
@@ -118,7 +119,8 @@ pub(crate) fn string(out: &mut Vec<u8>, kind: Counted, bytes: &[u8]) -> Result {
     Ok(())
 }
 
-/// Makes room for the content of a string or a packed list, if it is large.
+/// Reserves room in `out` for a large string or list of numbers of `bytes` bytes, plus some for the rest of the message. It does nothing
+/// for a small one.
 #[inline]
 pub(super) fn reserve(out: &mut Vec<u8>, bytes: usize) {
     if bytes > SPARE_BYTES {
@@ -157,7 +159,8 @@ fn long_head(out: &mut Vec<u8>, kind: Counted, number: usize) -> Result {
     Ok(())
 }
 
-/// Replaces the head at `place`. What follows it moves if the new head has another length.
+/// Replaces the header of a string or container at `place` by one with `number` as its length or index. The following bytes move if the new
+/// header has another size.
 pub(super) fn replace_head(out: &mut Vec<u8>, place: Range<usize>, kind: Counted, number: usize) -> Result {
     let end = out.len();
     head(out, kind, number)?;

@@ -1,8 +1,8 @@
-//! Numbers the lists of field names that a message uses, and writes their table.
+//! Assigns an index to each distinct list of struct field names (a *shape*) in a message, and writes the table of these lists.
 //!
-//! serde passes the names one by one, and a struct may skip any of them. So the lists form a tree, in which each field is one step from a
-//! node to its child. The names are `'static`, and are compared by their addresses: a field usually costs one comparison. A thread keeps
-//! its tree, so that a message of known types allocates nothing here.
+//! serde passes the names one by one, and a struct may skip any of them. So the lists are stored in a trie, in which each field name leads
+//! from a node to its child. The names are `'static`, and are compared by their addresses: a field usually costs one comparison. A thread
+//! keeps its trie, so that a message of known types allocates nothing here.
 use std::{cell::Cell, iter::successors, ptr};
 
 use proconsul_msgpack::EncodeError;
@@ -12,22 +12,25 @@ use super::{
     put::{self, Counted},
 };
 
-/// Most nodes of a tree that a thread keeps. A struct that skips many of its fields can have millions of shapes.
+/// The maximum size of the trie of field names that a thread caches between messages.
+///
+/// A larger trie is dropped, because a struct that skips many of its fields can produce millions of different lists of names.
 const KEPT_NODES_MAX: usize = 4096;
 
-/// Number of the root's children that are found without a search.
+/// The number of slots in the cache that maps a struct's first field name, or a variant's name, to its node in the trie of names.
 const SHORTCUTS: usize = 256;
 
 thread_local! {
     static KEPT: Cell<Option<Shapes>> = const { Cell::new(None) };
 }
 
-/// A list of names, as a position in the tree.
+/// A list of a struct's field names, represented as the index of its node in the trie of all such lists.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Node(u32);
 
 impl Node {
-    /// The empty list. It is never a child or a sibling, so it also stands for "none" in those links.
+    /// The root of the trie, which stands for the empty list of field names. No node has the root as its child or sibling, so those links
+    /// use this value for "none".
     pub(super) const ROOT: Self = Self(0);
 
     #[inline]
@@ -36,7 +39,7 @@ impl Node {
     }
 }
 
-/// A cached edge of the tree, which is matched by one comparison of addresses.
+/// A cached edge of the trie of field names: the field `name` leads to the node `child`. A lookup compares only the name's address.
 #[derive(Clone, Copy)]
 struct Step {
     name: &'static str,
@@ -44,7 +47,7 @@ struct Step {
 }
 
 impl Step {
-    /// Returns a step that matches no field, because no field's name has its address.
+    /// Returns an empty cache entry. Names are compared by address, and this entry's name is a private static, so it matches no field.
     fn none() -> Self {
         static UNUSED: [u8; 1] = *b"-";
         Self { name: str::from_utf8(&UNUSED).unwrap_or_default(), child: Node::ROOT }
@@ -57,17 +60,19 @@ impl Step {
 }
 
 struct Links {
-    /// The last name of the list.
+    /// The field name that leads from the parent to this node of the trie.
     name: &'static str,
     parent: Node,
-    /// The child that was used last. The root has [`Shapes::shortcuts`] instead.
+    /// A one-entry cache: the field that most recently followed this node's field, and its node. The root uses [`Shapes::shortcuts`]
+    /// instead.
     latest: Step,
-    /// The first of all children.
+    /// The first node in the linked list of this node's children, which continues through `sibling`.
     child: Node,
     sibling: Node,
-    /// The number of this shape in the current message, if the message uses it.
+    /// The index of this node's list of field names in the current message's table, if the message uses that list.
     number: Option<u32>,
-    /// This shape as it is encoded in a table. It is empty until a record with exactly these names has been written.
+    /// This node's list of field names, encoded for a message's table. It is empty until a struct with exactly these fields has been
+    /// written.
     row: Vec<u8>,
 }
 
@@ -77,20 +82,23 @@ impl Links {
     }
 }
 
-/// The tree of shapes, and the shapes that the current message uses. It is empty until the message's first field, when it takes over the
-/// thread's tree.
+/// A trie of the lists of struct field names, and which of these lists the current message uses.
+///
+/// It is empty until the message's first field, when it takes the trie that the thread has cached from earlier messages.
 #[derive(Default)]
 pub(super) struct Shapes {
     nodes: Vec<Links>,
-    /// The shapes of the current message, by their numbers.
+    /// The lists of field names that the current message uses, in the order of their indexes in its table.
     used: Vec<Node>,
-    /// A cache of the root's children, indexed by the address of the name. Every variant and every first field is such a child, so a single
-    /// `latest` entry would rarely hit.
+    /// A cache of the trie's nodes for first fields and variant names, indexed by the address of the name.
+    ///
+    /// All of these are children of the root, so the one-entry cache that other nodes have would rarely hit.
     shortcuts: Vec<Step>,
 }
 
 impl Shapes {
-    /// Takes the thread's tree. A `Serialize` that encodes another message meanwhile gets a new one.
+    /// Takes the trie of field names from the thread-local cache, or creates one. A `Serialize` that encodes another message meanwhile gets
+    /// a new trie.
     fn borrow() -> Self {
         let new = || Self {
             nodes: vec![Links::new("", Node::ROOT, Node::ROOT)],
@@ -100,7 +108,8 @@ impl Shapes {
         KEPT.try_with(Cell::take).ok().flatten().unwrap_or_else(new)
     }
 
-    /// Appends the table of the current message, and leaves the tree to the thread.
+    /// Appends the current message's table of field names to `out`. It then returns the trie of names to the thread-local cache, unless the
+    /// trie has grown too large.
     #[inline]
     pub(super) fn finish(&mut self, out: &mut Vec<u8>) {
         if !self.nodes.is_empty() {
@@ -119,19 +128,20 @@ impl Shapes {
         }
     }
 
-    /// Returns the list that consists of only this name, if `shortcuts` has it.
+    /// Returns the trie node for a struct whose first field is `name`, or `None` on a cache miss.
     #[inline]
     pub(super) fn known_first(&self, name: &'static str) -> Option<Node> {
         self.shortcuts.get(slot_of(name))?.by(name)
     }
 
-    /// Returns the list of `parent`'s names followed by `name`, if `name` is the child of `parent` that was used last.
+    /// Returns the trie node for the field names of `parent` followed by `name`. This is the fast path: it returns `None` unless `name` is
+    /// the field that followed `parent` most recently.
     #[inline]
     pub(super) fn known_next(&self, parent: Node, name: &'static str) -> Option<Node> {
         self.nodes.get(parent.index())?.latest.by(name)
     }
 
-    /// Returns the list of `parent`'s names and then `name`.
+    /// Returns the trie node for the field names of `parent` followed by `name`. It adds the node if necessary, and caches the lookup.
     pub(super) fn then(&mut self, parent: Node, name: &'static str) -> Result<Node> {
         if self.nodes.is_empty() {
             *self = Self::borrow();
@@ -149,7 +159,7 @@ impl Shapes {
         Ok(child)
     }
 
-    /// Finds or adds a child.
+    /// Returns the child of `parent` for the field `name` in the trie of field names, and adds that child if it is missing.
     fn find(&mut self, parent: Node, name: &'static str) -> Result<Node> {
         let first = self.nodes[parent.index()].child;
         let siblings = successors(Some(first), |node| Some(self.nodes[node.index()].sibling));
@@ -163,13 +173,13 @@ impl Shapes {
         Ok(added)
     }
 
-    /// Returns the number of a shape that the current message has used already, if that number fits one byte.
+    /// Returns the index of a list of field names in the current message's table, if the list is there already and the index fits one byte.
     #[inline]
     pub(super) fn short_number(&self, node: Node) -> Option<u8> {
         self.nodes.get(node.index())?.number?.try_into().ok()
     }
 
-    /// Returns the number of a shape in the current message.
+    /// Returns the index of a list of field names in the current message's table, and adds the list to the table at its first use.
     pub(super) fn number(&mut self, node: Node) -> Result<usize> {
         if let Some(number) = self.nodes[node.index()].number {
             return Ok(number as usize);
@@ -183,14 +193,15 @@ impl Shapes {
             names.iter().rev().try_for_each(|name| put::text(&mut row, name))?;
             self.nodes[node.index()].row = row;
         }
-        // There are no more shapes than nodes.
+        // The cast cannot truncate: `used` has each trie node at most once, and node indexes are `u32`.
         self.nodes[node.index()].number = Some(self.used.len() as u32);
         self.used.push(node);
         Ok(self.used.len() - 1)
     }
 }
 
-/// Returns the index in `shortcuts`. A program's names are adjacent in memory, so the low bits of their addresses differ.
+/// Returns the cache slot for a field name, from the low bits of its address. A program's string literals are adjacent in memory, so these
+/// bits tend to differ.
 #[inline]
 fn slot_of(name: &'static str) -> usize {
     name.as_ptr().addr() % SHORTCUTS

@@ -1,7 +1,8 @@
-//! Writes both representations of a value whose `Serialize` asks whether the format is human-readable.
+//! Encodes a value whose `Serialize` calls `is_human_readable`, and so may have two representations: a human-readable and a binary one.
 //!
-//! The encoder answers yes at first. When that `Serialize` has returned, the encoder runs it again and answers no, and moves the second
-//! result to the list of alternatives. Values within such a part get the same answers, and have no separate alternatives.
+//! Such a value is called a *part*. The encoder answers yes at first. When that `Serialize` has returned, the encoder runs it again and
+//! answers no. The second result, called an *alternative*, goes to a list at the end of the message. Values nested in a part get the same
+//! answers, and have no separate alternatives.
 //!
 //! Most parts lose nothing as text. So a sender that can decode its own message first keeps only a hash of each binary representation, and
 //! checks the hashes after a trial decode.
@@ -19,11 +20,14 @@ use crate::{
     survey::hash_parts,
 };
 
-/// The parts of a message that are written only as text, although that may have less than their binary representations.
+/// The values of a message that were written only in their human-readable representation, but also have a binary one.
+///
+/// The sender uses this to check that the human-readable one has lost no information.
 pub(crate) struct HashedParts {
-    /// Within the value.
+    /// The byte range of each such value, relative to the start of the message's encoded value.
     pub(crate) places: Vec<Range<usize>>,
-    /// See [`hash_parts`]. A part that lacks one of its representations has none.
+    /// A hash of each value's binary representation, from [`hash_parts`]. A value whose `Serialize` fails for either representation has no
+    /// hash.
     pub(crate) hashes: Vec<u64>,
 }
 
@@ -31,15 +35,17 @@ pub(crate) struct HashedParts {
 pub(super) struct TwoForms {
     /// A `Serialize` that is still running has called `is_human_readable`.
     pub(super) is_asked: Cell<bool>,
-    /// The length of the output and the nesting depth at that call.
+    /// The length of the output and the nesting depth at the moment when the current value first called `is_human_readable`.
     pub(super) asked_at: Cell<(usize, usize)>,
-    /// The second run of that `Serialize`, which writes the binary representation, is in progress.
+    /// The current value is being serialized a second time, with `is_human_readable` returning false, to get its binary representation.
     pub(super) is_binary: bool,
-    /// If this is set, each part gets only a place and a hash of its binary representation, and no alternative is written.
+    /// If this is set, binary representations are not written to the message. Their hashes are collected here instead, so that the sender
+    /// can check whether the human-readable representations suffice.
     pub(super) hashes: Option<Vec<u64>>,
-    /// The end of the first run's output, or its error.
+    /// While a value's binary representation is written: the offset at which its human-readable one ends, or the error from writing that.
     readable: Option<Result<usize>>,
-    /// For each alternative, its place in the output and in `binary`, and whether it lacks a readable form.
+    /// For each value with two representations: its range in the output, the range of its binary representation in `binary`, and whether
+    /// serializing the human-readable one has failed.
     places: Vec<(Range<usize>, Range<usize>, bool)>,
     binary: Vec<u8>,
 }
@@ -49,7 +55,10 @@ impl TwoForms {
         !self.places.is_empty()
     }
 
-    /// Takes the parts of the message that begins at `start`, if they have hashes.
+    /// Takes the ranges and hashes of the values that were written without their binary representation, in the message that begins at
+    /// `start`.
+    ///
+    /// Returns `None` if there are no such values, or if hashes were not collected.
     #[inline]
     pub(super) fn take_hashed(&mut self, start: usize) -> Option<HashedParts> {
         let (value, hashes) = (start + ENVELOPE_BYTES, self.hashes.take().filter(|_| self.has_alternatives())?);
@@ -59,15 +68,18 @@ impl TwoForms {
         })
     }
 
-    /// Adjusts the parts' places after the output's bytes from `position` on have moved by `distance`.
+    /// Adjusts the recorded ranges of the values with two representations, after the output's bytes from `position` on have moved by
+    /// `distance`.
     pub(super) fn shift(&mut self, position: usize, distance: isize) {
         for (place, ..) in self.places.iter_mut().rev().take_while(|(place, ..)| place.start >= position) {
             *place = place.start.wrapping_add_signed(distance)..place.end.wrapping_add_signed(distance);
         }
     }
 
-    /// Adjusts the last part after a mark was inserted before the nil at `position`. If that nil is the part, the mark becomes a piece of
-    /// both its representations.
+    /// Accounts for a `Some` marker that was inserted before the nil at `position`.
+    ///
+    /// If that nil is the human-readable form of the latest value with two representations, the value's range grows to include the marker.
+    /// Its binary representation gets a marker too, if it is also nil.
     pub(super) fn include_mark(&mut self, position: usize) {
         if let Some((place, binary, _)) = self.places.last_mut().filter(|(place, ..)| place.start == position) {
             place.end += 1;
@@ -78,7 +90,10 @@ impl TwoForms {
         }
     }
 
-    /// Appends the appendix of the message that begins at `start`.
+    /// Appends the collected binary representations, with the ranges of the values that they can replace, to the message that begins at
+    /// `start`.
+    ///
+    /// It does nothing if there are none, or if only their hashes were collected.
     #[inline]
     pub(super) fn append_to(&self, out: &mut Vec<u8>, start: usize) -> Result {
         if !self.has_alternatives() || self.hashes.is_some() {
@@ -96,8 +111,10 @@ impl TwoForms {
 }
 
 impl Encoder<'_> {
-    /// Finishes a value whose `Serialize` has called `is_human_readable`. `result` is from the readable run. Unless the text is known to be
-    /// complete, this records a hash of the binary representation or writes an alternative.
+    /// Finishes a value whose `Serialize` has called `is_human_readable`. `result` is from writing its human-readable representation.
+    ///
+    /// Nothing more is needed if that is known to lose no information, as for a UUID in hex. Otherwise this serializes the value again for
+    /// its binary representation, and stores that or its hash.
     #[inline(never)]
     pub(super) fn end_part<T: Serialize + ?Sized>(&mut self, value: &T, mut result: Result) -> Result {
         let Self { out, two_forms: forms, .. } = self;
@@ -115,7 +132,8 @@ impl Encoder<'_> {
             }
             forms.places.push((start..out.len(), 0..0, false));
             if result.is_ok() {
-                // A part without a binary representation gets no hash, and the trial then fails for the missing hash.
+                // If the binary representation cannot be serialized, no hash is added. The sender's check then finds fewer hashes than
+                // values, and encodes the message again without hashing.
                 let _ = hash_parts(value, hashes);
             }
             return Ok(());
@@ -128,7 +146,8 @@ impl Encoder<'_> {
         }
     }
 
-    /// Handles the result of the readable or the binary run. Returns `None` after the readable run, when the binary run has to follow.
+    /// Handles the result of serializing a value with `is_human_readable` as true (the first run) or as false (the second). Returns `None`
+    /// after the first run, which tells the caller to make the second.
     #[inline(never)]
     fn after_run(&mut self, result: Result) -> Option<Result> {
         let Self { out, two_forms: forms, .. } = self;
@@ -147,7 +166,8 @@ impl Encoder<'_> {
         let lacks_readable = readable.is_err();
         let (place, binary) = match (readable, result) {
             (Err(error), Err(_)) => return Some(Err(error)),
-            // The value has only a binary representation, which then stands in both places.
+            // The human-readable representation has failed. So the binary one is used both in the message's value and in its list of binary
+            // representations.
             (Err(_), Ok(())) => (start..out.len(), start),
             (Ok(end), Ok(())) => (start..end, end),
             (Ok(end), Err(_)) => {
@@ -163,15 +183,18 @@ impl Encoder<'_> {
     }
 }
 
-/// Returns true for the IP and socket addresses of the standard library. Their text has all that their binary representation has, so they
-/// need no trial. If a compiler gives them another name, they get a trial, which only costs time.
+/// Returns true for the IP and socket addresses of the standard library.
+///
+/// Their text has all that their binary representation has, so the sender need not decode its message to check them. If a compiler gives
+/// them another type name, they are checked, which only costs time.
 #[inline]
 fn is_std_address<T: ?Sized>() -> bool {
     type_name::<T>().trim_start_matches('&').starts_with("core::net::")
 }
 
-/// Returns true if the readable representation is the binary one in hex digits and hyphens, as for a UUID or a hash. Neither can have
-/// more information then, which saves the trial of the most common messages.
+/// Returns true if the encoded string `readable` is `bytes` in hex digits and hyphens, as for a UUID or a hash.
+///
+/// Both then have the same information, so for the most common messages the sender need not decode its message to check for a loss.
 #[inline]
 fn spells_in_hex(mut readable: &[u8], bytes: &[u8]) -> bool {
     /// This bit turns a letter into lower case, and every decimal digit has it.
